@@ -63,13 +63,16 @@ async function startEmbedder(
 
 async function answer(address: string, question: string, passages: readonly Passage[]): Promise<void> {
   await using hub = await connect({ address, client: 'example-ask', agent: 'asker' });
-  const [asked = []] = await embed(hub, [question]);
+  const [questionVector = []] = await embed(hub, [question]);
   const vectors = await embedAll(hub, passages);
-  const found = passages.map((passage, index) => ({ ...passage, closeness: dot(vectors[index]!, asked) }));
+  const found = passages.map((passage, index) => ({
+    ...passage,
+    closeness: dot(vectors[index]!, questionVector),
+  }));
   found.sort((a, b) => b.closeness - a.closeness);
   say(`\n${question}`);
-  for (const { file, text, closeness } of found.slice(0, SHOWN))
-    say(`\n${file} (${closeness.toFixed(2)}): ${text}`);
+  for (const { file, text, closeness: similarity } of found.slice(0, SHOWN))
+    say(`\n${file} (${similarity.toFixed(2)}): ${text}`);
 }
 
 /** Publishes all tasks at once. The broker queues them until an agent is free. */

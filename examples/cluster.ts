@@ -13,7 +13,7 @@ const ROOT = resolve(import.meta.dirname, '..');
 const NATS = join(ROOT, '.tools/bin/nats-server');
 const MAIN = join(ROOT, 'src/cli/main.ts');
 const DATA = resolve('agenthub-data/cluster');
-const SIZE = [0, 1, 2] as const;
+const NODES = [0, 1, 2] as const;
 
 const nats = (index: number): string => `127.0.0.1:${4222 + index}`;
 const route = (index: number): string => `127.0.0.1:${6222 + index}`;
@@ -22,7 +22,7 @@ const http = (index: number): number => 8081 + index;
 
 const children = new Map<string, ChildProcess>();
 /** How long to wait before a killed program is started again, in milliseconds. */
-const AGAIN_MS = 5000;
+const RESTART_MS = 5000;
 
 let stopping = false;
 let ready = false;
@@ -31,17 +31,17 @@ let ready = false;
 function run(name: string, command: string, args: readonly string[]): ChildProcess {
   const child = spawn(command, args, { cwd: ROOT, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
   children.set(name, child);
-  let said = '';
+  let errorTail = '';
   child.stderr.on('data', (chunk: Buffer) => {
-    said = (said + chunk.toString()).slice(-2000);
+    errorTail = (errorTail + chunk.toString()).slice(-2000);
   });
-  child.once('error', (error) => (said += error.message));
+  child.once('error', (error) => (errorTail += error.message));
   child.once('exit', () => {
     children.delete(name);
     if (stopping) return;
-    if (!ready) return void stop(1, `${name} has exited: ${said.trim().split('\n').at(-1) ?? ''}`);
-    process.stderr.write(`${name} has exited; restarting it in ${AGAIN_MS / 1000} s\n`);
-    setTimeout(() => stopping || run(name, command, args), AGAIN_MS);
+    if (!ready) return void stop(1, `${name} has exited: ${errorTail.trim().split('\n').at(-1) ?? ''}`);
+    process.stderr.write(`${name} has exited; restarting it in ${RESTART_MS / 1000} s\n`);
+    setTimeout(() => stopping || run(name, command, args), RESTART_MS);
   });
   return child;
 }
@@ -66,7 +66,7 @@ async function stop(code: number, why: string): Promise<never> {
 function startNats(index: number): void {
   const dir = join(DATA, `nats-${index + 1}`);
   mkdirSync(dir, { recursive: true });
-  const routes = SIZE.map((other) => `"nats://${route(other)}"`).join(', ');
+  const routes = NODES.map((other) => `"nats://${route(other)}"`).join(', ');
   writeFileSync(
     join(dir, 'nats.conf'),
     `listen: "${nats(index)}"
@@ -85,7 +85,7 @@ async function startBroker(index: number): Promise<void> {
   const child = run(`broker-${index + 1}`, process.execPath, [
     ...[MAIN, 'serve', '-o', 'json', '--service-name', `broker-${index + 1}`],
     ...['--grpc-port', String(grpc(index)), '--http-port', String(http(index)), '--cluster-address', address],
-    ...['--data-log', 'jetstream', '--nats-servers', SIZE.map(nats).join(','), '--nats-replicas', '3'],
+    ...['--data-log', 'jetstream', '--nats-servers', NODES.map(nats).join(','), '--nats-replicas', '3'],
   ]);
   await once(child.stdout!, 'data');
 }
@@ -95,8 +95,8 @@ process.on('SIGTERM', () => void stop(0, 'Stopping.'));
 process.stderr.write(
   'Starting three NATS servers and three brokers; on the first run, leader election takes a while.\n',
 );
-for (const index of SIZE) startNats(index);
-await Promise.all(SIZE.map(startBroker));
+for (const index of NODES) startNats(index);
+await Promise.all(NODES.map(startBroker));
 ready = true;
 
 process.stdout.write(`

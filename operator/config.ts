@@ -56,8 +56,8 @@ export function loadOperatorConfig(env: Readonly<Record<string, string | undefin
   );
   const result = schema.safeParse(given);
   if (!result.success) {
-    const faults = result.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
-    throw new HubError('invalid', faults.join('\n'), {
+    const problems = result.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
+    throw new HubError('invalid', problems.join('\n'), {
       field: String(result.error.issues[0]?.path[0] ?? ''),
     });
   }

@@ -17,7 +17,7 @@ import type { OperatorMetrics } from './obs/metrics.ts';
 import type { BrokerClient } from './controller/broker-client.ts';
 
 /** The dependencies of an {@link Operator}. */
-export interface OperatorParts {
+export interface OperatorDependencies {
   readonly kube: Kube;
   readonly pods: BrokerClient;
   readonly clock: Clock;
@@ -36,7 +36,7 @@ export class Operator {
   #ready = false;
   #stopped = false;
 
-  constructor({ kube, pods, clock, random, logger, config, metrics }: OperatorParts) {
+  constructor({ kube, pods, clock, random, logger, config, metrics }: OperatorDependencies) {
     const common = { kube, clock, random, logger };
     this.#events = new EventRecorder({
       ...common,
@@ -48,23 +48,23 @@ export class Operator {
       namespace: config.namespace,
       changed: (key) => this.#controller.enqueue(key),
     });
-    const answers = new BrokerReportCache(pods, clock);
+    const reports = new BrokerReportCache(pods, clock);
     const reconciler = new Reconciler({
       kube,
       clock,
       logger,
       pods,
-      answers,
+      reports,
       caches: this.#caches,
-      others: config.namespace === undefined ? new NamespaceOperators(kube, clock) : undefined,
+      namespaceOperators: config.namespace === undefined ? new NamespaceOperators(kube, clock) : undefined,
       events: this.#events,
       applier: new Applier(kube, logger, clock),
-      told: (before, after, events) => metrics?.decided(before, after, events),
+      onStatusWritten: (before, after, events) => metrics?.decided(before, after, events),
       observer: new Observer({
         kube,
         clock,
         random,
-        answers,
+        reports,
         pods,
         caches: this.#caches,
         defaultImages: config.images,
@@ -81,20 +81,20 @@ export class Operator {
       waited: (ms) => metrics?.waited(ms),
       reconciled: (outcome, ms) => metrics?.reconciled(outcome, ms),
     });
-    const definition = new CrdInstaller(kube, clock, logger);
+    const crdInstaller = new CrdInstaller(kube, clock, logger);
     this.#elector = new Elector({
       ...common,
       lease: config.lease,
       identity: `${config.podName}_${random.token(4)}`,
       lead: () => {
         // Update the CRD first, because a cluster's status may have fields that only the new CRD declares.
-        const defined = config.manageDefinition ? definition.start() : Promise.resolve();
+        const defined = config.manageDefinition ? crdInstaller.start() : Promise.resolve();
         void defined.then(() => {
           if (this.leading) this.#controller.start();
         });
       },
       lost: () => {
-        definition.stop();
+        crdInstaller.stop();
         return this.#controller.stop();
       },
     });

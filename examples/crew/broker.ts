@@ -23,12 +23,12 @@ export async function startBroker(dataDir: string): Promise<BrokerProcess> {
   const child = spawn(process.execPath, [...args, '--log-level', 'warn'], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
-  const complaints = collect(child);
+  const errorOutput = collect(child);
   const exited = once(child, 'exit').then(([code]) => code as number | null);
   let stopping = false;
   const died = exited.then((code) => {
     if (stopping) return new Promise<never>(() => {});
-    throw new Error(`The broker has exited with code ${code}:\n${complaints().trim()}`);
+    throw new Error(`The broker has exited with code ${code}:\n${errorOutput().trim()}`);
   });
   const { value: line } = await Promise.race([
     createInterface(child.stdout)[Symbol.asyncIterator]().next(),
@@ -44,7 +44,7 @@ export async function startBroker(dataDir: string): Promise<BrokerProcess> {
       child.kill('SIGTERM');
       const code = await exited;
       if (code !== 0)
-        throw new Error(`The broker did not stop cleanly, exit code ${code}:\n${complaints().trim()}`);
+        throw new Error(`The broker did not stop cleanly, exit code ${code}:\n${errorOutput().trim()}`);
     },
   };
 }

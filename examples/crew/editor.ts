@@ -7,7 +7,7 @@ import type { Row } from './report.ts';
 import type { Summary } from './summarizer.ts';
 
 /** How many texts are processed concurrently. */
-const AT_A_TIME = 16;
+const CONCURRENCY = 16;
 const TIMEOUT_MS = 60_000;
 
 /** Has every text summarized by any free summarizer, and filed by the librarian. */
@@ -33,7 +33,7 @@ export async function processAll(hub: Hub, texts: readonly Text[], bars: Bars): 
       };
     }
   };
-  await Promise.all(Array.from({ length: AT_A_TIME }, sender));
+  await Promise.all(Array.from({ length: CONCURRENCY }, sender));
   bars.stop();
   return rows;
 }
@@ -69,7 +69,7 @@ export async function counts(hub: Hub): Promise<string> {
   );
 }
 
-interface Asked<T> {
+interface TimedResult<T> {
   readonly answer: T | undefined;
   /** Why there is no answer; empty if there is one. */
   readonly error: string;
@@ -78,7 +78,7 @@ interface Asked<T> {
 }
 
 /** Requests a result, and measures how long it takes. A failed task counts as an answer, too. */
-async function ask<T>(hub: Hub, task: TaskInput, bar: Bar): Promise<Asked<T>> {
+async function ask<T>(hub: Hub, task: TaskInput, bar: Bar): Promise<TimedResult<T>> {
   const began = performance.now();
   const file = task.contextId ?? '';
   const onProgress = ({ percent }: { percent: number }): void => bar.note(`${file} ${percent} %`);

@@ -8,7 +8,7 @@ export interface Passage {
 }
 
 /** A passage is complete when it has this many words. The embedding model reads at most about 200. */
-const ENOUGH = 60;
+const MIN_WORDS = 60;
 
 /** Cuts a text into passages, between paragraphs. */
 export function passagesOf({ file, content }: Text): Passage[] {
@@ -16,7 +16,7 @@ export function passagesOf({ file, content }: Text): Passage[] {
   let text = '';
   for (const paragraph of prose(content).split(/\n\s*\n/)) {
     text = `${text} ${paragraph}`.replaceAll(/\s+/g, ' ').trim();
-    if (words(text).length < ENOUGH) continue;
+    if (words(text).length < MIN_WORDS) continue;
     passages.push({ file, text });
     text = '';
   }

@@ -1,5 +1,5 @@
 /** An error that the user can fix. */
-export class Complaint extends Error {}
+export class UsageError extends Error {}
 
 /** Runs an example. If it fails, prints the message and exits: with 2 for a {@link UsageError}, otherwise with 1. */
 export async function run(main: () => Promise<void>): Promise<void> {
@@ -8,7 +8,7 @@ export async function run(main: () => Promise<void>): Promise<void> {
   } catch (error) {
     process.stderr.write(`${printable(error instanceof Error ? error.message : String(error))}\n`);
     // Exit immediately, because open clients would try to reconnect forever.
-    process.exit(error instanceof Complaint ? 2 : 1);
+    process.exit(error instanceof UsageError ? 2 : 1);
   }
 }
 

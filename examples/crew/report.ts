@@ -31,10 +31,10 @@ export function tableOf(rows: readonly Row[], columns: number): string {
   });
   for (const { file, summary, by, card, summaryMs, cardMs } of rows.slice(0, ROWS)) {
     const short = summary.length > SUMMARY ? `${summary.slice(0, SUMMARY)}…` : summary;
-    const said = singleLine(short);
+    const cell = singleLine(short);
     table.push([
       singleLine(file),
-      by === '' ? said : `${said} (${by})`,
+      by === '' ? cell : `${cell} (${by})`,
       card?.terms.join(', ') ?? '',
       `${card?.words ?? ''}`,
       `${summaryMs.toFixed(1)} / ${cardMs.toFixed(1)}`,

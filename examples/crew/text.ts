@@ -56,9 +56,9 @@ export function frequencies(all: readonly string[]): Map<string, number> {
 }
 
 /** The most frequent words. */
-export function topTerms(counts: ReadonlyMap<string, number>, most: number): string[] {
+export function topTerms(counts: ReadonlyMap<string, number>, limit: number): string[] {
   const byCount = [...counts].sort(([a, m], [b, n]) => n - m || a.localeCompare(b));
-  return byCount.slice(0, most).map(([word]) => word);
+  return byCount.slice(0, limit).map(([word]) => word);
 }
 
 /** How many minutes it takes to read so many words. */

@@ -20,13 +20,13 @@ export interface Rule {
 }
 
 /** Adds rules to a schema. Call it last, as schemas that are derived from others lose the rules. */
-export function ruled<T extends z.ZodType>(schema: T, ...rules: readonly Rule[]): T {
+export function withRules<T extends z.ZodType>(schema: T, ...rules: readonly Rule[]): T {
   return schema.meta({ ...schema.meta(), 'x-kubernetes-validations': rules });
 }
 
 /** Makes a value immutable after the object was created. */
-export function fixed<T extends z.ZodType>(schema: T, why: string): T {
-  return ruled(schema, { rule: 'self == oldSelf', message: `can't be changed: ${why}` });
+export function immutable<T extends z.ZodType>(schema: T, why: string): T {
+  return withRules(schema, { rule: 'self == oldSelf', message: `can't be changed: ${why}` });
 }
 
 /** An object whose members all have defaults, so that any of them, or all, can be left out. */
@@ -36,7 +36,7 @@ export function section<S extends z.core.$ZodLooseShape>(shape: S, description: 
 }
 
 /** An object that is passed to Kubernetes unchanged. */
-export function passedOn(description: string) {
+export function passThrough(description: string) {
   return z.looseObject({}).describe(description);
 }
 
@@ -81,6 +81,6 @@ export function secretKey(fallback: string, description: string) {
 }
 
 /** Labels or annotations. */
-export function names(description: string) {
+export function stringMap(description: string) {
   return z.record(z.string(), z.string().max(4096)).default({}).describe(description);
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { fixed, names, objectName, passedOn, ruled, seconds, section } from './schema.ts';
+import { immutable, stringMap, objectName, passThrough, withRules, seconds, section } from './schema.ts';
 import { auth, tls } from './spec/access.ts';
 import { autoscaling } from './spec/autoscaling.ts';
 import { MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
@@ -36,8 +36,8 @@ const service = section(
       .default('ClusterIP')
       .describe('Type of the Service.'),
     port: z.int().min(1).max(65_535).default(50_051).describe('Port of the gRPC services.'),
-    annotations: names('Annotations of the Service, for cloud providers.'),
-    labels: names('Labels of the Service.'),
+    annotations: stringMap('Annotations of the Service, for cloud providers.'),
+    labels: stringMap('Labels of the Service.'),
     loadBalancerClass: z.string().max(253).optional().describe('Class of the load balancer.'),
     externalTrafficPolicy: z
       .enum(['Cluster', 'Local'])
@@ -57,7 +57,7 @@ const monitored = (what: string) =>
   section(
     {
       enabled: z.boolean().default(false).describe(`Whether to create a ${what}, if its CRD is installed.`),
-      labels: names('Labels by which Prometheus selects it.'),
+      labels: stringMap('Labels by which Prometheus selects it.'),
     },
     `${what} for this cluster.`,
   );
@@ -79,17 +79,17 @@ const networkPolicy = section(
   {
     enabled: z.boolean().default(true).describe('Whether to create NetworkPolicies.'),
     agents: z
-      .array(passedOn('A peer, as in a NetworkPolicy.'))
+      .array(passThrough('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
       .describe('Peers that may reach the gRPC port. Empty: all.'),
     http: z
-      .array(passedOn('A peer, as in a NetworkPolicy.'))
+      .array(passThrough('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
       .describe('Peers that may reach the HTTP port; must include Prometheus and the operator. Empty: all.'),
     egress: z
-      .array(passedOn('A rule of `egress`, as in a NetworkPolicy.'))
+      .array(passThrough('A rule of `egress`, as in a NetworkPolicy.'))
       .max(64)
       .default([])
       .describe(
@@ -103,7 +103,7 @@ const config = section(
   Object.fromEntries(
     (
       ['service', 'grpc', 'log', 'limits', 'session', 'delivery', 'retention', 'metrics', 'tracing'] as const
-    ).map((name) => [name, passedOn(`Keys of the section \`${name}\`.`).optional()] as const),
+    ).map((name) => [name, passThrough(`Keys of the section \`${name}\`.`).optional()] as const),
   ),
   "Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.",
 );
@@ -112,7 +112,7 @@ const config = section(
  * Kinds that users who may write BrokerClusters can usually write too. The Prometheus Operator's kinds are excluded,
  * because a patch could make Prometheus send its token to any address.
  */
-const PATCHED = [
+const PATCHABLE_KINDS = [
   'StatefulSet',
   'ConfigMap',
   'Service',
@@ -123,15 +123,15 @@ const PATCHED = [
 ] as const;
 
 const patch = z.object({
-  kind: z.enum(PATCHED).describe('Kind of the object.'),
+  kind: z.enum(PATCHABLE_KINDS).describe('Kind of the object.'),
   name: z.string().max(253).optional().describe('Name of the object. Default: all of that kind.'),
-  patch: passedOn(
+  patch: passThrough(
     "The change, merged by the rules of `podTemplate`. Name, namespace, owner and the operator's labels can't be changed.",
   ),
 });
 
 /** The spec of a BrokerCluster. The API server fills in the defaults. */
-export const specSchema = ruled(
+export const specSchema = withRules(
   z
     .object({
       image: z
@@ -159,7 +159,7 @@ export const specSchema = ruled(
         .describe(
           'Number of brokers in the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
         ),
-      shards: fixed(
+      shards: immutable(
         z
           .int()
           .min(1)
@@ -217,7 +217,7 @@ export const specSchema = ruled(
       monitoring,
       networkPolicy,
       config,
-      podTemplate: passedOn(
+      podTemplate: passThrough(
         'Merged into the pod template of all brokers: labels, annotations, environment, sidecars, volumes. Objects are merged, lists of named items are merged by name (mounts by path), and other lists are replaced. null removes a field, but needs `kubectl apply --server-side`: client-side apply drops null values.',
       ).optional(),
       patches: z

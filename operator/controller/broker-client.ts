@@ -7,7 +7,7 @@ import { readCapacity } from '../../src/wire/documents/capacity.ts';
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { readPlacementDocument } from '../../src/wire/documents/placement-document.ts';
 import type { PlacementDocument } from '../../src/wire/documents/placement-document.ts';
-import type { DrainAnswer } from '../plan/pod-view.ts';
+import type { DrainReport } from '../plan/pod-view.ts';
 
 /** The address of a broker, and how to call it. */
 export interface PodAddress {
@@ -23,11 +23,11 @@ export interface PodAddress {
 export interface BrokerClient {
   capacity(pod: PodAddress, signal: AbortSignal): Promise<Capacity>;
   /** Returns the progress of the broker's drain. */
-  drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
+  drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainReport>;
   /** Starts a drain, unless one is in progress. */
-  drain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
+  drain(pod: PodAddress, signal: AbortSignal): Promise<DrainReport>;
   /** Cancels a drain, if there is one. */
-  undrain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
+  undrain(pod: PodAddress, signal: AbortSignal): Promise<DrainReport>;
   /** Returns the broker's view of pools and placement. */
   placement(pod: PodAddress, signal: AbortSignal): Promise<PlacementDocument>;
   /**
@@ -52,15 +52,15 @@ export class HttpBrokerClient implements BrokerClient {
     return readCapacity(await this.#call('GET', '/capacity', pod, signal));
   }
 
-  async drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer> {
+  async drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainReport> {
     return readDrain(await this.#call('GET', '/drain', pod, signal));
   }
 
-  async drain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer> {
+  async drain(pod: PodAddress, signal: AbortSignal): Promise<DrainReport> {
     return readDrain(await this.#call('POST', '/drain', pod, signal));
   }
 
-  async undrain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer> {
+  async undrain(pod: PodAddress, signal: AbortSignal): Promise<DrainReport> {
     return readDrain(await this.#call('DELETE', '/drain', pod, signal));
   }
 
@@ -94,9 +94,9 @@ export class HttpBrokerClient implements BrokerClient {
     };
     return new Promise((resolve, reject) => {
       const fail = (error: unknown): void => {
-        const late = `no response within ${this.#timeoutMs / 1000} s`;
-        const said = timeout.aborted ? late : toHubError(error).message;
-        reject(new HubError('unavailable', `${what}: ${said}`, { cause: error }));
+        const timeoutMessage = `no response within ${this.#timeoutMs / 1000} s`;
+        const reason = timeout.aborted ? timeoutMessage : toHubError(error).message;
+        reject(new HubError('unavailable', `${what}: ${reason}`, { cause: error }));
       };
       const receive = (response: http.IncomingMessage): void => {
         let text = '';
@@ -109,7 +109,7 @@ export class HttpBrokerClient implements BrokerClient {
         response.on('end', () => {
           const { statusCode = 0 } = response;
           if (statusCode >= 200 && statusCode < 300) resolve(text);
-          else reject(refused(what, statusCode, text));
+          else reject(responseError(what, statusCode, text));
         });
       };
       const request =
@@ -141,18 +141,18 @@ const CODES: Readonly<Partial<Record<number, ErrorCode>>> = {
   413: 'invalid',
 };
 
-function refused(what: string, status: number, text: string): HubError {
-  let said = text.slice(0, 200);
+function responseError(what: string, status: number, text: string): HubError {
+  let reason = text.slice(0, 200);
   try {
-    said = (JSON.parse(text) as { error?: { message?: string } }).error?.message ?? said;
+    reason = (JSON.parse(text) as { error?: { message?: string } }).error?.message ?? reason;
   } catch {
     // The response is not from a broker.
   }
-  return new HubError(CODES[status] ?? 'unavailable', `${what}: HTTP ${status}: ${said}`);
+  return new HubError(CODES[status] ?? 'unavailable', `${what}: HTTP ${status}: ${reason}`);
 }
 
-function readDrain(text: string): DrainAnswer {
-  const value = JSON.parse(text) as Partial<DrainAnswer>;
+function readDrain(text: string): DrainReport {
+  const value = JSON.parse(text) as Partial<DrainReport>;
   const { state, sessions, activeTasks } = value;
   if (state !== 'serving' && state !== 'draining' && state !== 'drained') {
     throw new HubError('invalid', 'GET /drain: the response has no known state');

@@ -26,7 +26,7 @@ export interface CachesOptions {
 }
 
 /** Everything with this label was created by an operator. */
-const OURS = 'app.kubernetes.io/managed-by=agenthub-operator';
+const MANAGED_SELECTOR = 'app.kubernetes.io/managed-by=agenthub-operator';
 /** How often to check whether the Prometheus Operator or cert-manager was installed, in milliseconds. */
 const DISCOVERY_MS = 60_000;
 
@@ -47,12 +47,12 @@ export class Caches {
     this.#options = options;
     const { changed } = options;
     this.clusters = this.#informer(BROKER_CLUSTER);
-    follow(this.clusters, ({ metadata }) => changed(keyOf(metadata)));
+    onAnyChange(this.clusters, ({ metadata }) => changed(keyOf(metadata)));
     // No podTemplate can remove this label, because the StatefulSet selects its pods by it.
     this.#pods = this.#informer(POD, LABEL.cluster);
-    follow(this.#pods, (pod) => byCluster(pod).forEach(changed));
+    onAnyChange(this.#pods, (pod) => byCluster(pod).forEach(changed));
     this.#autoscalers = this.#informer(AUTOSCALER);
-    follow(this.#autoscalers, ({ metadata, spec }) => {
+    onAnyChange(this.#autoscalers, ({ metadata, spec }) => {
       const { kind, name } = spec?.scaleTargetRef ?? {};
       if (kind === KIND && name !== undefined) changed(keyOf({ ...namespaceOf(metadata), name }));
     });
@@ -118,13 +118,13 @@ export class Caches {
   }
 
   #addChildren(type: KubeType): Informer<KubeObject> {
-    const informer = this.#informer(type, OURS, (error) => {
+    const informer = this.#informer(type, MANAGED_SELECTOR, (error) => {
       // The CRD was uninstalled. `#discover` notices if it returns.
       if (!OPTIONAL.includes(type) || !isNotFound(error)) return;
       informer.stop();
       this.#children.delete(type.kind);
     });
-    follow(informer, (object) => {
+    onAnyChange(informer, (object) => {
       const owner = controllerOf(object);
       if (owner?.kind !== KIND) return;
       this.#options.changed(keyOf({ ...namespaceOf(object.metadata), name: owner.name }));
@@ -181,14 +181,14 @@ function byCluster({ metadata }: KubeObject): string[] {
   return cluster === undefined ? [] : [keyOf({ ...namespaceOf(metadata), name: cluster })];
 }
 
-function follow<T extends KubeObject>(informer: Informer<T>, tell: (object: T) => void): void {
+function onAnyChange<T extends KubeObject>(informer: Informer<T>, notify: (object: T) => void): void {
   informer.subscribe({
-    added: tell,
+    added: notify,
     updated(object, before) {
-      tell(before);
-      tell(object);
+      notify(before);
+      notify(object);
     },
-    deleted: tell,
+    deleted: notify,
   });
 }
 

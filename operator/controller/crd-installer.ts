@@ -5,7 +5,7 @@ import { brokerClusterCrd } from '../api/crd.ts';
 import type { KubeObject } from '../api/object.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 
-const DEFINITION: KubeType = {
+const CRD: KubeType = {
   apiVersion: 'apiextensions.k8s.io/v1',
   kind: 'CustomResourceDefinition',
   plural: 'customresourcedefinitions',
@@ -26,20 +26,23 @@ const VERSION = 'agenthub.io/version';
  *
  * @throws KubeError if the CRD can't be read or written.
  */
-export async function keepDefinition(kube: Kube, logger: Logger, version = ownVersion()): Promise<void> {
+export async function updateCrd(kube: Kube, logger: Logger, version = ownVersion()): Promise<void> {
   const wanted = brokerClusterCrd() as KubeObject;
-  const live = await kube.get(DEFINITION, { name: wanted.metadata.name });
-  const { [VERSION]: by = version } = live.metadata.annotations ?? {};
-  if (by.localeCompare(version, 'en', { numeric: true }) > 0) {
-    logger.warn({ version, definition: by }, 'the CRD is from a later version; leaving it unchanged');
+  const live = await kube.get(CRD, { name: wanted.metadata.name });
+  const { [VERSION]: liveVersion = version } = live.metadata.annotations ?? {};
+  if (liveVersion.localeCompare(version, 'en', { numeric: true }) > 0) {
+    logger.warn(
+      { version, definition: liveVersion },
+      'the CRD is from a later version; leaving it unchanged',
+    );
     return;
   }
   const metadata = { ...wanted.metadata, annotations: { [VERSION]: version } };
-  await kube.apply(DEFINITION, { ...wanted, metadata }, { manager: MANAGER });
+  await kube.apply(CRD, { ...wanted, metadata }, { manager: MANAGER });
   logger.info({ name: wanted.metadata.name }, 'updated the CRD');
 }
 
-const AGAIN_MS = 60_000;
+const RETRY_MS = 60_000;
 
 /** Updates the CRD, and retries until that succeeds or the installer is stopped. */
 export class CrdInstaller {
@@ -47,7 +50,7 @@ export class CrdInstaller {
   readonly #clock: Clock;
   readonly #logger: Logger;
   #stopped = new AbortController();
-  #again: Timer | undefined;
+  #retryTimer: Timer | undefined;
 
   constructor(kube: Kube, clock: Clock, logger: Logger) {
     this.#kube = kube;
@@ -64,16 +67,16 @@ export class CrdInstaller {
 
   stop(): void {
     this.#stopped.abort();
-    this.#again?.cancel();
+    this.#retryTimer?.cancel();
   }
 
   async #attempt(stopped: AbortSignal): Promise<void> {
     try {
-      await keepDefinition(this.#kube, this.#logger);
+      await updateCrd(this.#kube, this.#logger);
     } catch (error) {
       if (stopped.aborted) return;
       this.#logger.warn({ error }, 'failed to update the BrokerCluster CRD; retrying');
-      this.#again = this.#clock.after(AGAIN_MS, () => void this.#attempt(stopped));
+      this.#retryTimer = this.#clock.after(RETRY_MS, () => void this.#attempt(stopped));
     }
   }
 }

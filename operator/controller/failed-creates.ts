@@ -1,7 +1,7 @@
 import type { KubeObject } from '../api/object.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 import type { PodObject } from '../plan/pod-view.ts';
-import type { SetObject } from '../plan/pools/pool.ts';
+import type { StatefulSetObject } from '../plan/pools/pool.ts';
 import type { Blocker } from '../plan/status/conditions.ts';
 
 /** An Event written by Kubernetes itself, with the fields that the operator reads. */
@@ -17,18 +17,18 @@ const EVENT: KubeType<Event> = { apiVersion: 'v1', kind: 'Event', plural: 'event
  * Finds out why Kubernetes does not create the missing pods of StatefulSets. Rejections, such as by a quota, Pod
  * Security or a webhook, are reported only in Events.
  */
-export async function refusedPods(
+export async function findFailedCreates(
   kube: Kube,
-  sets: readonly SetObject[],
+  sets: readonly StatefulSetObject[],
   pods: readonly PodObject[],
   signal: AbortSignal,
 ): Promise<readonly Blocker[]> {
-  const made = new Set(pods.map(({ metadata }) => metadata.name));
+  const existing = new Set(pods.map(({ metadata }) => metadata.name));
   const found: Blocker[] = [];
   for (const { metadata, spec } of sets) {
     const { name, namespace } = metadata;
     const missing = Array.from({ length: spec?.replicas ?? 0 }, (_, ordinal) => `${name}-${ordinal}`).filter(
-      (pod) => !made.has(pod),
+      (pod) => !existing.has(pod),
     );
     if (missing.length === 0) continue;
     const fieldSelector = `involvedObject.kind=StatefulSet,involvedObject.name=${name}`;
@@ -36,7 +36,7 @@ export async function refusedPods(
     const { items } = await kube
       .list(EVENT, { ...(namespace === undefined ? {} : { namespace }), fieldSelector, signal })
       .catch(() => ({ items: [] }));
-    const refusal = missing.map((pod) => refusalOf(pod, items)).find((said) => said !== undefined);
+    const refusal = missing.map((pod) => refusalOf(pod, items)).find((cause) => cause !== undefined);
     if (refusal === undefined) continue;
     const message = `Kubernetes can't create pods of ${name}: ${refusal}; fix that, or change the spec`;
     found.push({ reason: 'PodsRefused', message });

@@ -10,7 +10,7 @@ import { RecentObjects } from './recent-objects.ts';
 export const NAMESPACE_LEASE = 'agenthub-namespace-operator';
 
 /** How long a Lease is cached. */
-const READ_AGAIN_MS = 60_000;
+const CACHE_TTL_MS = 60_000;
 /** An operator counts as active for this long after renewing its Lease. Must exceed the cache time. */
 const ACTIVE_MS = 120_000;
 
@@ -23,7 +23,7 @@ export class NamespaceOperators {
   constructor(kube: Kube, clock: Clock) {
     this.#kube = kube;
     this.#clock = clock;
-    this.#leases = new RecentObjects(clock, READ_AGAIN_MS);
+    this.#leases = new RecentObjects(clock, CACHE_TTL_MS);
   }
 
   /**

@@ -10,7 +10,7 @@ import { managesPlacement } from '../plan/pools/placement.ts';
 import type { SecretView, Snapshot } from '../plan/plan.ts';
 import { viewPod } from '../plan/pod-view.ts';
 import type { PodObject, PodView } from '../plan/pod-view.ts';
-import type { SetObject } from '../plan/pools/pool.ts';
+import type { StatefulSetObject } from '../plan/pools/pool.ts';
 import { parseQuantity } from '../plan/quantity.ts';
 import { FILES } from '../plan/resources/broker-config.ts';
 import { secretReferences } from '../plan/resources/secrets.ts';
@@ -24,13 +24,13 @@ import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
 import { CLAIM, NODE, SECRET } from './kinds.ts';
 import type { ClaimObject, NodeObject, SecretObject } from './kinds.ts';
 import { RecentObjects } from './recent-objects.ts';
-import { refusedPods } from './failed-creates.ts';
+import { findFailedCreates } from './failed-creates.ts';
 
 /** Options of an {@link Observer}. */
 export interface ObserverOptions {
   readonly kube: Kube;
   readonly caches: Caches;
-  readonly answers: BrokerReportCache;
+  readonly reports: BrokerReportCache;
   readonly pods: Pick<BrokerClient, 'placement'>;
   readonly clock: Clock;
   readonly random: Random;
@@ -49,9 +49,9 @@ export interface Observation {
 }
 
 /** How long Secrets, claims and nodes are cached. */
-const READ_AGAIN_MS = 20_000;
+const CACHE_TTL_MS = 20_000;
 /** How long the issuer of service account tokens is cached. */
-const ISSUER_MS = 600_000;
+const ISSUER_TTL_MS = 600_000;
 const TOKEN_BYTES = 24;
 
 /** Collects everything that a plan depends on. */
@@ -65,28 +65,28 @@ export class Observer {
   constructor(options: ObserverOptions) {
     this.#options = options;
     const { clock } = options;
-    this.#secrets = new RecentObjects(clock, READ_AGAIN_MS);
-    this.#claims = new RecentObjects(clock, READ_AGAIN_MS);
-    this.#nodes = new RecentObjects(clock, READ_AGAIN_MS);
+    this.#secrets = new RecentObjects(clock, CACHE_TTL_MS);
+    this.#claims = new RecentObjects(clock, CACHE_TTL_MS);
+    this.#nodes = new RecentObjects(clock, CACHE_TTL_MS);
   }
 
   /** @throws HubError if the observation is incomplete. The caller must then change nothing. */
   async observe(
     cluster: BrokerCluster,
-    obstacles: readonly Blocker[],
+    blockers: readonly Blocker[],
     signal: AbortSignal,
   ): Promise<Observation> {
-    const { caches, clock, random, answers, defaultImages } = this.#options;
+    const { caches, clock, random, reports, defaultImages } = this.#options;
     const { name, namespace, uid } = cluster.metadata;
     const pods = caches.podsOf(namespace, name);
     const secrets = await this.#readSecrets(cluster, pods, signal);
     const addressOf = this.#addresses(cluster, secrets, pods);
-    const asked = pods.flatMap((pod) => {
+    const targets = pods.flatMap((pod) => {
       const address = addressOf(pod.metadata.name);
       return isBroker(pod) && address !== undefined ? [{ uid: pod.metadata.uid ?? '', address }] : [];
     });
-    const [told, lost] = await Promise.all([
-      answers.ask(`${namespace}/${name}`, asked, signal),
+    const [polled, lost] = await Promise.all([
+      reports.poll(`${namespace}/${name}`, targets, signal),
       this.#lostNodes(pods, signal),
     ]);
     const view = (pod: PodObject, container: string): PodView[] => {
@@ -95,7 +95,7 @@ export class Observer {
         pod,
         clock.now(),
         container,
-        told.get(pod.metadata.uid ?? ''),
+        polled.get(pod.metadata.uid ?? ''),
         node === undefined ? undefined : lost.get(node),
       );
       return found === undefined ? [] : [found];
@@ -134,14 +134,14 @@ export class Observer {
       natsVolumes: await this.#readVolumes(cluster, signal),
       issuer: await this.#issuerFor(cluster, signal),
       placement,
-      refused: await refusedPods(
+      refused: await findFailedCreates(
         this.#options.kube,
-        children.filter(({ kind }) => kind === 'StatefulSet') as SetObject[],
+        children.filter(({ kind }) => kind === 'StatefulSet') as StatefulSetObject[],
         pods,
         signal,
       ),
       foreignAutoscalers: caches.autoscalersOf(namespace, name),
-      obstacles,
+      blockers,
       token: () => random.token(TOKEN_BYTES),
       natsSeed: newNatsSeed,
     };
@@ -204,7 +204,7 @@ export class Observer {
     const { serviceAccounts } = spec.auth;
     if (serviceAccounts === undefined || serviceAccounts.issuer !== undefined) return undefined;
     const { kube, clock } = this.#options;
-    if (this.#issuer !== undefined && Math.abs(clock.now() - this.#issuer.at) < ISSUER_MS)
+    if (this.#issuer !== undefined && Math.abs(clock.now() - this.#issuer.at) < ISSUER_TTL_MS)
       return this.#issuer.name;
     try {
       const path = '/.well-known/openid-configuration';
@@ -224,12 +224,12 @@ export class Observer {
     const lost = new Map<string, number>();
     const { kube, nodes } = this.#options;
     if (!nodes) return lost;
-    const doubtful = pods.filter(({ status, metadata }) => {
+    const unhealthy = pods.filter(({ status, metadata }) => {
       const ready = status?.conditions?.find(({ type }) => type === 'Ready')?.status === 'True';
       return !ready || metadata.deletionTimestamp !== undefined;
     });
     for (const name of new Set(
-      doubtful.flatMap(({ spec }) => (spec?.nodeName === undefined ? [] : [spec.nodeName])),
+      unhealthy.flatMap(({ spec }) => (spec?.nodeName === undefined ? [] : [spec.nodeName])),
     )) {
       const node = await this.#nodes.read(name, () => kube.get(NODE, { name }, { signal }));
       const ready = node?.status?.conditions?.find(({ type }) => type === 'Ready');
@@ -319,9 +319,9 @@ function viewSecret({ metadata, data = {} }: SecretObject): SecretView {
   const keys = Object.keys(data).sort();
   const hash = createHash('sha256').update(metadata.uid ?? '');
   for (const key of keys) hash.update(`\0${key}\0${data[key] ?? ''}`);
-  const isFull = (key: string): boolean =>
+  const hasContent = (key: string): boolean =>
     Buffer.from(data[key] ?? '', 'base64')
       .toString()
       .trim() !== '';
-  return { keys: keys.filter(isFull), fingerprint: hash.digest('base64url').slice(0, 12) };
+  return { keys: keys.filter(hasContent), fingerprint: hash.digest('base64url').slice(0, 12) };
 }

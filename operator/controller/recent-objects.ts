@@ -4,20 +4,20 @@ import { isNotFound } from '../kube/errors.ts';
 /** A cache with a time to live, so that not every reconciliation reads the same objects again. */
 export class RecentObjects<T> {
   readonly #clock: Clock;
-  readonly #forMs: number;
+  readonly #ttlMs: number;
   /** Oldest first. */
   readonly #read = new Map<string, { readonly at: number; readonly object: T }>();
 
-  constructor(clock: Clock, forMs: number) {
+  constructor(clock: Clock, ttlMs: number) {
     this.#clock = clock;
-    this.#forMs = forMs;
+    this.#ttlMs = ttlMs;
   }
 
   /** Returns the cached object, or the result of `get`; `undefined`, which is never cached, if it does not exist. */
   async read(key: string, get: () => Promise<T>): Promise<T | undefined> {
     for (const [old, { at }] of this.#read) {
       // The clock may have been set back.
-      if (Math.abs(this.#clock.now() - at) < this.#forMs) break;
+      if (Math.abs(this.#clock.now() - at) < this.#ttlMs) break;
       this.#read.delete(old);
     }
     const known = this.#read.get(key);

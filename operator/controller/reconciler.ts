@@ -36,16 +36,16 @@ export interface ReconcilerOptions {
   readonly kube: Kube;
   readonly caches: Caches;
   readonly observer: Observer;
-  readonly answers: BrokerReportCache;
+  readonly reports: BrokerReportCache;
   readonly pods: BrokerClient;
   readonly applier: Applier;
   readonly events: Pick<EventRecorder, 'record'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Namespaces to leave to their own operators. Default: none. */
-  readonly others?: Pick<NamespaceOperators, 'has'> | undefined;
+  readonly namespaceOperators?: Pick<NamespaceOperators, 'has'> | undefined;
   /** Called with every decision, after it was written to the status. */
-  readonly told?: (
+  readonly onStatusWritten?: (
     before: BrokerClusterStatus,
     after: BrokerClusterStatus,
     events: readonly PlannedEvent[],
@@ -54,12 +54,12 @@ export interface ReconcilerOptions {
 
 const TYPES = new Map<string, KubeType>([...CHILDREN, ...OPTIONAL].map((type) => [type.kind, type]));
 /** Errors that retrying does not fix, because they need a user's action. */
-const FINAL = new Set(['invalid', 'permission', 'conflict', 'unimplemented', 'precondition']);
-const WRONG_MS = 60_000;
+const PERMANENT_ERRORS = new Set(['invalid', 'permission', 'conflict', 'unimplemented', 'precondition']);
+const BLOCKED_REQUEUE_MS = 60_000;
 /** How soon to check again whether another operator manages a cluster. */
-const OTHERS_MS = 60_000;
+const DELEGATED_REQUEUE_MS = 60_000;
 /** How soon to check again whether the caches are current. */
-const UNSEEN_MS = 1000;
+const STALE_CACHE_REQUEUE_MS = 1000;
 
 /** Reconciles a BrokerCluster: observes its state, makes a plan, and executes the plan. */
 export class Reconciler {
@@ -67,31 +67,32 @@ export class Reconciler {
   /** The writes that the API server rejected in the last reconciliation, by cluster key. */
   readonly #refused = new Map<string, readonly Blocker[]>();
   /** Why the brokers rejected the placement rules, by cluster key. */
-  readonly #unplaced = new Map<string, Blocker>();
+  readonly #placementErrors = new Map<string, Blocker>();
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
   }
 
   async reconcile(key: string, signal: AbortSignal): Promise<Result> {
-    const { caches, observer, answers } = this.#options;
+    const { caches, observer, reports } = this.#options;
     // Don't act on caches that may be stale.
     const { failure } = caches;
-    if (failure !== undefined) return { next: 'later', afterMs: UNSEEN_MS, failure: failure.code };
+    if (failure !== undefined)
+      return { next: 'later', afterMs: STALE_CACHE_REQUEUE_MS, failure: failure.code };
     const object = caches.clusters.get(nameOf(key));
     if (object === undefined) {
       this.#refused.delete(key);
-      this.#unplaced.delete(key);
-      answers.forget(key);
+      this.#placementErrors.delete(key);
+      reports.forget(key);
       return { next: 'never' };
     }
-    if (await this.#options.others?.has(object.metadata.namespace ?? '', signal))
-      return { next: 'later', afterMs: OTHERS_MS };
+    if (await this.#options.namespaceOperators?.has(object.metadata.namespace ?? '', signal))
+      return { next: 'later', afterMs: DELEGATED_REQUEUE_MS };
     if (object.metadata.deletionTimestamp !== undefined) {
       // A finalizer keeps the object, or `kubectl delete --cascade=foreground`.
       const status = { ...object.status, phase: 'Deleting' } as const;
       await this.#options.applier.applyStatus(BROKER_CLUSTER, object, status, caches.clusters, { signal });
-      return { next: 'later', afterMs: WRONG_MS };
+      return { next: 'later', afterMs: BLOCKED_REQUEUE_MS };
     }
 
     let cluster: BrokerCluster;
@@ -99,27 +100,30 @@ export class Reconciler {
       cluster = readBrokerCluster(object);
     } catch (error) {
       const message = `${toHubError(error).message}; nothing is changed until the spec is fixed`;
-      return this.#sayWrong(object, { reason: 'SpecNotAccepted', message }, signal);
+      return this.#reportBlocker(object, { reason: 'SpecNotAccepted', message }, signal);
     }
-    const unplaced = this.#unplaced.get(key);
-    const before = [...(this.#refused.get(key) ?? []), ...(unplaced === undefined ? [] : [unplaced])];
+    const placementError = this.#placementErrors.get(key);
+    const before = [
+      ...(this.#refused.get(key) ?? []),
+      ...(placementError === undefined ? [] : [placementError]),
+    ];
     let observation: Observation;
     try {
       observation = await observer.observe(cluster, before, signal);
     } catch (error) {
-      if (!isFinal(error)) throw error;
+      if (!isPermanent(error)) throw error;
       const message = `${error.message}; until then nothing is changed`;
-      return this.#sayWrong(object, { reason: 'NotObserved', message }, signal);
+      return this.#reportBlocker(object, { reason: 'NotObserved', message }, signal);
     }
     const { snapshot, addressOf } = observation;
     const planned = plan(snapshot);
     const refused = await this.#apply(planned, cluster, signal);
     this.#refused.set(key, refused);
-    const obstacles = [...refused, ...(unplaced === undefined ? [] : [unplaced])];
-    const told = sameObstacles(before, obstacles) ? planned : plan({ ...snapshot, obstacles });
+    const blockers = [...refused, ...(placementError === undefined ? [] : [placementError])];
+    const finalPlan = sameBlockers(before, blockers) ? planned : plan({ ...snapshot, blockers });
     // Write the status before removing anything, so that another operator can resume from it.
     try {
-      await this.#options.applier.applyStatus(BROKER_CLUSTER, object, told.status, caches.clusters, {
+      await this.#options.applier.applyStatus(BROKER_CLUSTER, object, finalPlan.status, caches.clusters, {
         signal,
       });
     } catch (error) {
@@ -128,14 +132,14 @@ export class Reconciler {
       const undeclared = new Set([...error.message.matchAll(/\.status\.(\w+)/g)].map(([, field]) => field));
       const known = Object.entries(object.status ?? {}).filter(([field]) => !undeclared.has(field));
       const former = { ...object, status: Object.fromEntries(known) };
-      return this.#sayWrong(former, { reason: 'StatusNotAccepted', message }, signal);
+      return this.#reportBlocker(former, { reason: 'StatusNotAccepted', message }, signal);
     }
-    this.#record(object, told.events);
-    this.#options.told?.(object.status ?? {}, told.status, told.events);
+    this.#record(object, finalPlan.events);
+    this.#options.onStatusWritten?.(object.status ?? {}, finalPlan.status, finalPlan.events);
     if (planned.rotate !== undefined) await this.#rotate(cluster, planned.rotate, snapshot.natsKeys, signal);
     await this.#place(key, planned, snapshot, addressOf, signal);
     await this.#act(key, planned, cluster, addressOf, signal);
-    return { next: 'later', afterMs: told.againMs };
+    return { next: 'later', afterMs: finalPlan.requeueAfterMs };
   }
 
   async #create(secret: Child, signal: AbortSignal): Promise<void> {
@@ -181,7 +185,7 @@ export class Reconciler {
       try {
         await write();
       } catch (error) {
-        if (!isFinal(error)) throw error;
+        if (!isPermanent(error)) throw error;
         refused.push({ reason: 'ApplyFailed', message: `${what}: ${error.message}` });
       }
     };
@@ -215,11 +219,11 @@ export class Reconciler {
     addressOf: (pod: PodView) => PodAddress | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    this.#unplaced.delete(key);
-    const told = Object.values(pods)
+    this.#placementErrors.delete(key);
+    const readyPod = Object.values(pods)
       .flat()
       .find(({ ready }) => ready);
-    const address = told === undefined ? undefined : addressOf(told);
+    const address = readyPod === undefined ? undefined : addressOf(readyPod);
     if (place === undefined || address === undefined) return;
     try {
       const { version } = await this.#options.pods.place(address, place, signal);
@@ -228,7 +232,7 @@ export class Reconciler {
       const { code, message } = toHubError(error);
       // Other errors are retried soon, with the state that is then current.
       if (code !== 'invalid') return;
-      this.#unplaced.set(key, {
+      this.#placementErrors.set(key, {
         reason: 'PlacementRefused',
         message: `the brokers reject the rules of spec.pools: ${message}; change that rule`,
       });
@@ -242,11 +246,14 @@ export class Reconciler {
     addressOf: (pod: PodView) => PodAddress | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    const { pods, answers, logger } = this.#options;
-    const tell = async (pod: PodView, call: (address: PodAddress) => Promise<unknown>): Promise<void> => {
+    const { pods, reports, logger } = this.#options;
+    const callBroker = async (
+      pod: PodView,
+      call: (address: PodAddress) => Promise<unknown>,
+    ): Promise<void> => {
       const address = addressOf(pod);
       if (address === undefined) return;
-      answers.expire(key, pod.uid);
+      reports.expire(key, pod.uid);
       try {
         await call(address);
       } catch (error) {
@@ -257,8 +264,8 @@ export class Reconciler {
         );
       }
     };
-    for (const pod of planned.evacuate) await tell(pod, (address) => pods.drain(address, signal));
-    for (const pod of planned.keep) await tell(pod, (address) => pods.undrain(address, signal));
+    for (const pod of planned.evacuate) await callBroker(pod, (address) => pods.drain(address, signal));
+    for (const pod of planned.keep) await callBroker(pod, (address) => pods.undrain(address, signal));
     for (const { pod, force, reason } of planned.removePods) {
       logger.info({ pod: pod.name, force, reason }, 'deleting a pod');
       await this.#delete(
@@ -302,11 +309,11 @@ export class Reconciler {
   }
 
   /** Reports a blocker that prevents any reconciliation in the status. */
-  async #sayWrong(object: BrokerClusterObject, obstacle: Blocker, signal: AbortSignal): Promise<Result> {
+  async #reportBlocker(object: BrokerClusterObject, blocker: Blocker, signal: AbortSignal): Promise<Result> {
     const { applier, caches, clock } = this.#options;
-    const verdicts = [
-      { type: 'Ready', status: 'False', ...obstacle },
-      { type: 'Degraded', status: 'True', ...obstacle },
+    const conditions = [
+      { type: 'Ready', status: 'False', ...blocker },
+      { type: 'Degraded', status: 'True', ...blocker },
     ] as const;
     const before = object.status ?? {};
     const generation = object.metadata.generation ?? 0;
@@ -314,15 +321,15 @@ export class Reconciler {
       ...before,
       observedGeneration: generation,
       phase: 'Degraded',
-      conditions: [...mergeConditions(before.conditions ?? [], verdicts, generation, clock.now())],
+      conditions: [...mergeConditions(before.conditions ?? [], conditions, generation, clock.now())],
     };
     await applier.applyStatus(BROKER_CLUSTER, object, status, caches.clusters, { signal });
-    return { next: 'later', afterMs: WRONG_MS };
+    return { next: 'later', afterMs: BLOCKED_REQUEUE_MS };
   }
 }
 
-function isFinal(error: unknown): error is KubeError {
-  return error instanceof KubeError && FINAL.has(error.code);
+function isPermanent(error: unknown): error is KubeError {
+  return error instanceof KubeError && PERMANENT_ERRORS.has(error.code);
 }
 
 function textsOf({ data = {} }: SecretObject): Readonly<Record<string, string>> {
@@ -331,6 +338,6 @@ function textsOf({ data = {} }: SecretObject): Readonly<Record<string, string>> 
   );
 }
 
-function sameObstacles(a: readonly Blocker[], b: readonly Blocker[]): boolean {
+function sameBlockers(a: readonly Blocker[], b: readonly Blocker[]): boolean {
   return a.length === b.length && a.every(({ message }, index) => message === b[index]?.message);
 }

@@ -13,7 +13,7 @@ import { isLater } from './store.ts';
 export const APPLIED_ANNOTATION = 'agenthub.io/applied';
 
 /** How many objects' last writes are remembered. Forgetting one costs only a redundant write. */
-const MAX_SETTLED = 4096;
+const MAX_LAST_WRITES = 4096;
 
 /** The cached objects of a kind, usually an {@link Informer}. */
 export interface Cache<T extends KubeObject> {
@@ -44,10 +44,10 @@ export interface Applied {
 /** How often the same change is reverted before it counts as a conflict with another controller. */
 const MAX_REPAIRS = 5;
 /** During such a conflict, the minimum interval between writes. */
-const QUARREL_MS = 60_000;
+const CONFLICT_BACKOFF_MS = 60_000;
 
 /** The result of a write. */
-interface Settled {
+interface LastWrite {
   readonly uid: string | undefined;
   readonly version: string | undefined;
   /** The hash of what was written. */
@@ -73,7 +73,7 @@ export class Applier {
   readonly #kube: Kube;
   readonly #logger: Logger;
   readonly #clock: Clock;
-  readonly #settled = new Map<string, Settled>();
+  readonly #lastWrites = new Map<string, LastWrite>();
 
   constructor(kube: Kube, logger: Logger, clock: Clock) {
     this.#kube = kube;
@@ -94,7 +94,7 @@ export class Applier {
     cache: Cache<T>,
     options: CallOptions = {},
   ): Promise<Applied> {
-    const place = placeOf(type, desired);
+    const objectId = objectIdOf(type, desired);
     const hash = hashOf(desired);
     const live = cache.get(desired.metadata) ?? (await this.#find(type, desired.metadata, options));
     const metadata = {
@@ -103,15 +103,15 @@ export class Applier {
     };
     if (live === undefined) {
       // Without force, so that an object that another client has just created is not overwritten.
-      await this.#write(place, hash, cache, ownedBy, () =>
+      await this.#write(objectId, hash, cache, ownedBy, () =>
         this.#kube.apply(type, { ...desired, metadata }, { ...options, force: false }),
       );
-      this.#logger.info({ object: place }, 'created');
+      this.#logger.info({ object: objectId }, 'created');
       return { outcome: 'created' };
     }
-    refuseForeign(place, desired, live);
+    refuseForeign(objectId, desired, live);
     if (live.metadata.deletionTimestamp !== undefined) return { outcome: 'terminating' };
-    if (this.#isSettled(place, live, hash, ownedBy)) return { outcome: 'unchanged' };
+    if (this.#isUpToDate(objectId, live, hash, ownedBy)) return { outcome: 'unchanged' };
     const field =
       live.metadata.annotations?.[APPLIED_ANNOTATION] === hash
         ? firstFieldLost({ ...desired, metadata }, live)
@@ -119,19 +119,19 @@ export class Applier {
     if (live.metadata.annotations?.[APPLIED_ANNOTATION] === hash && field === undefined) {
       return { outcome: 'unchanged' };
     }
-    const last = this.#settled.get(place);
-    const quarrel = last !== undefined && last.repairs >= MAX_REPAIRS && this.#isRepeated(last, hash, live);
-    if (!quarrel || Math.abs(this.#clock.now() - last.at) >= QUARREL_MS) {
-      await this.#write(place, hash, cache, ownedBy, () =>
+    const last = this.#lastWrites.get(objectId);
+    const contested = last !== undefined && last.repairs >= MAX_REPAIRS && this.#isRepeated(last, hash, live);
+    if (!contested || Math.abs(this.#clock.now() - last.at) >= CONFLICT_BACKOFF_MS) {
+      await this.#write(objectId, hash, cache, ownedBy, () =>
         this.#kube.apply(type, { ...desired, metadata: { ...metadata, ...uidOf(live) } }, options),
       );
     }
-    if (quarrel) throw quarrelAbout(place, field, live);
+    if (contested) throw contestedFieldError(objectId, field, live);
     if (field === undefined) {
-      this.#logger.info({ object: place }, 'changed');
+      this.#logger.info({ object: objectId }, 'changed');
       return { outcome: 'changed' };
     }
-    this.#logger.warn({ object: place, field }, 'reverted a change by another field manager');
+    this.#logger.warn({ object: objectId, field }, 'reverted a change by another field manager');
     return { outcome: 'repaired', field };
   }
 
@@ -147,9 +147,9 @@ export class Applier {
     cache: Cache<T>,
     options: CallOptions = {},
   ): Promise<Applied> {
-    const place = `${placeOf(type, live)}/status`;
+    const objectId = `${objectIdOf(type, live)}/status`;
     const hash = hashOf(status);
-    if (canonical(live.status) === canonical(status) || this.#isSettled(place, live, hash, statusOf)) {
+    if (canonical(live.status) === canonical(status) || this.#isUpToDate(objectId, live, hash, statusOf)) {
       return { outcome: 'unchanged' };
     }
     const { namespace, name } = live.metadata;
@@ -159,7 +159,7 @@ export class Applier {
       metadata: { name, ...(namespace === undefined ? {} : { namespace }), ...uidOf(live) },
       status,
     } as KubeObject as T;
-    await this.#write(place, hash, cache, statusOf, () =>
+    await this.#write(objectId, hash, cache, statusOf, () =>
       this.#kube.apply(type, object, { ...options, subresource: 'status' }),
     );
     return { outcome: 'changed' };
@@ -180,7 +180,7 @@ export class Applier {
   }
 
   async #write<T extends KubeObject>(
-    place: string,
+    objectId: string,
     hash: string,
     cache: Cache<T>,
     resultOf: (object: T) => string,
@@ -188,38 +188,46 @@ export class Applier {
   ): Promise<void> {
     const object = await write();
     const { uid, resourceVersion } = object.metadata;
-    const last = this.#settled.get(place);
+    const last = this.#lastWrites.get(objectId);
     const repairs = last !== undefined && this.#isRepeated(last, hash, object) ? last.repairs + 1 : 0;
     const at = this.#clock.now();
-    this.#settled.delete(place);
-    this.#settled.set(place, { uid, version: resourceVersion, hash, result: resultOf(object), at, repairs });
-    for (const oldest of this.#settled.keys()) {
-      if (this.#settled.size <= MAX_SETTLED) break;
-      this.#settled.delete(oldest);
+    this.#lastWrites.delete(objectId);
+    this.#lastWrites.set(objectId, {
+      uid,
+      version: resourceVersion,
+      hash,
+      result: resultOf(object),
+      at,
+      repairs,
+    });
+    for (const oldest of this.#lastWrites.keys()) {
+      if (this.#lastWrites.size <= MAX_LAST_WRITES) break;
+      this.#lastWrites.delete(oldest);
     }
     cache.observe(object);
   }
 
   /** Whether the same content was recently written to the same object. */
-  #isRepeated(last: Settled, hash: string, { metadata }: KubeObject): boolean {
-    const soon = Math.abs(this.#clock.now() - last.at) < 2 * QUARREL_MS;
+  #isRepeated(last: LastWrite, hash: string, { metadata }: KubeObject): boolean {
+    const soon = Math.abs(this.#clock.now() - last.at) < 2 * CONFLICT_BACKOFF_MS;
     return soon && last.hash === hash && last.uid === metadata.uid;
   }
 
   /** Whether the same content was written, and the object is unchanged since or the cache still lacks the result. */
-  #isSettled<T extends KubeObject>(
-    place: string,
+  #isUpToDate<T extends KubeObject>(
+    objectId: string,
     live: T,
     hash: string,
     resultOf: (object: T) => string,
   ): boolean {
-    const settled = this.#settled.get(place);
-    if (settled === undefined || settled.uid !== live.metadata.uid || settled.hash !== hash) return false;
-    return isLater(settled.version, live.metadata.resourceVersion) || settled.result === resultOf(live);
+    const lastWrite = this.#lastWrites.get(objectId);
+    if (lastWrite === undefined || lastWrite.uid !== live.metadata.uid || lastWrite.hash !== hash)
+      return false;
+    return isLater(lastWrite.version, live.metadata.resourceVersion) || lastWrite.result === resultOf(live);
   }
 }
 
-function placeOf({ plural, apiVersion }: KubeType, { metadata }: KubeObject): string {
+function objectIdOf({ plural, apiVersion }: KubeType, { metadata }: KubeObject): string {
   return `${apiVersion} ${plural} ${keyOf(metadata)}`;
 }
 
@@ -236,7 +244,7 @@ function statusOf(object: KubeObject): string {
   return canonical(object.status);
 }
 
-function refuseForeign(place: string, desired: KubeObject, live: KubeObject): void {
+function refuseForeign(objectId: string, desired: KubeObject, live: KubeObject): void {
   const theirs = controllerOf(live);
   const ours = controllerOf(desired);
   if (theirs?.uid === ours?.uid && theirs !== undefined) return;
@@ -245,18 +253,18 @@ function refuseForeign(place: string, desired: KubeObject, live: KubeObject): vo
     theirs === undefined ? 'was not created by this operator' : `belongs to ${theirs.kind} ${theirs.name}`;
   throw new KubeError(
     'conflict',
-    `${place} already exists and ${whose}: delete or rename one of the two. It is left unchanged`,
+    `${objectId} already exists and ${whose}: delete or rename one of the two. It is left unchanged`,
   );
 }
 
-function quarrelAbout(place: string, field: string | undefined, live: KubeObject): KubeError {
+function contestedFieldError(objectId: string, field: string | undefined, live: KubeObject): KubeError {
   const others = live.metadata.managedFields?.filter(
     ({ manager, subresource }) => manager !== FIELD_MANAGER && subresource !== 'status',
   );
   const last = others?.toSorted((a, b) => (a.time ?? '').localeCompare(b.time ?? '')).at(-1);
   return new KubeError(
     'conflict',
-    `${last?.manager ?? 'another field manager'} keeps reverting ${field ?? 'a field'} of ${place}: stop it from changing that field, ` +
+    `${last?.manager ?? 'another field manager'} keeps reverting ${field ?? 'a field'} of ${objectId}: stop it from changing that field, ` +
       'or set the same value in the BrokerCluster',
   );
 }

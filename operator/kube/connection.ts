@@ -4,8 +4,8 @@ import type { Dispatcher } from 'undici';
 import { Agent } from 'undici';
 import type { Clock } from '../../src/std/clock.ts';
 import type { Logger } from '../../src/std/logger.ts';
-import type { Asked, Status } from './errors.ts';
-import { describeRequest, KubeError, networkError, refusal } from './errors.ts';
+import type { RequestTarget, Status } from './errors.ts';
+import { describeRequest, KubeError, networkError, responseError } from './errors.ts';
 import { FIELD_MANAGER } from './kube.ts';
 
 /** How long a connection pool is reused, and so how long a replaced certificate stays in use. */
@@ -25,7 +25,7 @@ export interface ApiConnectionOptions {
 
 /** A request to the API server. */
 export interface ApiRequest {
-  readonly target: Asked;
+  readonly target: RequestTarget;
   readonly method: HttpMethod;
   readonly path: string;
   /** Parameters that are undefined or empty are omitted. */
@@ -161,7 +161,7 @@ export class ApiConnection {
     context.setDispatcher(this.#pool.dispatcher);
   }
 
-  async #send(target: Asked, context: RequestContext): Promise<ResponseContext> {
+  async #send(target: RequestTarget, context: RequestContext): Promise<ResponseContext> {
     const { clock, onResponse } = this.#options;
     const start = clock.elapsed();
     let response: ResponseContext | undefined;
@@ -173,7 +173,7 @@ export class ApiConnection {
     const { httpStatusCode, headers, body } = response;
     this.#logWarnings(headers['warning']);
     if (httpStatusCode >= 200 && httpStatusCode < 300) return response;
-    throw refusal(target, httpStatusCode, parseStatus(await body.text()), headers['retry-after']);
+    throw responseError(target, httpStatusCode, parseStatus(await body.text()), headers['retry-after']);
   }
 
   /** Logs `Warning` headers, such as those about deprecated kinds. Repeated headers arrive joined by commas. */
@@ -216,7 +216,7 @@ function useHttp1(context: RequestContext): void {
   );
 }
 
-function parseBody(text: string, target: Asked): unknown {
+function parseBody(text: string, target: RequestTarget): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {

@@ -21,7 +21,7 @@ export interface Status {
 }
 
 /** Identifies a request in error messages and metrics. */
-export interface Asked {
+export interface RequestTarget {
   /** `get`, `list`, `watch`, `apply`, … */
   readonly verb: string;
   /** `statefulsets.apps`, `pods/eviction`, or a path. */
@@ -76,12 +76,12 @@ export function isConflict(error: unknown): boolean {
 }
 
 /** Names a request in error messages: `get pods default/a`. */
-export function describeRequest({ verb, resource, key }: Asked): string {
+export function describeRequest({ verb, resource, key }: RequestTarget): string {
   return `${verb} ${resource} ${key}`.trimEnd();
 }
 
 /** Wraps a connection failure, after which it is unknown whether the request took effect. Keeps a KubeError as it is. */
-export function networkError(error: unknown, target: Asked): KubeError {
+export function networkError(error: unknown, target: RequestTarget): KubeError {
   if (error instanceof KubeError) return error;
   // The message of `fetch` is only "fetch failed", and that of an AggregateError is empty.
   const { message, code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
@@ -93,17 +93,22 @@ export function networkError(error: unknown, target: Asked): KubeError {
 }
 
 /** Prefix of the message with which server-side apply rejects unknown fields, under HTTP 500. */
-const MISTYPED = 'failed to create typed patch object';
+const INVALID_APPLY_PREFIX = 'failed to create typed patch object';
 
 /** Part of the HTTP 500 message about a failing admission webhook. */
-const UNDECIDED = 'failed calling webhook';
+const WEBHOOK_FAILURE = 'failed calling webhook';
 
 /** Classifies an HTTP error response. `retryAfter` is the value of that header, if any. */
-export function refusal(asked: Asked, http: number, status: Status, retryAfter?: string): KubeError {
+export function responseError(
+  target: RequestTarget,
+  http: number,
+  status: Status,
+  retryAfter?: string,
+): KubeError {
   const seconds = Number(retryAfter ?? status.details?.retryAfterSeconds ?? Number.NaN);
   const causes = status.details?.causes ?? [];
-  const what = asked.key === '' ? asked.resource : `${asked.resource} ${asked.key}`;
-  const said = status.message ?? `HTTP ${http}`;
+  const subject = target.key === '' ? target.resource : `${target.resource} ${target.key}`;
+  const serverMessage = status.message ?? `HTTP ${http}`;
   const details = {
     status: http,
     reason: status.reason ?? '',
@@ -111,44 +116,47 @@ export function refusal(asked: Asked, http: number, status: Status, retryAfter?:
     retryAfterMs: Number.isFinite(seconds) && seconds >= 0 ? seconds * 1000 : undefined,
   };
   const fail = (code: ErrorCode, message: string): KubeError => new KubeError(code, message, details);
-  if (said.includes(UNDECIDED)) {
-    const message = `can't ${asked.verb} ${what} because an admission webhook does not respond: ${said}. Fix the webhook, or remove its configuration`;
+  if (serverMessage.includes(WEBHOOK_FAILURE)) {
+    const message = `can't ${target.verb} ${subject} because an admission webhook does not respond: ${serverMessage}. Fix the webhook, or remove its configuration`;
     return fail('precondition', message);
   }
-  switch (said.startsWith(MISTYPED) ? 422 : http) {
+  switch (serverMessage.startsWith(INVALID_APPLY_PREFIX) ? 422 : http) {
     case 400:
     case 413:
     case 415:
-      return fail('invalid', `the API server refused to ${asked.verb} ${what}: ${said}`);
+      return fail('invalid', `the API server refused to ${target.verb} ${subject}: ${serverMessage}`);
     case 401:
       return fail(
         'unauthenticated',
-        `authentication with the API server failed (${asked.verb} ${what}): check the service account token or kubeconfig`,
+        `authentication with the API server failed (${target.verb} ${subject}): check the service account token or kubeconfig`,
       );
     case 403:
       return fail(
         'permission',
-        `not allowed to ${asked.verb} ${what}: ${said}. Grant the verb in the operator's Role or ClusterRole, unless a quota or admission policy refused it`,
+        `not allowed to ${target.verb} ${subject}: ${serverMessage}. Grant the verb in the operator's Role or ClusterRole, unless a quota or admission policy refused it`,
       );
     case 404:
-      return fail('not_found', `${what} does not exist: ${said}`);
+      return fail('not_found', `${subject} does not exist: ${serverMessage}`);
     case 405:
     case 406:
     case 501:
-      return fail('unimplemented', `the API server can't ${asked.verb} ${what}: ${said}`);
+      return fail('unimplemented', `the API server can't ${target.verb} ${subject}: ${serverMessage}`);
     case 409:
-      return fail('conflict', `can't ${asked.verb} ${what}: ${said}`);
+      return fail('conflict', `can't ${target.verb} ${subject}: ${serverMessage}`);
     case 410:
-      return fail('aborted', `the version of ${what} has expired, list again: ${said}`);
+      return fail('aborted', `the version of ${subject} has expired, list again: ${serverMessage}`);
     case 422:
-      return fail('invalid', `the API server refused to ${asked.verb} ${what}: ${said}`);
+      return fail('invalid', `the API server refused to ${target.verb} ${subject}: ${serverMessage}`);
     case 504:
-      return fail('deadline', `the API server took too long to ${asked.verb} ${what}: ${said}`);
+      return fail('deadline', `the API server took too long to ${target.verb} ${subject}: ${serverMessage}`);
     case 429:
-      return fail('unavailable', `the API server throttled the request to ${asked.verb} ${what}: ${said}`);
+      return fail(
+        'unavailable',
+        `the API server throttled the request to ${target.verb} ${subject}: ${serverMessage}`,
+      );
     default:
       return http < 500
-        ? fail('precondition', `the API server refused to ${asked.verb} ${what}: ${said}`)
-        : fail('unavailable', `the API server failed to ${asked.verb} ${what}: ${said}`);
+        ? fail('precondition', `the API server refused to ${target.verb} ${subject}: ${serverMessage}`)
+        : fail('unavailable', `the API server failed to ${target.verb} ${subject}: ${serverMessage}`);
   }
 }

@@ -51,7 +51,7 @@ const EVENT: KubeType<Event> = {
 /** A repetition within this time is counted in the existing Event. */
 const SERIES_MS = 600_000;
 /** Interval at which the counts of repetitions are written. */
-const SWEEP_MS = 15_000;
+const FLUSH_INTERVAL_MS = 15_000;
 /** Token bucket per object: a burst of this many Events, then one every {@link REFILL_MS}. */
 const BURST = 25;
 const REFILL_MS = 60_000;
@@ -64,7 +64,7 @@ const MAX_NOTE_BYTES = 1024;
 
 /** A note with its repetitions, which are one Event. */
 interface Series {
-  readonly about: KubeObject;
+  readonly regarding: KubeObject;
   readonly note: EventNote;
   readonly name: string;
   readonly firstAt: number;
@@ -87,7 +87,7 @@ export class EventRecorder {
   readonly #pending = new Set<Series>();
   /** Series with repetitions that are not written yet. */
   readonly #repeated = new Set<Series>();
-  #sweep: Timer | undefined;
+  #flushTimer: Timer | undefined;
   /** Serializes writes, so that a count is never written before its Event exists. */
   #writing = Promise.resolve();
   #stopped = false;
@@ -97,26 +97,26 @@ export class EventRecorder {
   }
 
   /** Reports an event about `about`, which must exist in the API server. */
-  record(about: KubeObject, note: EventNote): void {
+  record(regarding: KubeObject, note: EventNote): void {
     if (this.#stopped) return;
     const { clock, random, logger } = this.#options;
     const now = clock.now();
-    const uid = about.metadata.uid ?? '';
+    const uid = regarding.metadata.uid ?? '';
     const key = [uid, note.type, note.reason, note.action, note.note].join('\0');
     const known = this.#known.get(key);
     if (known !== undefined && now - known.lastAt < SERIES_MS) {
       known.lastAt = now;
       known.count++;
       this.#repeated.add(known);
-      this.#sweep ??= clock.after(SWEEP_MS, () => this.#writeRepeated());
+      this.#flushTimer ??= clock.after(FLUSH_INTERVAL_MS, () => this.#writeRepeated());
       return;
     }
     if (!this.#allows(uid, now) || this.#pending.size >= MAX_PENDING) {
-      logger.debug({ object: about.metadata.name, ...note }, 'rate limit exceeded; dropping an event');
+      logger.debug({ object: regarding.metadata.name, ...note }, 'rate limit exceeded; dropping an event');
       return;
     }
-    const name = `${about.metadata.name.slice(0, 230)}.${random.token(8)}`;
-    const series = { about, note, name, firstAt: now, lastAt: now, count: 1, written: 0 };
+    const name = `${regarding.metadata.name.slice(0, 230)}.${random.token(8)}`;
+    const series = { regarding, note, name, firstAt: now, lastAt: now, count: 1, written: 0 };
     remember(this.#known, key, series);
     this.#enqueue(series);
   }
@@ -129,8 +129,8 @@ export class EventRecorder {
   }
 
   #writeRepeated(): void {
-    this.#sweep?.cancel();
-    this.#sweep = undefined;
+    this.#flushTimer?.cancel();
+    this.#flushTimer = undefined;
     for (const series of this.#repeated) this.#enqueue(series);
     this.#repeated.clear();
   }
@@ -149,9 +149,9 @@ export class EventRecorder {
       else if (series.written < count) await this.#count(series);
       series.written = count;
     } catch (error) {
-      const { note, about } = series;
+      const { note, regarding } = series;
       this.#options.logger.debug(
-        { object: about.metadata.name, ...note, error: (error as Error).message },
+        { object: regarding.metadata.name, ...note, error: (error as Error).message },
         'failed to write an event',
       );
     }
@@ -159,21 +159,21 @@ export class EventRecorder {
 
   async #create(series: Series): Promise<void> {
     const { kube, controller, instance } = this.#options;
-    const { about, note, name, firstAt } = series;
-    const { namespace, uid, resourceVersion } = about.metadata;
+    const { regarding, note, name, firstAt } = series;
+    const { namespace, uid, resourceVersion } = regarding.metadata;
     await kube.create(EVENT, {
       apiVersion: EVENT.apiVersion,
       kind: EVENT.kind,
-      metadata: { name, namespace: namespaceOf(about) },
+      metadata: { name, namespace: namespaceOf(regarding) },
       ...note,
-      note: shorten(note.note),
+      note: truncate(note.note),
       eventTime: microTime(firstAt),
       reportingController: controller,
       reportingInstance: instance.slice(0, 128),
       regarding: {
-        apiVersion: about.apiVersion,
-        kind: about.kind,
-        name: about.metadata.name,
+        apiVersion: regarding.apiVersion,
+        kind: regarding.kind,
+        name: regarding.metadata.name,
         namespace,
         uid,
         resourceVersion,
@@ -183,7 +183,7 @@ export class EventRecorder {
   }
 
   async #count(series: Series): Promise<void> {
-    const at = { namespace: namespaceOf(series.about), name: series.name };
+    const at = { namespace: namespaceOf(series.regarding), name: series.name };
     try {
       await this.#options.kube.patch(EVENT, at, { series: seriesOf(series) });
     } catch (error) {
@@ -212,7 +212,7 @@ function namespaceOf({ metadata }: KubeObject): string {
   return metadata.namespace ?? 'default';
 }
 
-function shorten(note: string): string {
+function truncate(note: string): string {
   if (Buffer.byteLength(note) <= MAX_NOTE_BYTES) return note;
   // Truncation may split a character; its remaining bytes are removed.
   const cut = Buffer.from(note)

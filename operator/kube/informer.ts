@@ -1,7 +1,7 @@
 import type { KubeObject, ObjectName } from '../api/object.ts';
 import { keyOf } from '../api/object.ts';
 import type { KubeError } from './errors.ts';
-import type { Reflection, ReflectorOptions } from './reflector.ts';
+import type { ReflectorListener, ReflectorOptions } from './reflector.ts';
 import { Reflector } from './reflector.ts';
 import type { IndexOf } from './store.ts';
 import { byOwner, isLater, Store } from './store.ts';
@@ -15,7 +15,7 @@ export interface InformerHandler<T extends KubeObject> {
 }
 
 /** Options of an {@link Informer}. */
-export interface InformerOptions<T extends KubeObject> extends Omit<ReflectorOptions<T>, 'into'> {
+export interface InformerOptions<T extends KubeObject> extends Omit<ReflectorOptions<T>, 'listener'> {
   /** Additional indexes. The index `owner`, by the UID of an owner, always exists. */
   readonly indexes?: Readonly<Record<string, IndexOf<T>>>;
 }
@@ -36,12 +36,12 @@ export class Informer<T extends KubeObject> {
   constructor(options: InformerOptions<T>) {
     this.#options = options;
     this.#store = new Store<T>({ owner: byOwner, ...options.indexes });
-    const into: Reflection<T> = {
+    const listener: ReflectorListener<T> = {
       replaced: (objects, version, regressed) => this.#replace(objects, version, regressed),
       changed: (object) => this.#change(object),
       deleted: (object) => this.#remove(object),
     };
-    this.#reflector = new Reflector({ ...options, into });
+    this.#reflector = new Reflector({ ...options, listener });
   }
 
   start(): void {
@@ -50,7 +50,7 @@ export class Informer<T extends KubeObject> {
 
   stop(): void {
     this.#reflector.stop();
-    this.#release();
+    this.#resolveWaiters();
   }
 
   /** Whether the first list is complete. Before that, a missing object may exist. */
@@ -109,7 +109,7 @@ export class Informer<T extends KubeObject> {
     const before = this.#store.get(keyOf(object.metadata));
     if (before === undefined) this.#add(object);
     else if (isOlder(object, before)) return;
-    else if (before.metadata.uid !== object.metadata.uid) this.#exchange(object, before);
+    else if (before.metadata.uid !== object.metadata.uid) this.#recreate(object, before);
     else this.#update(object, before);
   }
 
@@ -120,7 +120,7 @@ export class Informer<T extends KubeObject> {
     // A newer object with the same name has been stored since.
     if (before.metadata.uid !== object.metadata.uid && isOlder(object, before)) return;
     this.#store.delete(key);
-    this.#tell((handler) => handler.deleted?.(object));
+    this.#notify((handler) => handler.deleted?.(object));
   }
 
   #replace(objects: readonly T[], version: string, regressed: boolean): void {
@@ -130,19 +130,19 @@ export class Informer<T extends KubeObject> {
       // The object was created after the list's snapshot.
       if (!regressed && isLater(before.metadata.resourceVersion, version)) continue;
       this.#store.delete(keyOf(before.metadata));
-      this.#tell((handler) => handler.deleted?.(before));
+      this.#notify((handler) => handler.deleted?.(before));
     }
     for (const object of objects) {
       const before = this.#store.get(keyOf(object.metadata));
       if (!regressed || before === undefined) this.#change(object);
-      else if (before.metadata.uid !== object.metadata.uid) this.#exchange(object, before);
+      else if (before.metadata.uid !== object.metadata.uid) this.#recreate(object, before);
       else if (before.metadata.resourceVersion !== object.metadata.resourceVersion)
         this.#update(object, before);
     }
-    this.#release();
+    this.#resolveWaiters();
   }
 
-  #release(): void {
+  #resolveWaiters(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const resolve of waiting) resolve();
@@ -150,23 +150,23 @@ export class Informer<T extends KubeObject> {
 
   #add(object: T): void {
     this.#store.set(object);
-    this.#tell((handler) => handler.added?.(object));
+    this.#notify((handler) => handler.added?.(object));
   }
 
   #update(object: T, before: T): void {
     this.#store.set(object);
-    this.#tell((handler) => handler.updated?.(object, before));
+    this.#notify((handler) => handler.updated?.(object, before));
   }
 
   /** Replaces an object by another one with the same name. */
-  #exchange(object: T, before: T): void {
+  #recreate(object: T, before: T): void {
     this.#store.delete(keyOf(before.metadata));
-    this.#tell((handler) => handler.deleted?.(before));
+    this.#notify((handler) => handler.deleted?.(before));
     this.#add(object);
   }
 
-  #tell(tell: (handler: InformerHandler<T>) => void): void {
-    for (const handler of this.#handlers) this.#call(() => tell(handler));
+  #notify(notify: (handler: InformerHandler<T>) => void): void {
+    for (const handler of this.#handlers) this.#call(() => notify(handler));
   }
 
   #call(call: () => void): void {

@@ -100,7 +100,7 @@ export class Elector {
     this.#seenTimer?.cancel();
     this.#calls.abort();
     await this.#running;
-    if (led) this.#tellLost();
+    if (led) this.#notifyLost();
     await this.#ended;
     if (led) await this.#release();
   }
@@ -110,7 +110,7 @@ export class Elector {
   }
 
   #attempt(): void {
-    this.#running = this.#try().then(() => {
+    this.#running = this.#tryAcquireOrRenew().then(() => {
       if (this.#stopped()) return;
       const { clock, random } = this.#options;
       // Candidates add jitter; a leader renews at a fixed interval.
@@ -119,11 +119,11 @@ export class Elector {
     });
   }
 
-  async #try(): Promise<void> {
+  async #tryAcquireOrRenew(): Promise<void> {
     const { clock, logger } = this.#options;
     // The machine may have been suspended.
     if (this.leading && clock.now() >= this.#endsAt) this.#lose('the process was suspended');
-    const begun = clock.now();
+    const startedAt = clock.now();
     try {
       const won = await this.#acquire();
       if (this.#stopped()) return;
@@ -131,7 +131,7 @@ export class Elector {
       else {
         // The work of the previous term must stop first.
         if (!this.leading) await this.#ended;
-        if (!this.#stopped()) this.#hold(begun);
+        if (!this.#stopped()) this.#hold(startedAt);
       }
     } catch (error) {
       if (this.#stopped()) return;
@@ -148,7 +148,7 @@ export class Elector {
     // An uninterrupted leader knows the lease's state; other candidates must read it first.
     let known = this.leading && this.#seen?.spec?.holderIdentity === identity;
     for (let tries = 1; ; tries++) {
-      if (!known) await this.#look();
+      if (!known) await this.#readLease();
       if (!this.#mayHold()) return false;
       const seen = this.#seen;
       const spec = this.#claim(seen?.spec);
@@ -156,14 +156,14 @@ export class Elector {
         const { apiVersion, kind } = LEASE;
         const written =
           seen === undefined
-            ? await kube.create(LEASE, { apiVersion, kind, metadata: lease, spec }, this.#limits())
+            ? await kube.create(LEASE, { apiVersion, kind, metadata: lease, spec }, this.#callOptions())
             : await kube.patch(
                 LEASE,
                 lease,
                 { metadata: { resourceVersion: seen.metadata.resourceVersion }, spec },
-                this.#limits(),
+                this.#callOptions(),
               );
-        this.#see(written);
+        this.#observeLease(written);
         return true;
       } catch (error) {
         // Another candidate was faster, or the previous write succeeded but its response was lost.
@@ -192,18 +192,18 @@ export class Elector {
     };
   }
 
-  async #look(): Promise<void> {
+  async #readLease(): Promise<void> {
     const { kube, lease } = this.#options;
     try {
-      this.#see(await kube.get(LEASE, lease, this.#limits()));
+      this.#observeLease(await kube.get(LEASE, lease, this.#callOptions()));
     } catch (error) {
       if (!isNotFound(error)) throw error;
-      this.#see(undefined);
+      this.#observeLease(undefined);
     }
   }
 
   /** Stores the state of the lease. Any change restarts its expiry timer. */
-  #see(lease: Lease | undefined): void {
+  #observeLease(lease: Lease | undefined): void {
     const { clock, logger } = this.#options;
     const before = this.#seen?.metadata;
     this.#seen = lease;
@@ -221,10 +221,10 @@ export class Elector {
   }
 
   /** Starts or extends leadership, counting from before the request was sent. */
-  #hold(begun: number): void {
+  #hold(startedAt: number): void {
     const { clock } = this.#options;
     this.#end?.cancel();
-    this.#endsAt = begun + this.#renewWithinMs;
+    this.#endsAt = startedAt + this.#renewWithinMs;
     const leftMs = Math.min(this.#endsAt - clock.now(), this.#renewWithinMs);
     if (leftMs <= 0) return this.#lose(`a renewal took ${this.#renewWithinMs} ms`);
     this.#end = clock.after(leftMs, () => this.#lose(`no renewal within ${this.#renewWithinMs} ms`));
@@ -238,10 +238,10 @@ export class Elector {
     this.#state = 'waiting';
     this.#end?.cancel();
     this.#options.logger.error({ reason }, 'lost leadership');
-    this.#tellLost();
+    this.#notifyLost();
   }
 
-  #tellLost(): void {
+  #notifyLost(): void {
     const { logger } = this.#options;
     this.#ended = (async () => this.#options.lost())().catch((error: unknown) => {
       logger.error({ error }, 'failed to stop the work of the leader');
@@ -266,7 +266,7 @@ export class Elector {
     }
   }
 
-  #limits(): { readonly signal: AbortSignal; readonly timeoutMs: number } {
+  #callOptions(): { readonly signal: AbortSignal; readonly timeoutMs: number } {
     return { signal: this.#calls.signal, timeoutMs: Math.max(1000, this.#renewWithinMs / 2) };
   }
 }

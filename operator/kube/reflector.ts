@@ -8,7 +8,7 @@ import type { Kube, KubeType, Selection, Watch } from './kube.ts';
 import { isLater } from './store.ts';
 
 /** Receives the changes that a reflector observes. No callback may throw. */
-export interface Reflection<T extends KubeObject> {
+export interface ReflectorListener<T extends KubeObject> {
   /**
    * All objects at `resourceVersion`; any others had been deleted by then. `regressed` means that the server was
    * restored from a backup, so its versions can't be compared with earlier ones.
@@ -28,7 +28,7 @@ export interface ReflectorOptions<T extends KubeObject> {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly into: Reflection<T>;
+  readonly listener: ReflectorListener<T>;
   /** Called after every failure. The reflector then retries, unless it is stopped. */
   readonly failed?: (error: KubeError) => void;
   /** Maximum number of objects per list page. Default: 500. */
@@ -45,11 +45,11 @@ export interface ReflectorOptions<T extends KubeObject> {
 interface Watching {
   readonly kind: 'watching';
   watch: Watch | undefined;
-  silence: Timer;
+  silenceTimer: Timer;
   /** When the server accepted the watch, by `Clock.elapsed`; undefined until then. */
   openedAt: number | undefined;
-  heard: boolean;
-  heardLately: boolean;
+  active: boolean;
+  recentlyActive: boolean;
 }
 
 type State =
@@ -115,7 +115,7 @@ export class Reflector<T extends KubeObject> {
   }
 
   start(): void {
-    if (this.#state.kind === 'stopped') this.#proceed();
+    if (this.#state.kind === 'stopped') this.#listOrWatch();
   }
 
   stop(): void {
@@ -123,13 +123,13 @@ export class Reflector<T extends KubeObject> {
     this.#state = { kind: 'stopped' };
   }
 
-  #proceed(): void {
+  #listOrWatch(): void {
     if (this.#version === undefined) void this.#list();
     else this.#watch(this.#version);
   }
 
   async #list(): Promise<void> {
-    const { kube, type, selection, pageSize = 500, into, logger } = this.#options;
+    const { kube, type, selection, pageSize = 500, listener, logger } = this.#options;
     const state: State = { kind: 'listing', stop: new AbortController() };
     this.#enter(state);
     const objects: T[] = [];
@@ -176,7 +176,7 @@ export class Reflector<T extends KubeObject> {
     this.#newest = version;
     this.#failure = undefined;
     try {
-      into.replaced(objects, version, stale);
+      listener.replaced(objects, version, stale);
     } catch (error) {
       this.#version = undefined;
       this.#retry(error);
@@ -188,20 +188,20 @@ export class Reflector<T extends KubeObject> {
   }
 
   #watch(version: string): void {
-    const { kube, type, selection, clock, random, into } = this.#options;
+    const { kube, type, selection, clock, random, listener } = this.#options;
     const state: Watching = {
       kind: 'watching',
       watch: undefined,
-      silence: this.#listen(),
+      silenceTimer: this.#startSilenceTimer(),
       openedAt: undefined,
-      heard: false,
-      heardLately: false,
+      active: false,
+      recentlyActive: false,
     };
     this.#enter(state);
-    const hear = (object: T, tell: () => void): void => {
+    const onEvent = (object: T, notify: () => void): void => {
       if (this.#state !== state) return;
-      this.#hear(object.metadata.resourceVersion);
-      tell();
+      this.#onEvent(object.metadata.resourceVersion);
+      notify();
     };
     state.watch = kube.watch(
       type,
@@ -216,11 +216,11 @@ export class Reflector<T extends KubeObject> {
           state.openedAt = clock.elapsed();
           this.#failure = undefined;
         },
-        added: (object) => hear(object, () => into.changed(object)),
-        modified: (object) => hear(object, () => into.changed(object)),
-        deleted: (object) => hear(object, () => into.deleted(object)),
+        added: (object) => onEvent(object, () => listener.changed(object)),
+        modified: (object) => onEvent(object, () => listener.changed(object)),
+        deleted: (object) => onEvent(object, () => listener.deleted(object)),
         bookmark: (resourceVersion) => {
-          if (this.#state === state) this.#hear(resourceVersion);
+          if (this.#state === state) this.#onEvent(resourceVersion);
         },
         ended: (error) => {
           if (this.#state === state) this.#ended(state, error);
@@ -230,10 +230,10 @@ export class Reflector<T extends KubeObject> {
   }
 
   /** Records that the watch is alive, and has reported all changes up to this version. */
-  #hear(version: string | undefined): void {
+  #onEvent(version: string | undefined): void {
     if (this.#state.kind !== 'watching') return;
-    this.#state.heard = true;
-    this.#state.heardLately = true;
+    this.#state.active = true;
+    this.#state.recentlyActive = true;
     this.#attempts = 0;
     this.#silentWatches = 0;
     if (version === undefined || version === '') return;
@@ -241,42 +241,42 @@ export class Reflector<T extends KubeObject> {
     this.#newest = version;
   }
 
-  #ended({ heard, openedAt }: Watching, error: Error | undefined): void {
+  #ended({ active, openedAt }: Watching, error: Error | undefined): void {
     const healthy = openedAt !== undefined && this.#options.clock.elapsed() - openedAt >= HEALTHY_WATCH_MS;
     if (healthy) this.#attempts = 0;
     if (isExpired(error)) {
       this.#version = undefined;
       // Relist immediately the first time, as the server requires. Repeated expiries count as failures.
-      if (this.#attempts++ === 0) this.#proceed();
+      if (this.#attempts++ === 0) this.#listOrWatch();
       else this.#retry(error);
     } else if (healthy && (error === undefined || isDisconnect(error))) {
       // Load balancers close idle connections. If the server is down, the next watch fails.
-      if (!heard) this.#doubt();
-      this.#proceed();
+      if (!active) this.#countSilentWatch();
+      this.#listOrWatch();
     } else if (error !== undefined) {
-      if (error instanceof KubeError && error.code === 'deadline') this.#doubt();
+      if (error instanceof KubeError && error.code === 'deadline') this.#countSilentWatch();
       this.#retry(error);
-    } else if (heard) this.#proceed();
+    } else if (active) this.#listOrWatch();
     else this.#retry(new KubeError('unavailable', 'the API server ended a watch before sending any event'));
   }
 
   /** Starts the timer that detects a dead watch. */
-  #listen(): Timer {
+  #startSilenceTimer(): Timer {
     return this.#options.clock.after(this.#silenceMs, () => {
       const state = this.#state;
       if (state.kind !== 'watching') return;
-      if (state.heardLately) {
-        state.heardLately = false;
-        state.silence = this.#listen();
+      if (state.recentlyActive) {
+        state.recentlyActive = false;
+        state.silenceTimer = this.#startSilenceTimer();
         return;
       }
-      this.#doubt();
+      this.#countSilentWatch();
       if (state.openedAt === undefined) {
         this.#retry(new KubeError('deadline', `a watch was not accepted within ${this.#silenceMs} ms`));
         return;
       }
       this.#attempts = 0;
-      this.#proceed();
+      this.#listOrWatch();
     });
   }
 
@@ -284,7 +284,7 @@ export class Reflector<T extends KubeObject> {
    * Forces a relist after repeated silence: a server restored from a backup has not reached the watched version yet,
    * and sends no events.
    */
-  #doubt(): void {
+  #countSilentWatch(): void {
     if (++this.#silentWatches >= MAX_SILENT_WATCHES) this.#version = undefined;
   }
 
@@ -294,13 +294,13 @@ export class Reflector<T extends KubeObject> {
       error instanceof KubeError ? error : new KubeError('internal', String(error), { cause: error });
     this.#failure = failure;
     const attempt = ++this.#attempts;
-    const told = Math.min(failure.retryAfterMs ?? 0, MAX_RETRY_AFTER_MS);
-    const delayMs = Math.max(told, backoff(attempt, options, random.float()));
+    const retryAfterMs = Math.min(failure.retryAfterMs ?? 0, MAX_RETRY_AFTER_MS);
+    const delayMs = Math.max(retryAfterMs, backoff(attempt, options, random.float()));
     logger.warn(
       { kind: type.kind, attempt, delayMs: Math.round(delayMs), error: failure.message },
       'list or watch failed; retrying',
     );
-    this.#enter({ kind: 'waiting', timer: clock.after(delayMs, () => this.#proceed()) });
+    this.#enter({ kind: 'waiting', timer: clock.after(delayMs, () => this.#listOrWatch()) });
     this.#options.failed?.(failure);
   }
 
@@ -316,7 +316,7 @@ export class Reflector<T extends KubeObject> {
         state.stop.abort();
         break;
       case 'watching':
-        state.silence.cancel();
+        state.silenceTimer.cancel();
         state.watch?.close();
         break;
       case 'waiting':

@@ -1,6 +1,6 @@
 import type { KubeObject } from '../api/object.ts';
-import type { Asked, Status } from './errors.ts';
-import { KubeError, networkError, refusal } from './errors.ts';
+import type { RequestTarget, Status } from './errors.ts';
+import { KubeError, networkError, responseError } from './errors.ts';
 import type { Watch, WatchHandler } from './kube.ts';
 
 interface WatchEvent<T> {
@@ -11,7 +11,7 @@ interface WatchEvent<T> {
 /** Opens a watch, and passes its newline-delimited JSON events to the handler. */
 export class WatchStream<T extends KubeObject> implements Watch {
   readonly #handler: WatchHandler<T>;
-  readonly #target: Asked;
+  readonly #target: RequestTarget;
   readonly #abort = new AbortController();
   /** The start of a line whose end has not arrived yet. */
   #partialLine = '';
@@ -19,7 +19,7 @@ export class WatchStream<T extends KubeObject> implements Watch {
   constructor(
     open: (signal: AbortSignal) => Promise<ReadableStream<Uint8Array>>,
     handler: WatchHandler<T>,
-    target: Asked,
+    target: RequestTarget,
   ) {
     this.#handler = handler;
     this.#target = target;
@@ -72,7 +72,7 @@ export class WatchStream<T extends KubeObject> implements Watch {
         return this.#handler.bookmark(object.metadata.resourceVersion ?? '');
       case 'ERROR': {
         const status = object as unknown as Status;
-        return this.#end(refusal(this.#target, status.code ?? 500, status));
+        return this.#end(responseError(this.#target, status.code ?? 500, status));
       }
       default: // An event type of a newer Kubernetes. The types above report every change.
     }

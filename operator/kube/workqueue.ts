@@ -26,7 +26,7 @@ const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 300_000 };
 export class WorkQueue {
   readonly #backoff: BackoffOptions;
   readonly #random: Random;
-  readonly #told: WorkQueueOptions['taken'];
+  readonly #onTaken: WorkQueueOptions['taken'];
   /** Ready keys in order, with the time at which each became ready. */
   readonly #ready = new Map<string, number>();
   /** Waiting keys, with their due times. As there are only a few hundred, they are not sorted. */
@@ -35,13 +35,13 @@ export class WorkQueue {
   readonly #taken = new Map<string, number>();
   readonly #attempts = new Map<string, number>();
   /** Internal time is monotonic: its offset from the caller's clock, and its latest value. */
-  #ahead = 0;
+  #clockOffset = 0;
   #latest = -Infinity;
 
   constructor({ backoff: options = BACKOFF, random, taken }: WorkQueueOptions) {
     this.#backoff = options;
     this.#random = random;
-    this.#told = taken;
+    this.#onTaken = taken;
   }
 
   /** Number of ready keys. */
@@ -88,11 +88,11 @@ export class WorkQueue {
   /** Takes the next key to work on, if any. It stays taken until {@link done}. */
   take(now: number): string | undefined {
     const at = this.#timeAt(now);
-    this.#wake(at);
+    this.#promoteDue(at);
     for (const [key, since] of this.#ready) {
       this.#ready.delete(key);
       this.#taken.set(key, Infinity);
-      this.#told?.(at - since);
+      this.#onTaken?.(at - since);
       return key;
     }
     return undefined;
@@ -116,8 +116,8 @@ export class WorkQueue {
   }
 
   #timeAt(now: number): number {
-    this.#ahead = Math.max(this.#ahead, this.#latest - now);
-    this.#latest = now + this.#ahead;
+    this.#clockOffset = Math.max(this.#clockOffset, this.#latest - now);
+    this.#latest = now + this.#clockOffset;
     return this.#latest;
   }
 
@@ -130,7 +130,7 @@ export class WorkQueue {
     } else if (due < before) this.#waiting.set(key, due);
   }
 
-  #wake(now: number): void {
+  #promoteDue(now: number): void {
     const due = [...this.#waiting].filter(([, at]) => at <= now).sort(([, a], [, b]) => a - b);
     for (const [key, at] of due) {
       this.#waiting.delete(key);

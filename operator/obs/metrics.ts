@@ -26,8 +26,8 @@ export class OperatorMetrics {
   readonly #clock: Clock;
   readonly #state: () => OperatorState;
   readonly #reconciles = this.#counter('reconciles');
-  readonly #took = this.#histogram('reconcileSeconds', SECONDS);
-  readonly #waited = this.#histogram('queueSeconds', SECONDS);
+  readonly #reconcileSeconds = this.#histogram('reconcileSeconds', SECONDS);
+  readonly #queueSeconds = this.#histogram('queueSeconds', SECONDS);
   readonly #calls = this.#counter('apiCalls');
   readonly #callSeconds = this.#histogram('apiSeconds', SECONDS);
   readonly #decisions = this.#counter('decisions');
@@ -64,11 +64,11 @@ export class OperatorMetrics {
 
   reconciled(outcome: string, tookMs: number): void {
     this.#reconciles.inc({ result: outcome });
-    this.#took.observe(tookMs / 1000);
+    this.#reconcileSeconds.observe(tookMs / 1000);
   }
 
   waited(ms: number): void {
-    this.#waited.observe(ms / 1000);
+    this.#queueSeconds.observe(ms / 1000);
   }
 
   /** Records a request to the API server. */
@@ -89,24 +89,24 @@ export class OperatorMetrics {
     }
   }
 
-  #about(key: Key) {
+  #optionsOf(key: Key) {
     const { name, help, labels } = OPERATOR_METRICS[key];
     return { name, help, labelNames: [...labels] as string[], registers: [this.registry] };
   }
 
   #counter(key: Key): Counter {
-    return new Counter(this.#about(key));
+    return new Counter(this.#optionsOf(key));
   }
 
   #histogram(key: Key, buckets: readonly number[]): Histogram {
-    return new Histogram({ ...this.#about(key), buckets: [...buckets] });
+    return new Histogram({ ...this.#optionsOf(key), buckets: [...buckets] });
   }
 
   /** A gauge whose series are replaced at each scrape, so that those of deleted clusters disappear. */
   #gauge(key: Key, read: (state: OperatorState, set: (labels: Labels, value: number) => void) => void): void {
     const state = this.#state;
     new Gauge({
-      ...this.#about(key),
+      ...this.#optionsOf(key),
       collect() {
         this.reset();
         read(state(), (labels, value) => this.set(labels, value));

@@ -3,7 +3,7 @@ import type { Server } from 'node:http';
 import { HubError } from '../../src/std/errors.ts';
 
 /** What the operator serves over HTTP. */
-export interface OperatorPages {
+export interface OperatorEndpoints {
   /** Whether the informer caches have synced. */
   readonly ready: () => boolean;
   readonly metrics: { readonly contentType: string; metrics(): Promise<string> };
@@ -15,27 +15,27 @@ export interface OperatorPages {
  * @throws HubError `conflict` if it can't listen on the port.
  */
 export function serveHttp(
-  { ready, metrics }: OperatorPages,
+  { ready, metrics }: OperatorEndpoints,
   { host, port }: { readonly host: string; readonly port: number },
 ): Promise<{ readonly server: Server; readonly port: number }> {
   const server = createServer((request, response) => {
-    const answer = (status: number, body: string, type = 'text/plain; charset=utf-8'): void => {
+    const respond = (status: number, body: string, type = 'text/plain; charset=utf-8'): void => {
       response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' });
       response.end(body);
     };
     switch (request.url?.split('?', 1)[0]) {
       case '/healthz':
-        return answer(200, 'ok\n');
+        return respond(200, 'ok\n');
       case '/readyz':
-        return ready() ? answer(200, 'ok\n') : answer(503, 'caches are not synced yet\n');
+        return ready() ? respond(200, 'ok\n') : respond(503, 'caches are not synced yet\n');
       case '/metrics':
         metrics.metrics().then(
-          (text) => answer(200, text, metrics.contentType),
-          () => answer(500, 'failed to collect metrics\n'),
+          (text) => respond(200, text, metrics.contentType),
+          () => respond(500, 'failed to collect metrics\n'),
         );
         return;
       default:
-        return answer(404, 'not found; use /healthz, /readyz or /metrics\n');
+        return respond(404, 'not found; use /healthz, /readyz or /metrics\n');
     }
   });
   server.requestTimeout = 10_000;

@@ -168,7 +168,7 @@ export function shardsOf({ spec }: BrokerCluster, pool: PoolSpec): number {
 }
 
 /** The largest replica count that leaves at least one shard for each process. */
-export function mostReplicas(cluster: BrokerCluster, pool: PoolSpec): number {
+export function replicaLimit(cluster: BrokerCluster, pool: PoolSpec): number {
   return Math.max(1, Math.floor(shardsOf(cluster, pool) / pool.workers));
 }
 

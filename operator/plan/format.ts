@@ -1,16 +1,16 @@
 /** A number for messages, such as `81,234` or `0.4`. */
-export function amount(value: number): string {
+export function formatNumber(value: number): string {
   const rounded = Math.abs(value) < 10 ? Math.round(value * 10) / 10 : Math.round(value);
   return String(rounded).replace(/\B(?=(\d{3})+$)/g, ',');
 }
 
 /** A number with a noun: `1 broker`, `3 brokers`. */
-export function counted(count: number, noun: string): string {
+export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 /** A list for a sentence: `a, b and c`. */
-export function listed(items: readonly string[]): string {
+export function formatList(items: readonly string[]): string {
   if (items.length <= 1) return items[0] ?? '';
   return `${items.slice(0, -1).join(', ')} and ${items.at(-1)!}`;
 }

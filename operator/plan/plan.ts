@@ -14,22 +14,22 @@ import type { PlannedEvent } from './status/events.ts';
 import type { NatsKeys, RotationStep } from './nats/keys.ts';
 import type { Rotation } from './nats/rotation.ts';
 import { planNatsRotation } from './nats/rotation.ts';
-import { otherServers, smallClaims } from './nats/volumes.ts';
+import { serverCountMismatch, claimsToExpand } from './nats/volumes.ts';
 import { podHealth } from './status/pod-health.ts';
 import { configMapsOf } from './pod-view.ts';
 import type { PodView } from './pod-view.ts';
-import { unreachablePod, leftoverPools } from './pools/orphaned.ts';
+import { unreachablePod, findOrphanedPools } from './pools/orphaned.ts';
 import type { OrphanedPool } from './pools/orphaned.ts';
 import { planPlacement } from './pools/placement.ts';
 import { lostPods, planPool, templateRevision } from './pools/pool.ts';
-import type { PoolPlan, PoolState, Removal, SetObject } from './pools/pool.ts';
+import type { PoolPlan, PoolState, Removal, StatefulSetObject } from './pools/pool.ts';
 import type { Child } from './resources/child.ts';
 import { natsRevision } from './resources/nats-set.ts';
 import { generatedSecrets, secretReferences } from './resources/secrets.ts';
 import { planRollout } from './pools/rollout.ts';
 import { statusOf } from './status/status.ts';
 import { natsDeadlineSeconds } from './status/conditions.ts';
-import type { NatsSituation, Blocker, ConditionInput } from './status/conditions.ts';
+import type { NatsState, Blocker, ConditionInput } from './status/conditions.ts';
 import { parseTime } from './format.ts';
 
 /** What a plan needs to know about a Secret, without its contents. */
@@ -71,7 +71,7 @@ export interface Snapshot {
   readonly refused?: readonly Blocker[] | undefined;
   readonly foreignAutoscalers: readonly string[];
   /** Failures of the previous reconcile, each with its remedy. */
-  readonly obstacles: readonly Blocker[];
+  readonly blockers: readonly Blocker[];
   /** Generates a new random token. */
   readonly token: () => string;
   /** Generates the seed of a new NATS user. */
@@ -101,12 +101,12 @@ export interface Plan {
   readonly removeObjects: readonly KubeObject[];
   readonly events: readonly PlannedEvent[];
   /** When to reconcile again if nothing changes, in milliseconds. */
-  readonly againMs: number;
+  readonly requeueAfterMs: number;
 }
 
 const BUSY_MS = 2000;
-const OBSTACLE_MS = 15_000;
-const CALM_MS = 60_000;
+const BLOCKED_MS = 15_000;
+const IDLE_MS = 60_000;
 
 /**
  * Decides the next actions for a cluster. It has no side effects and, apart from generated secrets, is deterministic.
@@ -114,7 +114,7 @@ const CALM_MS = 60_000;
 export function plan(snapshot: Snapshot): Plan {
   const { now, cluster, secrets } = snapshot;
   const context = contextOf(snapshot);
-  const missing = [...missingSecrets(snapshot), ...missingOthers(snapshot)];
+  const missing = [...missingSecrets(snapshot), ...missingPrerequisites(snapshot)];
   const create = generatedSecrets(cluster, snapshot).filter(
     ({ metadata }) => secrets[metadata.name] === undefined,
   );
@@ -125,23 +125,23 @@ export function plan(snapshot: Snapshot): Plan {
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
   const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
   // If most pods seem lost, the control plane may be partitioned from healthy nodes.
-  const blind = all.filter((pod) => isLost(pod, now)).length * 2 > all.length;
+  const partitioned = all.filter((pod) => isLost(pod, now)).length * 2 > all.length;
   const pools = cluster.spec.pools.map((pool) => {
-    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { waitsFor, blind });
-    return paused ? undecided(planned, cluster) : planned;
+    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { waitsFor, partitioned });
+    return paused ? withoutActions(planned, cluster) : planned;
   });
-  const nats = natsSituation(context, snapshot, waitsFor);
+  const nats = natsState(context, snapshot, waitsFor);
   const placement = planPlacement(cluster, snapshot.children, snapshot.placement);
-  const leftovers = leftoverPools(snapshot, placement.inForce);
+  const orphanedPools = findOrphanedPools(snapshot, placement.inForce);
   const rotation: Rotation | undefined =
     nats &&
     planNatsRotation({
       keys: frozen ? undefined : snapshot.natsKeys,
-      wish: cluster.metadata.annotations[ROTATE_NATS],
+      requested: cluster.metadata.annotations[ROTATE_NATS],
       servers: nats,
       brokers: Object.values(snapshot.pods).flat(),
     });
-  const situation: ConditionInput = {
+  const input: ConditionInput = {
     now,
     cluster,
     pools,
@@ -149,28 +149,28 @@ export function plan(snapshot: Snapshot): Plan {
     health: podHealth(cluster, pools, nats),
     rotating: rotation?.waits,
     placement,
-    leaving: leftovers.map(({ pool }) => pool),
+    leaving: orphanedPools.map(({ pool }) => pool),
     former: snapshot.former ?? [],
-    obstacles: [
-      ...snapshot.obstacles,
+    blockers: [
+      ...snapshot.blockers,
       ...missing,
       ...invalid,
       ...(snapshot.refused ?? []),
-      ...placement.obstacles,
-      ...leftovers.flatMap(({ obstacle }) => (obstacle === undefined ? [] : [obstacle])),
+      ...placement.blockers,
+      ...orphanedPools.flatMap(({ blocker }) => (blocker === undefined ? [] : [blocker])),
     ],
     foreignAutoscalers: snapshot.foreignAutoscalers,
   };
-  const status = statusOf(situation, now);
-  const events = eventsOf(situation, status);
-  if (paused) return { ...NOTHING, status, events, againMs: CALM_MS };
+  const status = statusOf(input, now);
+  const events = eventsOf(input, status);
+  if (paused) return { ...NO_ACTIONS, status, events, requeueAfterMs: IDLE_MS };
   // The objects of a deleted cluster must be removed first: they have the same names, and old tokens.
-  if (situation.former.length > 0) return { ...NOTHING, status, events, againMs: BUSY_MS };
+  if (input.former.length > 0) return { ...NO_ACTIONS, status, events, requeueAfterMs: BUSY_MS };
   const wanted = childrenOf(context, pools);
   return {
     create,
     apply: wanted.filter(({ kind }) => kind !== 'StatefulSet' || !frozen),
-    enlarge: smallClaims(cluster, snapshot.natsVolumes ?? []),
+    enlarge: claimsToExpand(cluster, snapshot.natsVolumes ?? []),
     status,
     evacuate: pools.flatMap(({ evacuate }) => evacuate),
     keep: pools.flatMap(({ keep }) => keep),
@@ -179,7 +179,7 @@ export function plan(snapshot: Snapshot): Plan {
       // Pods on lost nodes remain even after their StatefulSet is deleted.
       ...Object.entries(snapshot.pods).flatMap(([name, pods]) => {
         if (cluster.spec.pools.some((pool) => pool.name === name)) return [];
-        return [...lostPods(pods, now, blind), ...(frozen ? [] : unreachablePod(pods))];
+        return [...lostPods(pods, now, partitioned), ...(frozen ? [] : unreachablePod(pods))];
       }),
       ...(nats?.rollout.state === 'next'
         ? [{ pod: nats.rollout.pod, force: false, reason: nats.rollout.reason }]
@@ -187,14 +187,14 @@ export function plan(snapshot: Snapshot): Plan {
     ],
     place: placement.change,
     rotate: rotation?.step,
-    removeObjects: superfluous(snapshot, wanted, leftovers),
+    removeObjects: obsoleteObjects(snapshot, wanted, orphanedPools),
     events,
     // The next plan sees the new Secrets, so it can run immediately unless something is blocked.
-    againMs: create.length > 0 && snapshot.obstacles.length === 0 ? 0 : again(situation, now),
+    requeueAfterMs: create.length > 0 && snapshot.blockers.length === 0 ? 0 : requeueDelay(input, now),
   };
 }
 
-const NOTHING = {
+const NO_ACTIONS = {
   place: undefined,
   rotate: undefined,
   create: [],
@@ -207,9 +207,9 @@ const NOTHING = {
 } as const;
 
 /** The prerequisite that new pods are missing; undefined if they can start. */
-function prerequisite(missingSecrets: number, configFaults: number): string | undefined {
+function prerequisite(missingSecrets: number, configErrors: number): string | undefined {
   if (missingSecrets > 0) return 'required Secrets';
-  return configFaults > 0 ? 'a valid configuration' : undefined;
+  return configErrors > 0 ? 'a valid configuration' : undefined;
 }
 
 function contextOf(snapshot: Snapshot): Context {
@@ -225,7 +225,7 @@ function contextOf(snapshot: Snapshot): Context {
   );
   // A new pool gets the image of the others, not that of a newer operator.
   const common = [...chosenBrokers.values()].find((image) => image !== undefined) ?? defaultImages.broker;
-  const mark = (name: string): string => secrets[name]?.fingerprint ?? '';
+  const fingerprintOf = (name: string): string => secrets[name]?.fingerprint ?? '';
   return {
     cluster,
     kinds,
@@ -245,22 +245,24 @@ function contextOf(snapshot: Snapshot): Context {
     ipv6: snapshot.ipv6,
     // Only Secrets in environment variables. Brokers reload mounted files.
     secrets: {
-      [nameOf.internalSecret(cluster)]: mark(nameOf.internalSecret(cluster)),
-      [nameOf.agentSecret(cluster)]: usesAgentToken(cluster) ? mark(nameOf.agentSecret(cluster)) : '',
+      [nameOf.internalSecret(cluster)]: fingerprintOf(nameOf.internalSecret(cluster)),
+      [nameOf.agentSecret(cluster)]: usesAgentToken(cluster)
+        ? fingerprintOf(nameOf.agentSecret(cluster))
+        : '',
     },
   };
 }
 
 /** Removes the planned actions, so that the status and Events of a paused cluster don't report them. */
-function undecided(planned: PoolPlan, { status }: BrokerCluster): PoolPlan {
-  const former = status.pools?.find(({ name }) => name === planned.pool.name);
+function withoutActions(planned: PoolPlan, { status }: BrokerCluster): PoolPlan {
+  const previous = status.pools?.find(({ name }) => name === planned.pool.name);
   const { scale, desired } = planned;
   return {
     ...planned,
-    desired: former?.desired ?? desired,
-    scale: scale && { ...scale, history: former?.scaling ?? scale.history },
+    desired: previous?.desired ?? desired,
+    scale: scale && { ...scale, history: previous?.scaling ?? scale.history },
     step: undefined,
-    drain: former?.drain,
+    drain: previous?.drain,
     remove: [],
     keep: [],
   };
@@ -270,9 +272,9 @@ function poolState({ cluster, children, pods }: Snapshot, pool: string): PoolSta
   return { set: find(children, 'StatefulSet', nameOf.pool(cluster, pool)), pods: pods[pool] ?? [] };
 }
 
-function find(children: readonly KubeObject[], kind: string, name: string): SetObject | undefined {
+function find(children: readonly KubeObject[], kind: string, name: string): StatefulSetObject | undefined {
   return children.find((object) => object.kind === kind && object.metadata.name === name) as
-    SetObject | undefined;
+    StatefulSetObject | undefined;
 }
 
 function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readonly Blocker[] {
@@ -298,18 +300,18 @@ function notIssued(name: string, known: boolean, children: readonly KubeObject[]
       'Secret in spec.tls.secretName instead';
     return { reason: 'CertManagerNotFound', message };
   }
-  const made = children.find(({ kind, metadata }) => kind === 'Certificate' && metadata.name === name);
-  const { conditions = [] } = (made?.status ?? {}) as { conditions?: readonly Partial<Condition>[] };
-  const said = conditions.find(({ type, status }) => type === 'Ready' && status === 'False')?.message;
-  const message = `spec.tls.issuerRef: cert-manager has not issued the certificate ${name} yet${said === undefined ? '' : ` (${said})`}; see kubectl describe certificate ${name}`;
+  const certificate = children.find(({ kind, metadata }) => kind === 'Certificate' && metadata.name === name);
+  const { conditions = [] } = (certificate?.status ?? {}) as { conditions?: readonly Partial<Condition>[] };
+  const detail = conditions.find(({ type, status }) => type === 'Ready' && status === 'False')?.message;
+  const message = `spec.tls.issuerRef: cert-manager has not issued the certificate ${name} yet${detail === undefined ? '' : ` (${detail})`}; see kubectl describe certificate ${name}`;
   return { reason: 'CertificateNotIssued', message };
 }
 
 /** Missing prerequisites of pods, other than the Secrets in the spec. */
-function missingOthers(snapshot: Snapshot): readonly Blocker[] {
+function missingPrerequisites(snapshot: Snapshot): readonly Blocker[] {
   const { cluster, children, secrets, natsKeys, natsVolumes = [], issuer } = snapshot;
   const { auth, nats } = cluster.spec;
-  const found = [...otherServers(cluster, children, natsVolumes)];
+  const found = [...serverCountMismatch(cluster, children, natsVolumes)];
   const names = [nameOf.natsCredentials(cluster), nameOf.natsSystem(cluster)];
   if (nats.managed !== undefined && natsKeys === undefined && names.every((name) => secrets[name])) {
     const message = `the Secrets ${names.join(' and ')} don't contain valid nkey seeds; restore them, or delete both, and the operator generates new ones and rolls them out one pod at a time`;
@@ -324,11 +326,11 @@ function missingOthers(snapshot: Snapshot): readonly Blocker[] {
   return found;
 }
 
-function natsSituation(
+function natsState(
   context: Context,
   snapshot: Snapshot,
   waitsFor: string | undefined,
-): NatsSituation | undefined {
+): NatsState | undefined {
   const { cluster } = context;
   const { managed } = cluster.spec.nats;
   if (managed === undefined) return undefined;
@@ -348,31 +350,31 @@ function natsSituation(
 }
 
 /** Child objects that are neither desired nor in use. */
-function superfluous(
+function obsoleteObjects(
   { cluster, children, pods, natsPods }: Snapshot,
   wanted: readonly Child[],
-  leftovers: readonly OrphanedPool[],
+  orphanedPools: readonly OrphanedPool[],
 ): readonly KubeObject[] {
   const id = ({ kind, metadata }: KubeObject): string => `${kind}/${metadata.name}`;
   const kept = new Set(wanted.map(id));
   const mounted = new Set([
     ...[...Object.values(pods).flat(), ...natsPods].flatMap(({ configMaps }) => configMaps),
     // Pods that will be created later, such as the replacement after an eviction.
-    ...(children as readonly SetObject[]).flatMap(({ spec }) => configMapsOf(spec?.template?.spec)),
+    ...(children as readonly StatefulSetObject[]).flatMap(({ spec }) => configMapsOf(spec?.template?.spec)),
   ]);
   return children.filter((object) => {
     if (controllerOf(object)?.uid !== cluster.metadata.uid || object.metadata.deletionTimestamp !== undefined)
       return false;
     if (kept.has(id(object))) return false;
     if (object.kind === 'ConfigMap') return !mounted.has(object.metadata.name);
-    const leftover = leftovers.find(({ pool }) => pool === object.metadata.labels?.[LABEL.pool]);
+    const orphaned = orphanedPools.find(({ pool }) => pool === object.metadata.labels?.[LABEL.pool]);
     // A StatefulSet may be absent from the desired objects only because a Secret is missing, as with the NATS keys.
-    return leftover?.empty ?? object.kind !== 'StatefulSet';
+    return orphaned?.empty ?? object.kind !== 'StatefulSet';
   });
 }
 
-function again(
-  { cluster, pools, nats, obstacles, placement, leaving, rotating }: ConditionInput,
+function requeueDelay(
+  { cluster, pools, nats, blockers, placement, leaving, rotating }: ConditionInput,
   now: number,
 ): number {
   const active =
@@ -384,8 +386,8 @@ function again(
   if (active) return BUSY_MS;
   const { mode, intervalSeconds } = cluster.spec.autoscaling;
   const usual = Math.min(
-    obstacles.length > 0 ? OBSTACLE_MS : CALM_MS,
-    mode === 'Manual' ? CALM_MS : intervalSeconds * 1000,
+    blockers.length > 0 ? BLOCKED_MS : IDLE_MS,
+    mode === 'Manual' ? IDLE_MS : intervalSeconds * 1000,
   );
   const starting =
     pools.some(isStarting) ||
@@ -395,7 +397,7 @@ function again(
   // Pod changes are watched. Everything else, such as why no pods are created, is polled with a backoff.
   const ready = cluster.status.conditions?.find(({ type }) => type === 'Ready');
   const waitedMs = now - (parseTime(ready?.lastTransitionTime) ?? now);
-  return Math.min(usual, OBSTACLE_MS, Math.max(BUSY_MS, waitedMs / 10));
+  return Math.min(usual, BLOCKED_MS, Math.max(BUSY_MS, waitedMs / 10));
 }
 
 /** Whether the next step depends on broker reports, which must be polled. */

@@ -57,22 +57,22 @@ export interface PodProblem {
 }
 
 /** The drain state that a broker reported. */
-export interface DrainAnswer {
+export interface DrainReport {
   readonly state: 'serving' | 'draining' | 'drained';
   readonly sessions: number;
   readonly activeTasks: number;
 }
 
 /** The latest reports of a broker. */
-export interface BrokerAnswers {
+export interface BrokerReports {
   readonly capacity?: Capacity | undefined;
   /** When `capacity` was received, in Unix milliseconds. */
   readonly receivedAt?: number | undefined;
-  readonly drain?: DrainAnswer | undefined;
+  readonly drain?: DrainReport | undefined;
   /** Why the last call failed, if it did. */
   readonly failure?: string | undefined;
   /** Whether the broker rejects the operator's calls, because it was started with a different admin token. */
-  readonly deaf?: boolean;
+  readonly rejectsToken?: boolean;
 }
 
 /** A pod of a StatefulSet, reduced to what the plan needs. */
@@ -93,22 +93,22 @@ export interface PodView {
   readonly deleting: boolean;
   /** Whether its StatefulSet was deleted without it. */
   readonly orphaned: boolean;
-  readonly trouble: PodProblem | undefined;
+  readonly problem: PodProblem | undefined;
   /** The ConfigMaps that it mounts. */
   readonly configMaps: readonly string[];
-  readonly answers: BrokerAnswers;
+  readonly reports: BrokerReports;
   /** Since when its node has been unreachable, in Unix milliseconds; undefined if it is reachable. */
   readonly nodeLostSince: number | undefined;
 }
 
 /** Waiting reasons that are part of a normal start. */
-const PATIENCE = new Set(['ContainerCreating', 'PodInitializing', '']);
+const NORMAL_WAIT_REASONS = new Set(['ContainerCreating', 'PodInitializing', '']);
 
 /** How long a pod may stay unscheduled, in milliseconds, while volumes are provisioned or nodes are added. */
-const PLACING_MS = 30_000;
+const SCHEDULING_GRACE_MS = 30_000;
 
 /** Exit codes from this value up mean termination by a signal. */
-const KILLED = 128;
+const SIGNAL_EXIT_CODE = 128;
 
 /** The reason if a container has exceeded its memory limit. */
 export const OUT_OF_MEMORY = 'OOMKilled';
@@ -116,14 +116,14 @@ export const OUT_OF_MEMORY = 'OOMKilled';
 /** The reason if no node has room for a pod. */
 export const UNSCHEDULABLE = 'Unschedulable';
 
-const ERROR = 'error: ';
+const ERROR_PREFIX = 'error: ';
 
 /** The view of a pod at time `now`; `undefined` if its name has no ordinal, and so belongs to no StatefulSet. */
 export function viewPod(
   pod: PodObject,
   now: number,
   container: string,
-  answers: BrokerAnswers = {},
+  reports: BrokerReports = {},
   nodeLostSince?: number,
 ): PodView | undefined {
   const { metadata, spec, status } = pod;
@@ -146,9 +146,9 @@ export function viewPod(
     running: own?.state?.running !== undefined,
     deleting: metadata.deletionTimestamp !== undefined,
     orphaned: controllerOf(pod) === undefined,
-    trouble: troubleOf(pod, own, since, now - createdAt),
+    problem: problemOf(pod, own, since, now - createdAt),
     configMaps: configMapsOf(spec),
-    answers,
+    reports,
     nodeLostSince,
   };
 }
@@ -160,7 +160,7 @@ export function configMapsOf(spec: Pick<NonNullable<PodObject['spec']>, 'volumes
   );
 }
 
-function troubleOf(
+function problemOf(
   { metadata, status }: PodObject,
   own: ContainerStatus | undefined,
   since: number,
@@ -171,15 +171,15 @@ function troubleOf(
   const waiting = own?.state?.waiting;
   const ended = own?.state?.terminated ?? own?.lastState?.terminated;
   if (waiting?.reason === 'CrashLoopBackOff' && ended !== undefined) return crashOf(ended);
-  if (waiting !== undefined && !PATIENCE.has(waiting.reason ?? '')) {
+  if (waiting !== undefined && !NORMAL_WAIT_REASONS.has(waiting.reason ?? '')) {
     return { reason: waiting.reason ?? '', message: waiting.message ?? '' };
   }
   if (own?.state?.terminated !== undefined) return crashOf(own.state.terminated);
   const scheduled = status?.conditions?.find(({ type }) => type === 'PodScheduled');
-  if (scheduled?.status === 'False' && ageMs > PLACING_MS) {
+  if (scheduled?.status === 'False' && ageMs > SCHEDULING_GRACE_MS) {
     return { reason: scheduled.reason ?? UNSCHEDULABLE, message: scheduled.message ?? '' };
   }
-  return relapseOf(own, since);
+  return previousCrashOf(own, since);
 }
 
 /**
@@ -187,12 +187,14 @@ function troubleOf(
  * a dependency reports this only when it exits, and then restarts and waits again. Termination by a signal is ignored,
  * unless the container ran out of memory.
  */
-function relapseOf(own: ContainerStatus | undefined, since: number): PodProblem | undefined {
+function previousCrashOf(own: ContainerStatus | undefined, since: number): PodProblem | undefined {
   const startedAt = parseTime(own?.state?.running?.startedAt);
   const ended = own?.lastState?.terminated;
   if (own?.ready !== false || startedAt === undefined || since > startedAt) return undefined;
   if (ended === undefined || ended.exitCode === 0) return undefined;
-  return (ended.exitCode ?? 0) < KILLED || ended.reason === OUT_OF_MEMORY ? crashOf(ended) : undefined;
+  return (ended.exitCode ?? 0) < SIGNAL_EXIT_CODE || ended.reason === OUT_OF_MEMORY
+    ? crashOf(ended)
+    : undefined;
 }
 
 /**
@@ -202,15 +204,15 @@ function relapseOf(own: ContainerStatus | undefined, since: number): PodProblem 
 function crashOf({ exitCode = 0, reason = 'Error', message = '' }: TerminatedState): PodProblem {
   const lines = message.trim().split('\n');
   // AgentHub prints such a line when it fails. Logs precede it, and a command-line hint follows it.
-  const error = lines.findLast((line) => line.startsWith(ERROR))?.slice(ERROR.length);
-  const said = inSpec(error ?? lines.slice(-3).join(' ')).slice(-500);
+  const error = lines.findLast((line) => line.startsWith(ERROR_PREFIX))?.slice(ERROR_PREFIX.length);
+  const output = withSpecFieldNames(error ?? lines.slice(-3).join(' ')).slice(-500);
   return {
     reason: reason === 'Error' ? 'CrashLoopBackOff' : reason,
-    message: `exit code ${exitCode} (${reason})${said === '' ? '' : `: ${said}`}`,
+    message: `exit code ${exitCode} (${reason})${output === '' ? '' : `: ${output}`}`,
   };
 }
 
 /** Translates broker configuration keys in a message to the BrokerCluster fields that set them. */
-function inSpec(said: string): string {
-  return said.replace(/\bnats\.(replicas|storage|sync|maxBytesPerShard)\b/g, 'spec.durability.$1');
+function withSpecFieldNames(output: string): string {
+  return output.replace(/\bnats\.(replicas|storage|sync|maxBytesPerShard)\b/g, 'spec.durability.$1');
 }

@@ -1,17 +1,17 @@
 import { HubError } from '../std/errors.ts';
 
-const DEFAULT = 100;
-const MOST = 1000;
+const DEFAULT_PAGE_SIZE = 100;
+const MAX_PAGE_SIZE = 1000;
 
 /**
  * The page size to use for a request.
  *
  * @throws HubError `invalid` if the requested size is too large.
  */
-export function pageSize(asked: number): number {
-  if (asked > MOST)
-    throw new HubError('invalid', `page_size must be at most ${MOST}`, { field: 'page_size' });
-  return asked === 0 ? DEFAULT : asked;
+export function pageSize(requested: number): number {
+  if (requested > MAX_PAGE_SIZE)
+    throw new HubError('invalid', `page_size must be at most ${MAX_PAGE_SIZE}`, { field: 'page_size' });
+  return requested === 0 ? DEFAULT_PAGE_SIZE : requested;
 }
 
 /**
@@ -43,17 +43,17 @@ export class Page<T> {
   offer(key: string, make: () => T): void {
     if (!this.fits(key)) return;
     this.items.push({ key, make });
-    if (this.items.length > 4 * (this.size + 1)) this.shorten();
+    if (this.items.length > 4 * (this.size + 1)) this.trim();
   }
 
   finish(): { readonly items: T[]; readonly nextPageToken: string } {
-    this.shorten();
+    this.trim();
     const page = this.items.slice(0, this.size);
     const more = this.items.length > this.size;
     return { items: page.map(({ make }) => make()), nextPageToken: more ? tokenOf(page.at(-1)!.key) : '' };
   }
 
-  private shorten(): void {
+  private trim(): void {
     this.items.sort((a, b) => (a.key < b.key ? -1 : 1));
     if (this.items.length <= this.size) return;
     this.items.length = this.size + 1;

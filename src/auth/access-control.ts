@@ -1,6 +1,6 @@
 import {
   DEFAULT_NAMESPACE,
-  DEFAULT_NAMESPACE_WORD,
+  DEFAULT_NAMESPACE_NAME,
   isNamespace,
   NAMESPACE_ADVICE,
 } from '../core/namespace.ts';
@@ -65,8 +65,8 @@ export interface AccessControlOptions {
 export class AccessControl {
   readonly audit: Audit;
   private readonly options: AccessControlOptions;
-  private readonly known = new Map<string, Permissions>();
-  private judgedBy: Policy | undefined;
+  private readonly cache = new Map<string, Permissions>();
+  private cachedPolicy: Policy | undefined;
 
   constructor(options: AccessControlOptions) {
     this.options = options;
@@ -81,18 +81,19 @@ export class AccessControl {
 
   /** Authenticates a call. The error is `unauthenticated` or, for the namespace that it names, `permission` or `invalid`. */
   authenticate(call: CallInfo, done: Done<Caller>): void {
-    const { peer, action, namespace: asked } = call;
+    const { peer, action, namespace: requested } = call;
     const { authenticator, audit } = this.options;
     authenticator.authenticate(call, (error, principal) => {
       if (error) {
         audit.refused({ who: '', peer }, action, error);
         return done(error, undefined);
       }
-      const home = this.namespaceOf(principal);
-      const namespace = asked === undefined ? home : asked === DEFAULT_NAMESPACE_WORD ? '' : asked;
+      const ownNamespace = this.namespaceOf(principal);
+      const namespace =
+        requested === undefined ? ownNamespace : requested === DEFAULT_NAMESPACE_NAME ? '' : requested;
       const refusal = this.namespaceRefusal(principal, namespace);
       if (refusal) {
-        audit.refused(actorIn(home, principal, peer), action, refusal);
+        audit.refused(actorIn(ownNamespace, principal, peer), action, refusal);
         return done(refusal, undefined);
       }
       done(undefined, new AuthenticatedCaller(this, principal, namespace, peer, action));
@@ -114,16 +115,19 @@ export class AccessControl {
 
   /** The reason why the principal may not use that namespace, or `undefined` if it may. */
   private namespaceRefusal(principal: Principal, namespace: string): HubError | undefined {
-    const home = this.namespaceOf(principal);
-    if (namespace === home) return undefined;
+    const ownNamespace = this.namespaceOf(principal);
+    if (namespace === ownNamespace) return undefined;
     const field = NAMESPACE_KEY;
-    if (home !== DEFAULT_NAMESPACE) {
-      return new HubError('permission', `${principal.name} may use only its own namespace, ${home}`, {
+    if (ownNamespace !== DEFAULT_NAMESPACE) {
+      return new HubError('permission', `${principal.name} may use only its own namespace, ${ownNamespace}`, {
         field,
       });
     }
     if (!isNamespace(namespace)) return new HubError('invalid', NAMESPACE_ADVICE, { field });
-    return this.permissionsOf(principal, home).refusal({ verb: 'admin', resource: 'namespaces' }, field);
+    return this.permissionsOf(principal, ownNamespace).refusal(
+      { verb: 'admin', resource: 'namespaces' },
+      field,
+    );
   }
 
   /** The principal with its current groups. */
@@ -134,12 +138,12 @@ export class AccessControl {
   /** What the principal may do in that namespace under the current policy. */
   permissionsOf(principal: Principal, namespace: string): Permissions {
     const policy = this.options.policy();
-    if (policy !== this.judgedBy || this.known.size >= MAX_CACHED) this.known.clear();
-    this.judgedBy = policy;
+    if (policy !== this.cachedPolicy || this.cache.size >= MAX_CACHED) this.cache.clear();
+    this.cachedPolicy = policy;
     const key = [namespace, principal.role, principal.name, ...principal.groups].join('\n');
-    let permissions = this.known.get(key);
+    let permissions = this.cache.get(key);
     if (permissions === undefined)
-      this.known.set(key, (permissions = Permissions.of(principal, policy, namespace)));
+      this.cache.set(key, (permissions = Permissions.of(principal, policy, namespace)));
     return permissions;
   }
 }
@@ -178,8 +182,8 @@ class AuthenticatedCaller implements Caller {
     return this.access.isStillValid(this.principal, this.names.namespace);
   }
 
-  require(act: Action, field: string): void {
-    const refusal = this.currentPermissions().refusal(act, field);
+  require(requested: Action, field: string): void {
+    const refusal = this.currentPermissions().refusal(requested, field);
     if (refusal) this.refuse(refusal);
   }
 
@@ -190,9 +194,9 @@ class AuthenticatedCaller implements Caller {
 
   guard(permissions: Permissions): Guard {
     if (!permissions.limited) return allowAll;
-    return (to, type, requester) => {
-      if (permissions.publishes(to, type, requester)) return undefined;
-      const refusal = permissions.refusal({ verb: 'publish', resource: to, type, requester }, 'task.to');
+    return (resource, type, requester) => {
+      if (permissions.mayPublish(resource, type, requester)) return undefined;
+      const refusal = permissions.refusal({ verb: 'publish', resource, type, requester }, 'task.to');
       if (refusal) this.access.audit.refused(this.actor, this.action, refusal);
       return refusal;
     };

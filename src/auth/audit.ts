@@ -9,7 +9,7 @@ import type { Logger } from '../std/logger.ts';
  * so that they can't fill the disk. The limit is per caller, so that one caller's denials can't hide another's.
  */
 const REFUSALS_PER_SECOND = 20;
-const CALLERS = 50;
+const MAX_CALLERS = 50;
 
 /** The caller that an audit log entry is about. */
 export interface Actor {
@@ -32,7 +32,7 @@ export class Audit {
   private second = 0;
   /** The number of denials logged in this second, by caller. All unauthenticated callers count as one. */
   private readonly written = new Map<string, number>();
-  private left = 0;
+  private suppressed = 0;
 
   /** @param policyFile the path of the policy, which is logged with permission errors */
   constructor(logger: Logger, metrics: Metrics, clock: Clock, policyFile?: string) {
@@ -43,7 +43,7 @@ export class Audit {
   }
 
   /** Logs an action that succeeded or failed. `on` is its target. */
-  act(actor: Actor, action: string, on: string, error?: HubError): void {
+  record(actor: Actor, action: string, on: string, error?: HubError): void {
     this.metrics.audited.of(action).add();
     const result = error ? error.code : 'done';
     const more = error ? { error: error.message } : {};
@@ -51,13 +51,13 @@ export class Audit {
   }
 
   /** Runs an action, and logs its outcome. */
-  async during<T>(actor: Actor, action: string, on: string, act: () => T | Promise<T>): Promise<T> {
+  async during<T>(actor: Actor, action: string, on: string, record: () => T | Promise<T>): Promise<T> {
     try {
-      const value = await act();
-      this.act(actor, action, on);
+      const value = await record();
+      this.record(actor, action, on);
       return value;
     } catch (error) {
-      this.act(actor, action, on, toHubError(error));
+      this.record(actor, action, on, toHubError(error));
       throw error;
     }
   }
@@ -74,16 +74,16 @@ export class Audit {
     }
     const caller = `${actor.namespace ?? ''}\n${actor.who}`;
     const written = this.written.get(caller) ?? 0;
-    if (written >= REFUSALS_PER_SECOND || (written === 0 && this.written.size >= CALLERS)) {
-      this.left++;
+    if (written >= REFUSALS_PER_SECOND || (written === 0 && this.written.size >= MAX_CALLERS)) {
+      this.suppressed++;
       return;
     }
     this.written.set(caller, written + 1);
     const more = {
       ...(code === 'permission' && this.policyFile !== undefined ? { policy: this.policyFile } : {}),
-      ...(this.left > 0 ? { notWritten: this.left } : {}),
+      ...(this.suppressed > 0 ? { notWritten: this.suppressed } : {}),
     };
-    this.left = 0;
+    this.suppressed = 0;
     this.logger.warn({ ...actor, action, result: code, error: message, ...more }, `${action}: refused`);
   }
 }

@@ -10,7 +10,7 @@ import type { JwtIssuer } from './jwt.ts';
 import { issuerOf } from './jwt.ts';
 import { isLocalPeer } from '../transport/local-caller.ts';
 import type { Tokens } from './tokens.ts';
-import { holderOf } from './tokens.ts';
+import { principalOfToken } from './tokens.ts';
 
 /** The part of a verified client certificate that names the principal. With `none`, certificates don't authenticate. */
 export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
@@ -39,8 +39,8 @@ export interface Credentials {
 }
 
 /** How long a verified JWT is cached, in milliseconds, and the size of the cache. */
-const BELIEVED_MS = 60_000;
-const BELIEVED = 10_000;
+const JWT_CACHE_MS = 60_000;
+const JWT_CACHE_SIZE = 10_000;
 /** Longer tokens are rejected without being looked up. */
 const MAX_TOKEN = 16 * 1024;
 
@@ -81,7 +81,7 @@ export class Authenticator {
     } catch (error) {
       return done(toHubError(error), undefined);
     }
-    if ('issuer' in found) this.#believe(found.token, found.issuer, done);
+    if ('issuer' in found) this.#verifyJwt(found.token, found.issuer, done);
     else done(undefined, found);
   }
 
@@ -100,25 +100,25 @@ export class Authenticator {
 
   #find({ authorization, address, certificate }: Credentials) {
     const { issuers, certificates, insecure } = this.#options;
-    const agents = areAsked(this.#options.tokens()) || issuers.length > 0;
-    const admins = areAsked(this.#options.adminTokens());
-    if (authorization !== undefined && (agents || admins)) return this.#holder(authorization);
-    const shown = certificates === 'none' ? undefined : certificate();
-    if (shown) {
-      const expiresAt = Date.parse(shown.valid_to) || Infinity;
-      return principal('cert', nameIn(shown, certificates), { expiresAt });
+    const agents = areRequired(this.#options.tokens()) || issuers.length > 0;
+    const admins = areRequired(this.#options.adminTokens());
+    if (authorization !== undefined && (agents || admins)) return this.#findByToken(authorization);
+    const peerCertificate = certificates === 'none' ? undefined : certificate();
+    if (peerCertificate) {
+      const expiresAt = Date.parse(peerCertificate.valid_to) || Infinity;
+      return principal('cert', nameIn(peerCertificate, certificates), { expiresAt });
     }
-    const keyless = !agents && certificates === 'none';
+    const credentialsOptional = !agents && certificates === 'none';
     if (address !== undefined && isLocalPeer(address)) {
       if (!admins) return loopback('admin');
-      if (keyless) return loopback('agent');
+      if (credentialsOptional) return loopback('agent');
     }
-    if (insecure && keyless) return ANONYMOUS;
+    if (insecure && credentialsOptional) return ANONYMOUS;
     const needed = certificates === 'none' ? 'a token' : 'a token or a valid client certificate';
     throw new HubError('unauthenticated', `${needed} is needed; send "authorization: Bearer <token>"`);
   }
 
-  #holder(authorization: string) {
+  #findByToken(authorization: string) {
     const { tokens, adminTokens, issuers } = this.#options;
     const token = /^bearer +(\S+) *$/i.exec(authorization)?.[1];
     if (token === undefined || token.length > MAX_TOKEN) {
@@ -128,33 +128,33 @@ export class Authenticator {
       );
     }
     for (const known of [...adminTokens(), ...tokens()]) {
-      const holder = holderOf(known, token);
-      if (holder) return holder;
+      const tokenPrincipal = principalOfToken(known, token);
+      if (tokenPrincipal) return tokenPrincipal;
     }
-    const named = issuers.length === 0 ? undefined : issuerOf(token);
-    if (named === undefined) {
+    const issuerName = issuers.length === 0 ? undefined : issuerOf(token);
+    if (issuerName === undefined) {
       throw new HubError(
         'unauthenticated',
         'the token is not known to this broker; check it, or ask an administrator for one',
       );
     }
-    const issuer = issuers.find((one) => one.issuer === named);
+    const issuer = issuers.find((one) => one.issuer === issuerName);
     if (issuer) return { token, issuer };
     throw new HubError('unauthenticated', 'the token is from an issuer that this broker does not trust');
   }
 
-  #believe(token: string, issuer: JwtIssuer, done: Done<Principal>): void {
+  #verifyJwt(token: string, issuer: JwtIssuer, done: Done<Principal>): void {
     const { clock } = this.#options;
     const key = hash('sha256', token, 'hex');
     const known = this.#verifiedJwts.get(key);
     if (known && clock.now() < known.until) return done(undefined, known.principal);
     this.#verifiedJwts.delete(key);
     issuer.verify(token).then(
-      (holder) => {
-        if (this.#verifiedJwts.size >= BELIEVED) this.#verifiedJwts.clear();
-        const until = Math.min(holder.expiresAt, clock.now() + BELIEVED_MS);
-        this.#verifiedJwts.set(key, { principal: holder, until });
-        done(undefined, holder);
+      (tokenPrincipal) => {
+        if (this.#verifiedJwts.size >= JWT_CACHE_SIZE) this.#verifiedJwts.clear();
+        const until = Math.min(tokenPrincipal.expiresAt, clock.now() + JWT_CACHE_MS);
+        this.#verifiedJwts.set(key, { principal: tokenPrincipal, until });
+        done(undefined, tokenPrincipal);
       },
       (error: unknown) => done(toHubError(error), undefined),
     );
@@ -165,7 +165,7 @@ export class Authenticator {
  * Whether tokens of a kind are required. A tokens file requires them even when it is empty, so that removing the last
  * token does not open the broker to everyone.
  */
-function areAsked([listed, file]: readonly Tokens[]): boolean {
+function areRequired([listed, file]: readonly Tokens[]): boolean {
   return file !== undefined || (listed?.size ?? 0) > 0;
 }
 
@@ -191,7 +191,7 @@ function nameIn({ subject, subjectaltname = '' }: PeerCertificate, part: Certifi
  * @param open whether callers need no credentials and this was not explicitly allowed with `insecure`.
  * @throws HubError `invalid`, explaining the alternatives.
  */
-export function guardListen(host: string, key: string, open: boolean): void {
+export function checkListenAddress(host: string, key: string, open: boolean): void {
   if (!open || isLoopbackHost(host)) return;
   throw new HubError(
     'invalid',

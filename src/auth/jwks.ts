@@ -95,19 +95,19 @@ function download(
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const authorization =
     tokenFile === undefined ? {} : { authorization: `Bearer ${readText(tokenFile, tokenFile).trim()}` };
-  const ask = url.startsWith('https:') ? httpsRequest : httpRequest;
-  const asked = ask(url, {
+  const send = url.startsWith('https:') ? httpsRequest : httpRequest;
+  const outgoing = send(url, {
     headers: { accept: 'application/json, application/jwk-set+json', ...authorization },
     signal,
     ...(caFile === undefined ? {} : { ca: pemIn(readFileSync(caFile)) }),
   });
-  asked.on('error', reject);
-  asked.on('response', (response) => {
+  outgoing.on('error', reject);
+  outgoing.on('response', (response) => {
     const chunks: Buffer[] = [];
     let size = 0;
     response.on('data', (chunk: Buffer) => {
       size += chunk.length;
-      if (size > MAX_JWKS_BYTES) asked.destroy(new Error('the response is larger than 1 MiB'));
+      if (size > MAX_JWKS_BYTES) outgoing.destroy(new Error('the response is larger than 1 MiB'));
       else chunks.push(chunk);
     });
     response.on('error', reject);
@@ -116,6 +116,6 @@ function download(
       else reject(new Error(`the response has HTTP status ${response.statusCode}`));
     });
   });
-  asked.end();
+  outgoing.end();
   return promise;
 }

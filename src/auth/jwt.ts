@@ -1,7 +1,7 @@
 import type { JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, errors, jwtVerify } from 'jose';
 import type { RequiredClaims } from '../config/required-claims.ts';
-import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_WORD } from '../core/namespace.ts';
+import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME } from '../core/namespace.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Principal } from './policy/principal.ts';
@@ -138,14 +138,14 @@ export class JwtIssuer {
     );
     const expiresAt = (payload.exp ?? 0) * 1000 + clockSkewMs;
     if (source === 'jwt') {
-      const said = typeof namespaces === 'string' ? claimAt(payload, namespaces) : undefined;
-      if (said !== undefined && typeof said !== 'string') {
+      const namespaceClaim = typeof namespaces === 'string' ? claimAt(payload, namespaces) : undefined;
+      if (namespaceClaim !== undefined && typeof namespaceClaim !== 'string') {
         throw new HubError(
           'unauthenticated',
           `the token's claim ${namespaces} is not a string (${section}.namespaceClaim)`,
         );
       }
-      return principal(source, name, { groups, namespace: namespaceCalled(said), expiresAt });
+      return principal(source, name, { groups, namespace: namespaceFromClaim(namespaceClaim), expiresAt });
     }
     const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
     if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
@@ -153,15 +153,15 @@ export class JwtIssuer {
     }
     return principal(source, `${namespace}/${account}`, {
       groups: [`serviceaccounts:${namespace}`],
-      namespace: namespaces === true ? namespaceCalled(namespace) : DEFAULT_NAMESPACE,
+      namespace: namespaces === true ? namespaceFromClaim(namespace) : DEFAULT_NAMESPACE,
       expiresAt,
     });
   }
 }
 
 /** Converts a namespace from a claim, where the default one may be called `default`. */
-function namespaceCalled(text = ''): string {
-  return text === DEFAULT_NAMESPACE_WORD ? DEFAULT_NAMESPACE : text;
+function namespaceFromClaim(text = ''): string {
+  return text === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : text;
 }
 
 /** The issuer that a token names, which is not verified yet. Returns `undefined` if the token is not a JWT. */
@@ -185,23 +185,24 @@ function readKeys(text: string, what: string): JWTVerifyGetKey {
 }
 
 function refusal(error: unknown, section: string): HubError {
-  const because = (message: string): HubError => new HubError('unauthenticated', message, { cause: error });
+  const unauthenticated = (message: string): HubError =>
+    new HubError('unauthenticated', message, { cause: error });
   if (error instanceof errors.JWTExpired)
-    return because('the token has expired; get a new one from its issuer');
+    return unauthenticated('the token has expired; get a new one from its issuer');
   if (error instanceof errors.JWTClaimValidationFailed) {
-    return because(
+    return unauthenticated(
       `the token is not for this broker: its claim ${error.claim} does not match the ${section} configuration`,
     );
   }
   if (error instanceof errors.JWKSNoMatchingKey) {
-    return because(`the token is signed with a key that is not in ${section}.jwks`);
+    return unauthenticated(`the token is signed with a key that is not in ${section}.jwks`);
   }
   if (error instanceof errors.JWTInvalid || error instanceof errors.JWSInvalid)
-    return because('the token is malformed');
+    return unauthenticated('the token is malformed');
   if (error instanceof errors.JWSSignatureVerificationFailed)
-    return because("the token's signature is invalid");
+    return unauthenticated("the token's signature is invalid");
   if (error instanceof errors.JOSEAlgNotAllowed || error instanceof errors.JOSENotSupported) {
-    return because("the token's signature algorithm is not supported");
+    return unauthenticated("the token's signature algorithm is not supported");
   }
   return new HubError(
     'unavailable',

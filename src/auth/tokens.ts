@@ -26,16 +26,16 @@ export function listedTokens(tokens: readonly string[], role: Role): Tokens {
  * Reads a token file. Each line has a token or its hash, optionally followed by a name and groups. `namespace=acme`
  * among them sets the namespace. A `#` at the start of a word begins a comment.
  *
- * @param what the name of the file in error messages.
+ * @param fileName the name of the file in error messages.
  * @throws HubError `invalid`, naming the line but never the token.
  */
-export function readTokens(text: string, role: Role, what: string): Tokens {
+export function readTokens(text: string, role: Role, fileName: string): Tokens {
   const tokens = new Map<string, Principal>();
   for (const { number, content } of contentLines(text)) {
     try {
       tokens.set(...readLine(content, role));
     } catch (error) {
-      throw new HubError('invalid', `${what}, line ${number}: ${toHubError(error).message}`);
+      throw new HubError('invalid', `${fileName}, line ${number}: ${toHubError(error).message}`);
     }
   }
   return tokens;
@@ -45,12 +45,12 @@ export function readTokens(text: string, role: Role, what: string): Tokens {
  * The principal of a token, or `undefined` if the token is unknown. The lookup compares hashes, so its timing reveals
  * nothing about other tokens.
  */
-export function holderOf(tokens: Tokens, token: string): Principal | undefined {
+export function principalOfToken(tokens: Tokens, token: string): Principal | undefined {
   return tokens.get(digestOf(token));
 }
 
 /** Whether any token belongs to a namespace other than the default one. */
-export function showNamespaces(tokens: Tokens): boolean {
+export function usesNamespaces(tokens: Tokens): boolean {
   for (const { namespace } of tokens.values()) if (namespace !== DEFAULT_NAMESPACE) return true;
   return false;
 }

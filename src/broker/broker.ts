@@ -4,7 +4,7 @@ import type { Links } from '../cluster/links.ts';
 import type { Peers } from '../cluster/peers.ts';
 import { ShardMap } from '../core/placement/shard-map.ts';
 import { idKey } from '../std/hash/id-hash.ts';
-import { anyWithRoom } from '../core/placement/load.ts';
+import { pickByFreeCapacity } from '../core/placement/load.ts';
 import type { Balance } from '../core/shard/subscription.ts';
 import { Throttles } from '../core/throttles.ts';
 import type { Log } from '../log/log.ts';
@@ -18,7 +18,7 @@ import { TextCache } from '../wire/codec/text-cache.ts';
 import { TakeoverBarrier } from './remote/takeover-barrier.ts';
 import { RelayServer } from './remote/relay-server.ts';
 import { Ingress } from './ingress/ingress.ts';
-import { DuplicateChecks } from './tasks/duplicate-report.ts';
+import { DuplicateReporter } from './tasks/duplicate-report.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { LayoutFollower } from './layout.ts';
 import { MemoryWatermark } from './ingress/memory-watermark.ts';
@@ -43,7 +43,7 @@ import type { CompactionPolicy } from './owner/compactor.ts';
 import type { Retention } from './owner/retention.ts';
 import { MaintenanceScheduler } from './maintenance-scheduler.ts';
 
-const UPKEEP_MS = 1000;
+const MAINTENANCE_MS = 1000;
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */
 export interface BrokerLimits extends MailboxLimits {
@@ -79,19 +79,19 @@ export interface BrokerOptions {
   /**
    * In a cluster: creates the links to other brokers, with listeners for this broker's roles as gateway and as owner.
    */
-  readonly links?: ((edge: LinkListener, owner: LinkListener) => Links) | undefined;
+  readonly links?: ((gateway: LinkListener, owner: LinkListener) => Links) | undefined;
   /** The group commit window of owners under load, in milliseconds. */
   readonly tickMs: number;
   /**
    * The number of transitions per record at which an owner counts as under load. Default: see {@link
    * GroupCommitWindow}.
    */
-  readonly tickDecisions?: number;
+  readonly tickTransitions?: number;
   /** The interval of each shard's retention and compaction, in milliseconds. Default: 1000. */
-  readonly upkeepMs?: number;
-  readonly thrift?: Partial<CompactionPolicy>;
+  readonly maintenanceMs?: number;
+  readonly compaction?: Partial<CompactionPolicy>;
   /** The capacity of each shard's deduplication window. Default: 65,536. */
-  readonly knownIds?: number;
+  readonly dedupCapacity?: number;
   /** Default: nothing is traced. */
   readonly traces?: TaskTraces | undefined;
   /** Returns the weight of a namespace when several compete for deliveries. Default: 1. */
@@ -108,7 +108,7 @@ export class Broker {
   readonly id: string;
   readonly log: Log;
   readonly cluster: Cluster;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly shards: ShardManager;
   readonly ingress: Ingress;
   /** The {@link ingress}, wrapped with tracing if that is enabled. Publishers use this. */
@@ -118,23 +118,23 @@ export class Broker {
   /** Connects the sessions of this broker with owners on other brokers. */
   readonly relay: RelayClient;
   /** Connects the sessions of this broker with the owners of their mailboxes, here or on other brokers. */
-  readonly seating: Binder;
+  readonly binder: Binder;
   /** Routes RPCs to the brokers that can serve them. */
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
-  readonly occupancy: CapacityTracker;
+  readonly capacity: CapacityTracker;
   readonly startedAt: number;
   readonly metrics: Metrics;
   readonly memory: MemoryWatermark;
   private readonly options: BrokerOptions;
   private readonly layout: LayoutFollower;
-  private readonly guests: RelayServer;
+  private readonly relayServer: RelayServer;
   private readonly barrier: TakeoverBarrier;
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
-  private readonly known: DuplicateCheck;
-  private readonly duplicates: DuplicateChecks;
-  private readonly upkeeps: MaintenanceScheduler;
+  private readonly duplicateCheck: DuplicateCheck;
+  private readonly duplicateReporter: DuplicateReporter;
+  private readonly maintenance: MaintenanceScheduler;
   private current: Phase = 'starting';
   private whenReady = (): void => {};
   private joined = false;
@@ -150,9 +150,9 @@ export class Broker {
     this.cluster = cluster;
     this.log = log;
     this.startedAt = clock.now();
-    this.atlas = ShardMap.plain(log.shards);
-    const known = new TextCache();
-    const parts = { cluster, log, atlas: this.atlas, clock, random, metrics };
+    this.shardMap = ShardMap.plain(log.shards);
+    const duplicateCheck = new TextCache();
+    const parts = { cluster, log, shardMap: this.shardMap, clock, random, metrics };
     this.metrics = metrics;
     this.memory = new MemoryWatermark({
       ...parts,
@@ -165,85 +165,86 @@ export class Broker {
       clock,
       options.graceMs,
       links !== undefined,
-      (...gone) => this.seating.gone(...gone),
+      (...args) => this.binder.endSession(...args),
       metrics.sessionEvents,
     );
     this.progress = new ProgressFanout(this.sessions, (mailbox) => this.ownerOf(mailbox), clock, metrics);
     this.ingress = new Ingress({
       ...parts,
-      known,
+      textCache: duplicateCheck,
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
-      checkDuplicates: (shard, entries, done) => this.duplicates.check(shard, entries, done),
-      fullness: {
-        logFull: (shard, waiting) => this.occupancy.crammed(shard, waiting),
-        full: (shard, mailbox) => this.occupancy.full(shard, mailbox),
-        known: (shard, hashes, answer) => this.known.ask(shard, hashes, answer),
+      checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
+      capacity: {
+        logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
+        full: (shard, mailbox) => this.capacity.full(shard, mailbox),
+        duplicateCheck: (shard, hashes, answer) => this.duplicateCheck.check(shard, hashes, answer),
         closed: () => this.closed(),
-        recipients: (shard, namespace) => this.occupancy.recipients(shard, namespace),
-        isExact: (shard) => this.shards.owner(shard)?.informed === true,
+        recipients: (shard, namespace) => this.capacity.recipients(shard, namespace),
+        isExact: (shard) => this.shards.owner(shard)?.isDelivering === true,
       },
     });
-    this.intake = options.traces?.over(this.ingress) ?? this.ingress;
-    const tick = new GroupCommitWindow(clock, options.tickMs, options.tickDecisions);
-    const trials = new PoisonDetector(options.graceMs);
-    const turns = new NamespaceScheduler(clock, options.weightOf ?? (() => 1));
+    this.intake = options.traces?.wrap(this.ingress) ?? this.ingress;
+    const groupCommit = new GroupCommitWindow(clock, options.tickMs, options.tickTransitions);
+    const poisonDetector = new PoisonDetector(options.graceMs);
+    const scheduler = new NamespaceScheduler(clock, options.weightOf ?? (() => 1));
     this.shards = new ShardManager({
       ...parts,
       count: () => log.shards,
-      make: (shard) => {
+      createOwner: (shard) => {
         const owner: Owner = new Owner({
           ...parts,
           shard,
           delivery,
           balance: delivery.balance,
-          known,
-          knownIds: options.knownIds,
+          textCache: duplicateCheck,
+          dedupCapacity: options.dedupCapacity,
           graceMs: options.graceMs,
           abortGraceMs: options.abortGraceMs,
           traces: options.traces,
           throttles: options.throttles ?? (() => Throttles.none),
-          tick,
-          trials,
-          turns,
-          strangersUntil: () => (this.current === 'starting' ? Infinity : this.sessions.strangersUntil),
+          groupCommit,
+          poisonDetector,
+          scheduler,
+          recoveryGraceUntil: () =>
+            this.current === 'starting' ? Infinity : this.sessions.recoveryGraceUntil,
           logger: options.logger.child({ shard }),
-          forward: (destination, source, parcels, done) => {
+          forward: (destination, source, messages, done) => {
             // A shard always accepts its own messages, because its log can't be truncated until they are forwarded.
-            const full = destination === source ? undefined : this.occupancy.overflowing(destination, source);
+            const full = destination === source ? undefined : this.capacity.overflowing(destination, source);
             if (full) clock.soon(() => done(full));
-            else this.ingress.forward(destination, source, parcels, done);
+            else this.ingress.forward(destination, source, messages, done);
           },
-          starved: () => this.upkeeps.starved(shard),
-          heardSince: () => cluster.heardSince(),
+          deliveryBlocked: () => this.maintenance.deliveryBlocked(shard),
+          reachableSince: () => cluster.reachableSince(),
           isAway: (session) => this.sessions.isAway(session),
           lost: (error) => this.shards.lost(owner, error),
         });
         return owner;
       },
-      served: (owner) => this.served(owner),
-      left: (owner) => this.left(owner),
+      onShardServed: (owner) => this.onShardServed(owner),
+      onShardReleased: (owner) => this.onShardReleased(owner),
       failed: (error) => this.fail(error),
     });
-    this.occupancy = new CapacityTracker({
+    this.capacity = new CapacityTracker({
       ...parts,
       shards: this.shards,
       limits: options.limits,
       memory: this.memory,
     });
-    this.upkeeps = new MaintenanceScheduler({
+    this.maintenance = new MaintenanceScheduler({
       ...parts,
       shards: this.shards,
       retention: options.retention,
       slotsPerSweep: options.slotsPerSweep,
-      thrift: options.thrift,
-      everyMs: options.upkeepMs ?? UPKEEP_MS,
-      turned: () => this.memory.look(),
+      compaction: options.compaction,
+      everyMs: options.maintenanceMs ?? MAINTENANCE_MS,
+      onStep: () => this.memory.check(),
     });
     this.relay = new RelayClient({
       ...parts,
-      trials,
+      poisonDetector,
       shards: () => log.shards,
       serves: (shard) => this.shards.owner(shard) !== undefined || this.shards.isLeaving(shard),
       replaced: (session, by) => {
@@ -251,26 +252,26 @@ export class Broker {
         this.sessions.forget(session);
         session.replaced(by);
         // The session may have ended at the other broker before that broker reported it here. Let its leases expire.
-        if (!this.sessions.get(id) && this.owners.some(({ holders }) => holders.heldBy(id).length > 0))
+        if (!this.sessions.get(id) && this.owners.some(({ leaseTable }) => leaseTable.heldBy(id).length > 0))
           this.sessions.lose(id);
       },
     });
-    this.seating = new Binder(this.sessions, this.shards, this.relay, trials, clock);
+    this.binder = new Binder(this.sessions, this.shards, this.relay, poisonDetector, clock);
     const { logger } = options;
     this.layout = new LayoutFollower({ ...parts, logger, changed: () => this.layoutChanged() });
     this.barrier = new TakeoverBarrier(clock);
     const { shards, sessions, progress, barrier } = this;
-    this.guests = new RelayServer({ clock, shards, sessions, progress, barrier });
-    this.links = links?.(this.relay, this.guests);
+    this.relayServer = new RelayServer({ clock, shards, sessions, progress, barrier });
+    this.links = links?.(this.relay, this.relayServer);
     this.router = new Router({ ...parts, peers: options.peers, shards });
     if (options.peers) {
       this.progress.join({
-        post: new ProgressRelay(this.router, this.progress),
+        relay: new ProgressRelay(this.router, this.progress),
         brokerOf: (mailbox) => cluster.claim(this.shardOf(mailbox))?.broker,
       });
     }
-    this.known = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
-    this.duplicates = new DuplicateChecks(this.router, (shard) => shards.owner(shard));
+    this.duplicateCheck = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
+    this.duplicateReporter = new DuplicateReporter(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
   }
 
@@ -305,75 +306,76 @@ export class Broker {
     cluster.start(
       {
         assignmentChanged: () => {
-          shards.review();
-          this.settleIn();
+          shards.sync();
+          this.becomeReady();
         },
-        layoutChanged: () => this.layout.review(),
+        layoutChanged: () => this.layout.sync(),
         claimChanged: (shard) => {
           // Stop a replaced local owner first, so that the relay has its leases when it reports to the new owner.
-          shards.outranked(shard);
+          shards.stopIfFenced(shard);
           this.relay.claimChanged(shard);
         },
-        membersChanged: () => this.linkUp(),
-        wanted: (shard) => shards.release(shard),
-        outgrown: (error) => this.fail(error),
+        membersChanged: () => this.updateLinks(),
+        handoverRequested: (shard) => shards.release(shard),
+        levelExceeded: (error) => this.fail(error),
       },
       (error) => {
         if (error) return this.fail(error);
         this.joined = true;
-        this.linkUp();
-        this.layout.review();
-        shards.review();
-        this.settleIn();
+        this.updateLinks();
+        this.layout.sync();
+        shards.sync();
+        this.becomeReady();
       },
     );
   }
 
   /** Adapts to new shards or placement rules. */
   private layoutChanged(): void {
-    this.shards.review();
+    this.shards.sync();
     for (const session of this.sessions.values()) session.rebind();
     // The other owners scan when they start delivering.
-    for (const owner of this.owners) if (owner.informed) owner.mover.review();
-    this.settleIn();
+    for (const owner of this.owners) if (owner.isDelivering) owner.migrator.scanAll();
+    this.becomeReady();
   }
 
   /**
    * Becomes ready once the broker has joined, has the current layout, and serves all shards that are assigned to it.
    */
-  private settleIn(): void {
-    if (this.current !== 'starting' || !this.joined || !this.layout.current || this.shards.coming > 0) return;
+  private becomeReady(): void {
+    if (this.current !== 'starting' || !this.joined || !this.layout.isCurrent || this.shards.pendingCount > 0)
+      return;
     this.enter('ready');
-    this.upkeeps.start();
+    this.maintenance.start();
     this.whenReady();
   }
 
   /** Keeps a link to every other live broker. */
-  private linkUp(): void {
+  private updateLinks(): void {
     const { cluster, links } = this;
     if (!links) return;
     const others = new Set(cluster.members().map(({ id }) => id));
     others.delete(cluster.self);
-    for (const id of this.linked) if (!others.has(id)) links.unwant(id);
-    for (const id of others) links.want(id);
+    for (const id of this.linked) if (!others.has(id)) links.disconnect(id);
+    for (const id of others) links.connect(id);
     this.linked = others;
-    this.barrier.live((id) => others.has(id));
+    this.barrier.dropDead((id) => others.has(id));
   }
 
   /** Connects a new owner with all sessions, including those of other brokers, before it delivers. */
-  private served(owner: Owner): void {
-    this.upkeeps.add(owner);
-    this.seating.served(owner);
-    this.sessions.remember(owner.state.sessions.values());
+  private onShardServed(owner: Owner): void {
+    this.maintenance.add(owner);
+    this.binder.shardServed(owner);
+    this.sessions.beginRecovery(owner.state.sessions.values());
     owner.dispatcher.pause(this.paused);
-    this.barrier.raise(owner.shard, owner.begun.counter, this.linked, () => owner.deliver());
-    this.settleIn();
+    this.barrier.raise(owner.shard, owner.currentEpoch.counter, this.linked, () => owner.deliver());
+    this.becomeReady();
   }
 
-  private left(owner: Owner): void {
-    this.upkeeps.remove(owner);
-    this.guests.left(owner.shard);
-    this.seating.left(owner);
+  private onShardReleased(owner: Owner): void {
+    this.maintenance.remove(owner);
+    this.relayServer.shardReleased(owner.shard);
+    this.binder.shardReleased(owner);
   }
 
   /**
@@ -404,7 +406,7 @@ export class Broker {
 
   /** Tries again to deliver waiting tasks, after something outside the shards has changed. */
   redispatch(): void {
-    for (const owner of this.owners) owner.dispatcher.lookAtAll();
+    for (const owner of this.owners) owner.dispatcher.pollAll();
   }
 
   /**
@@ -413,20 +415,20 @@ export class Broker {
    */
   evacuate(reason: string, deadlineMs: number): void {
     this.drain();
-    if (this.heirs().length === 0) this.pause();
+    if (this.successors().length === 0) this.pause();
     const { cluster } = this;
     const open = this.others()
       .filter(({ address }) => address !== '')
-      .map(({ id, address }) => ({ id, address, loadScore: cluster.vitals(id)?.loadScore ?? 1 }));
+      .map(({ id, address }) => ({ id, address, loadScore: cluster.loadReport(id)?.loadScore ?? 1 }));
     for (const session of this.sessions.values()) {
-      const to = anyWithRoom(open, this.options.random.float());
+      const to = pickByFreeCapacity(open, this.options.random.float());
       session.goAway(reason, deadlineMs, true, to?.address ?? '');
     }
   }
 
   /** Whether this broker can't reach the others, for example without NATS. It can't accept tasks then. */
-  get cutOff(): boolean {
-    return this.cluster.heardSince() === Infinity;
+  get isIsolated(): boolean {
+    return this.cluster.reachableSince() === Infinity;
   }
 
   /** Whether the log of a shard is unavailable, for example because NATS has no quorum. */
@@ -441,11 +443,11 @@ export class Broker {
 
   /** Number of shards that other brokers still have to take over. */
   get shardsToHandOver(): number {
-    return this.current === 'draining' && this.heirs().length > 0 ? this.owners.length : 0;
+    return this.current === 'draining' && this.successors().length > 0 ? this.owners.length : 0;
   }
 
   /** The brokers that may take over this broker's shards: those of the same pool. */
-  private heirs(): readonly Member[] {
+  private successors(): readonly Member[] {
     const pool = this.cluster.members().find(({ id }) => id === this.id)?.pool;
     return this.others().filter((other) => pool === undefined || other.pool === pool);
   }
@@ -455,7 +457,7 @@ export class Broker {
     const { cluster } = this;
     return cluster
       .members()
-      .filter(({ id, draining }) => id !== this.id && !draining && cluster.vitals(id)?.draining !== true);
+      .filter(({ id, draining }) => id !== this.id && !draining && cluster.loadReport(id)?.draining !== true);
   }
 
   /** Stops all deliveries. */
@@ -466,7 +468,7 @@ export class Broker {
 
   /** Number of leases that sessions hold. */
   leases(): number {
-    return this.owners.reduce((sum, owner) => sum + owner.holders.count(), 0);
+    return this.owners.reduce((sum, owner) => sum + owner.leaseTable.count(), 0);
   }
 
   /** Whether nothing waits to be written to the log. */
@@ -478,7 +480,7 @@ export class Broker {
   stop(): void {
     if (this.current === 'stopped') return;
     this.enter('stopped');
-    this.upkeeps.stop();
+    this.maintenance.stop();
     this.sessions.close();
     this.barrier.close();
     this.layout.stop();
@@ -489,15 +491,15 @@ export class Broker {
 
   /** The shard that a mailbox lives in. */
   shardOf(mailbox: string): number {
-    return this.atlas.shardOf(mailbox);
+    return this.shardMap.shardOf(mailbox);
   }
 
   /** The mailbox that holds the task with this id: `mailbox`, or one of its partitions. */
   mailboxOf(mailbox: string, id: string): string {
-    if (this.atlas.isPlain) return mailbox;
+    if (this.shardMap.isPlain) return mailbox;
     const hash = new Uint32Array(4);
     taskHash(idKey(this.log.generation), mailbox, id, hash);
-    return this.atlas.partitionOf(mailbox, hash[1]!);
+    return this.shardMap.partitionOf(mailbox, hash[1]!);
   }
 
   /** The owner of a mailbox, if it is on this broker. */

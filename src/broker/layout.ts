@@ -12,7 +12,7 @@ const RETRY = { initialMs: 100, maxMs: 5000 };
 export interface LayoutFollowerOptions {
   readonly cluster: Cluster;
   readonly log: Log;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -33,21 +33,21 @@ export class LayoutFollower {
   }
 
   /** Whether everything here matches the layout of the cluster. */
-  get current(): boolean {
-    const { cluster, atlas } = this.options;
+  get isCurrent(): boolean {
+    const { cluster, shardMap } = this.options;
     const layout = cluster.layout();
-    const { pools, rules } = atlas.layout;
+    const { pools, rules } = shardMap.layout;
     return !layout || (samePools(layout.pools, pools) && layout.rules === rules);
   }
 
   /** Applies the current layout of the cluster. */
-  review(): void {
-    const { cluster, log, atlas, changed } = this.options;
+  sync(): void {
+    const { cluster, log, shardMap, changed } = this.options;
     const layout = cluster.layout();
-    if (!layout || this.stopped || this.opening || this.timer || this.current) return;
+    if (!layout || this.stopped || this.opening || this.timer || this.isCurrent) return;
     const missing = layout.pools.find(({ first }) => first >= log.shards);
     if (missing) return this.open(missing);
-    atlas.change(layout);
+    shardMap.change(layout);
     changed();
   }
 
@@ -56,16 +56,16 @@ export class LayoutFollower {
     this.timer?.cancel();
   }
 
-  private open(pool: Parameters<NonNullable<Log['grow']>>[0]): void {
+  private open(pool: Parameters<NonNullable<Log['addPool']>>[0]): void {
     const { log, clock, random, logger } = this.options;
     this.opening = true;
-    log.grow?.(pool, (error) => {
+    log.addPool?.(pool, (error) => {
       this.opening = false;
       if (this.stopped) return;
       if (!error) {
         this.failures = 0;
         logger.info({ pool: pool.name, shards: pool.shards }, 'opened the logs of a pool');
-        return this.review();
+        return this.sync();
       }
       const message = { pool: pool.name, error: error.message };
       logger.warn(
@@ -74,7 +74,7 @@ export class LayoutFollower {
       );
       this.timer = clock.after(backoff(++this.failures, RETRY, random.float()), () => {
         this.timer = undefined;
-        this.review();
+        this.sync();
       });
     });
   }

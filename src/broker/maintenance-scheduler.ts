@@ -1,7 +1,7 @@
 import type { Log } from '../log/log.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import type { ByteWriter } from '../wire/codec/bytes.ts';
-import { FULL_SHARE } from './ingress/capacity.ts';
+import { RESERVED_SHARE } from './ingress/capacity.ts';
 import type { Owner } from './owner/owner.ts';
 import type { ShardManager } from './shard-manager.ts';
 import type { CompactionPolicy } from './owner/compactor.ts';
@@ -10,18 +10,18 @@ import type { Retention } from './owner/retention.ts';
 import { RetentionSweeper } from './owner/retention.ts';
 
 /** Options of {@link MaintenanceScheduler}. */
-export interface UpkeepsOptions {
+export interface MaintenanceOptions {
   readonly log: Log;
   readonly clock: Clock;
   readonly shards: ShardManager;
   readonly retention: Retention;
   /** Default: see {@link RetentionSweeper}. */
   readonly slotsPerSweep?: number | undefined;
-  readonly thrift: Partial<CompactionPolicy> | undefined;
+  readonly compaction: Partial<CompactionPolicy> | undefined;
   /** The maintenance interval of each shard, in milliseconds. */
   readonly everyMs: number;
   /** Called at every step. */
-  readonly turned: () => void;
+  readonly onStep: () => void;
 }
 
 /**
@@ -29,28 +29,28 @@ export interface UpkeepsOptions {
  * their logs are.
  */
 export class MaintenanceScheduler {
-  private readonly options: UpkeepsOptions;
+  private readonly options: MaintenanceOptions;
   private readonly jobs = new Map<
     Owner,
     { readonly sweeper: RetentionSweeper; readonly compactor: Compactor }
   >();
   private readonly buffers: ByteWriter[] = [];
   /** Shards whose deliveries have been blocked by a full log. */
-  private readonly starving = new Set<number>();
+  private readonly blocked = new Set<number>();
   private timer: Timer | undefined;
   private stopped = false;
-  private turn = 0;
+  private nextShard = 0;
 
-  constructor(options: UpkeepsOptions) {
+  constructor(options: MaintenanceOptions) {
     this.options = options;
   }
 
   /** Starts maintaining a shard. */
   add(owner: Owner): void {
-    const { log, clock, retention, slotsPerSweep, thrift } = this.options;
+    const { log, clock, retention, slotsPerSweep, compaction } = this.options;
     this.jobs.set(owner, {
       sweeper: new RetentionSweeper(owner, clock, retention, slotsPerSweep),
-      compactor: new Compactor(owner, log, clock, thrift, this.buffers),
+      compactor: new Compactor(owner, log, clock, compaction, this.buffers),
     });
   }
 
@@ -63,11 +63,11 @@ export class MaintenanceScheduler {
     if (this.stopped) return;
     const { clock, shards, everyMs } = this.options;
     this.timer = clock.after(everyMs / shards.count, () => {
-      this.options.turned();
-      this.watchRoom();
-      const owner = shards.owner(this.turn);
+      this.options.onStep();
+      this.checkCapacity();
+      const owner = shards.owner(this.nextShard);
       if (owner) this.maintain(owner);
-      this.turn = (this.turn + 1) % shards.count;
+      this.nextShard = (this.nextShard + 1) % shards.count;
       this.start();
     });
   }
@@ -82,17 +82,17 @@ export class MaintenanceScheduler {
    * of the log's reserve is free, but only if compaction can free enough. If live tasks take the space, waiting would
    * not help.
    */
-  starved(shard: number): boolean {
+  deliveryBlocked(shard: number): boolean {
     const { log } = this.options;
-    const { taken, limit } = log.fill(shard);
-    const enough = limit * (1 - FULL_SHARE / 2);
-    if (taken < enough || limit === Infinity) return false;
-    let passing = 0;
+    const { taken, limit } = log.usage(shard);
+    const threshold = limit * (1 - RESERVED_SHARE / 2);
+    if (taken < threshold || limit === Infinity) return false;
+    let reclaimable = 0;
     for (const [owner, { compactor }] of this.jobs) {
-      if (log.shared || owner.shard === shard) passing += compactor.passing();
+      if (log.shared || owner.shard === shard) reclaimable += compactor.reclaimableBytes();
     }
-    if (taken - passing >= enough) return false;
-    this.starving.add(shard);
+    if (taken - reclaimable >= threshold) return false;
+    this.blocked.add(shard);
     return true;
   }
 
@@ -105,13 +105,13 @@ export class MaintenanceScheduler {
   }
 
   /** Compacts logs that are filling up at once, and resumes deliveries when there is room again. */
-  private watchRoom(): void {
+  private checkCapacity(): void {
     for (const [owner, { compactor }] of this.jobs) {
-      const { taken, limit } = this.options.log.fill(owner.shard);
-      if (taken > limit * (1 - FULL_SHARE)) compactor.makeRoom();
-      if (!this.starving.has(owner.shard) || this.starved(owner.shard)) continue;
-      this.starving.delete(owner.shard);
-      owner.dispatcher.lookAtAll();
+      const { taken, limit } = this.options.log.usage(owner.shard);
+      if (taken > limit * (1 - RESERVED_SHARE)) compactor.reclaim();
+      if (!this.blocked.has(owner.shard) || this.deliveryBlocked(owner.shard)) continue;
+      this.blocked.delete(owner.shard);
+      owner.dispatcher.pollAll();
     }
   }
 }

@@ -5,25 +5,25 @@ import { HubError } from '../std/errors.ts';
 import type { Owner } from './owner/owner.ts';
 
 /** The delay before a fenced shard that is still assigned to this broker is acquired again, in milliseconds. */
-const AGAIN_MS = 500;
+const REACQUIRE_MS = 500;
 
 /** Options of {@link ShardManager}. */
-export interface ShardsOptions {
+export interface ShardManagerOptions {
   readonly cluster: Cluster;
   readonly clock: Clock;
   /** The number of shards, which may grow. */
   readonly count: () => number;
   /** Creates an owner without starting it. If the owner stops by itself, it must call {@link ShardManager.lost}. */
-  readonly make: (shard: number) => Owner;
+  readonly createOwner: (shard: number) => Owner;
   /** Called when the owner starts serving. It does not deliver before `Owner.deliver`. */
-  readonly served: (owner: Owner) => void;
+  readonly onShardServed: (owner: Owner) => void;
   /** Called when an owner that was serving has stopped. */
-  readonly left: (owner: Owner) => void;
+  readonly onShardReleased: (owner: Owner) => void;
   /** Called on an error that a new owner on this broker would have too. */
   readonly failed: (error: HubError) => void;
 }
 
-interface Holding {
+interface LocalShard {
   readonly owner: Owner;
   /** The pending request to the cluster for this shard. */
   request: { cancel(): void } | undefined;
@@ -40,11 +40,11 @@ interface Holding {
 export class ShardManager {
   /** The owners that serve, ordered by shard. */
   owners: readonly Owner[] = [];
-  private readonly options: ShardsOptions;
-  private readonly holdings: (Holding | undefined)[] = [];
+  private readonly options: ShardManagerOptions;
+  private readonly locals: (LocalShard | undefined)[] = [];
   private stopped = false;
 
-  constructor(options: ShardsOptions) {
+  constructor(options: ShardManagerOptions) {
     this.options = options;
   }
 
@@ -55,23 +55,23 @@ export class ShardManager {
 
   /** The owner that serves the shard here. */
   owner(shard: number): Owner | undefined {
-    const owner = this.holdings[shard]?.owner;
+    const owner = this.locals[shard]?.owner;
     return owner?.serving === true ? owner : undefined;
   }
 
   /** The owner of the shard here, whatever its phase. */
   at(shard: number): Owner | undefined {
-    return this.holdings[shard]?.owner;
+    return this.locals[shard]?.owner;
   }
 
   /** Whether the local owner is flushing its last transitions. It still has all leases, but serves no requests. */
   isLeaving(shard: number): boolean {
-    const holding = this.holdings[shard];
-    return holding?.served === true && !holding.owner.serving;
+    const local = this.locals[shard];
+    return local?.served === true && !local.owner.serving;
   }
 
   /** Number of shards that are assigned to this broker, but not served yet. */
-  get coming(): number {
+  get pendingCount(): number {
     const { cluster } = this.options;
     let count = 0;
     for (let shard = 0; shard < this.count; shard++) {
@@ -81,30 +81,30 @@ export class ShardManager {
   }
 
   /** Acquires the shards that are assigned to this broker, and cancels the acquisition of others. */
-  review(): void {
+  sync(): void {
     if (this.stopped) return;
     const { cluster } = this.options;
     for (let shard = 0; shard < this.count; shard++) {
       const mine = cluster.assigned(shard)?.broker === cluster.self;
-      const holding = this.holdings[shard];
-      if (mine && !holding) this.take(shard);
-      else if (!mine && holding && !holding.served) this.abandon(shard, holding);
+      const local = this.locals[shard];
+      if (mine && !local) this.acquire(shard);
+      else if (!mine && local && !local.served) this.abandon(shard, local);
     }
   }
 
   /** Hands the shard over to another broker that is ready for it. */
   release(shard: number): void {
-    const holding = this.holdings[shard];
-    if (holding?.owner.serving !== true) return;
-    holding.owner.handOver(() => this.drop(holding.owner));
-    this.list();
+    const local = this.locals[shard];
+    if (local?.owner.serving !== true) return;
+    local.owner.handOver(() => this.drop(local.owner));
+    this.updateOwners();
   }
 
   /** Stops the local owner if another broker serves the shard in a later epoch. The log would fence it anyway. */
-  outranked(shard: number): void {
+  stopIfFenced(shard: number): void {
     const claim = this.options.cluster.claim(shard);
     const owner = this.owner(shard);
-    if (!owner || !claim || !outranks(claim.epoch, owner.begun)) return;
+    if (!owner || !claim || !outranks(claim.epoch, owner.currentEpoch)) return;
     owner.stop(new HubError('aborted', `shard ${shard} is served by ${claim.broker} now`));
   }
 
@@ -115,67 +115,65 @@ export class ShardManager {
     this.drop(owner);
     if (!fenced) failed(error);
     // If the shard is still assigned to this broker, it was fenced by mistake, and is acquired again.
-    else clock.after(AGAIN_MS, () => this.review());
+    else clock.after(REACQUIRE_MS, () => this.sync());
   }
 
   /** Stops all owners at once. */
   stop(): void {
     this.stopped = true;
-    for (const holding of this.holdings) {
-      holding?.request?.cancel();
-      holding?.owner.stop();
+    for (const local of this.locals) {
+      local?.request?.cancel();
+      local?.owner.stop();
     }
     this.owners = [];
   }
 
-  private take(shard: number): void {
-    const { cluster, make } = this.options;
-    const owner = make(shard);
-    const holding: Holding = { owner, request: { cancel() {} }, served: false };
-    this.holdings[shard] = holding;
+  private acquire(shard: number): void {
+    const { cluster, createOwner } = this.options;
+    const owner = createOwner(shard);
+    const local: LocalShard = { owner, request: { cancel() {} }, served: false };
+    this.locals[shard] = local;
     owner.follow(() => {
-      if (this.holdings[shard] !== holding || this.stopped) return;
-      holding.request = cluster.acquire(shard, (revision) => {
-        if (this.holdings[shard] !== holding || this.stopped) return;
-        holding.request = undefined;
-        owner.begin(revision, () => this.serves(holding));
+      if (this.locals[shard] !== local || this.stopped) return;
+      local.request = cluster.acquire(shard, (revision) => {
+        if (this.locals[shard] !== local || this.stopped) return;
+        local.request = undefined;
+        owner.begin(revision, () => this.onServing(local));
       });
     });
   }
 
-  private serves(holding: Holding): void {
-    const { cluster, served } = this.options;
-    const { owner } = holding;
-    holding.served = true;
-    this.list();
-    cluster.serve(owner.shard, owner.begun);
-    served(owner);
+  private onServing(local: LocalShard): void {
+    const { cluster, onShardServed } = this.options;
+    const { owner } = local;
+    local.served = true;
+    this.updateOwners();
+    cluster.serve(owner.shard, owner.currentEpoch);
+    onShardServed(owner);
   }
 
-  private abandon(shard: number, holding: Holding): void {
-    holding.request?.cancel();
-    holding.owner.stop();
-    this.holdings[shard] = undefined;
+  private abandon(shard: number, local: LocalShard): void {
+    local.request?.cancel();
+    local.owner.stop();
+    this.locals[shard] = undefined;
   }
 
   private drop(owner: Owner): void {
-    const { cluster, left, clock } = this.options;
+    const { cluster, onShardReleased: released, clock } = this.options;
     const { shard } = owner;
-    const holding = this.holdings[shard];
-    if (holding?.owner !== owner || this.stopped) return;
-    holding.request?.cancel();
-    this.holdings[shard] = undefined;
-    this.list();
-    if (holding.served) {
+    const local = this.locals[shard];
+    if (local?.owner !== owner || this.stopped) return;
+    local.request?.cancel();
+    this.locals[shard] = undefined;
+    this.updateOwners();
+    if (local.served) {
       cluster.release(shard);
-      left(owner);
+      released(owner);
     }
-    clock.soon(() => this.review());
+    clock.soon(() => this.sync());
   }
 
-  private list(): void {
-    this.owners = this.holdings.flatMap((holding) =>
-      holding?.owner.serving === true ? [holding.owner] : [],
-    );
+  private updateOwners(): void {
+    this.owners = this.locals.flatMap((local) => (local?.owner.serving === true ? [local.owner] : []));
   }
 }

@@ -5,7 +5,7 @@ import { brokerTargets } from '../config/broker-targets.ts';
 import type { LoadedConfig } from '../config/load.ts';
 import { loadConfig } from '../config/load.ts';
 import type { Config } from '../config/schema.ts';
-import { withoutBroker } from '../core/placement/pools.ts';
+import { noBrokerMessage } from '../core/placement/pools.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
@@ -77,11 +77,11 @@ export class Cli {
     // Loaded on demand, because half of the commands don't need it.
     const { connect } = await import('../client/index.ts');
     // A fault proxy breaks connections on purpose, which needs no warning.
-    const told = through === undefined && warnings(this.terminal.stderr);
+    const warningLogger = through === undefined && warnings(this.terminal.stderr);
     // Read again for each connection: a worker may run for longer than its token or certificate is valid.
     const renewed = (): TlsOptions => {
       const { tls: files = {} } = this.target(command);
-      return through === undefined ? files : named(files, address);
+      return through === undefined ? files : withServerName(files, address);
     };
     return connect({
       address: through ?? address,
@@ -93,7 +93,7 @@ export class Cli {
       token: token && (() => this.target(command).token ?? token),
       namespace,
       tls: tls && renewed,
-      logger: globalFlags(command).debug ? this.debugLogger() : told,
+      logger: globalFlags(command).debug ? this.debugLogger() : warningLogger,
     });
   }
 
@@ -112,20 +112,20 @@ export class Cli {
   }
 
   /** Warns, once for each pool, that its contents are missing in the output. */
-  miss(pools: readonly string[]): void {
-    for (const pool of pools) this.warnOnce(`${withoutBroker(pool)}. Its contents are not shown`);
+  warnMissingPools(pools: readonly string[]): void {
+    for (const pool of pools) this.warnOnce(`${noBrokerMessage(pool)}. Its contents are not shown`);
   }
 
   /** Starts a proxy to the broker that can break connections. */
-  async breaker(command: Command): Promise<FaultProxy> {
+  async startFaultProxy(command: Command): Promise<FaultProxy> {
     this.singleAddress(command, '--kill-connection-every');
-    const { host, port } = this.load(command, {}, CLIENT).config.client;
+    const { host, port } = this.load(command, {}, CLIENT_KEYS).config.client;
     const { FaultProxy: Loaded } = await import('./bench/fault-proxy.ts');
     return Loaded.start(host, port);
   }
 
   private target(command: Command): Target {
-    const loaded = this.load(command, {}, CLIENT);
+    const loaded = this.load(command, {}, CLIENT_KEYS);
     const { client } = loaded.config;
     const { tokenFile, namespace } = client;
     const token =
@@ -145,7 +145,7 @@ export class Cli {
   }
 }
 
-const CLIENT = ['client'];
+const CLIENT_KEYS = ['client'];
 
 /** Short, because a user is waiting. A running broker responds much sooner. */
 const CONNECT_MS = 3_000;
@@ -164,7 +164,7 @@ export function globalFlags(command: Command): GlobalFlags {
 }
 
 /** Expects the broker's name in the certificate, even if the connection goes through a proxy. */
-function named(tls: TlsOptions, address: string): TlsOptions {
+function withServerName(tls: TlsOptions, address: string): TlsOptions {
   return { ...tls, serverName: tls.serverName ?? address.replace(/:\d+$/, '') };
 }
 

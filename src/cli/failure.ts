@@ -34,7 +34,7 @@ export function report(
 ): void {
   const message = messageOf(error);
   if (message === '') return;
-  if (json) note(screen, printableJson(JSON.stringify({ error: { ...facts(error), message } })));
+  if (json) note(screen, printableJson(JSON.stringify({ error: { ...errorFields(error), message } })));
   else {
     const { red, dim } = colorsOf(screen);
     screen.write(`${red('error:')} ${printable(message)}\n`);
@@ -47,7 +47,7 @@ export function report(
 /** The message of an error; empty if it has already been printed. */
 function messageOf(error: unknown): string {
   if (error instanceof CommanderError) {
-    return TOLD.has(error.code)
+    return ALREADY_PRINTED.has(error.code)
       ? ''
       : error.message.replace(/^error: (command-argument )?/, '').replaceAll(/\s*\n\s*/g, ' ');
   }
@@ -55,9 +55,9 @@ function messageOf(error: unknown): string {
 }
 
 /** Commander throws these after it has printed help or the version. They are not errors. */
-const TOLD = new Set(['commander.help', 'commander.helpDisplayed', 'commander.version']);
+const ALREADY_PRINTED = new Set(['commander.help', 'commander.helpDisplayed', 'commander.version']);
 
-function facts(error: unknown): object {
+function errorFields(error: unknown): object {
   if (error instanceof CommanderError) return { code: 'invalid' };
   if (!(error instanceof HubError)) return { code: error instanceof BadOutcome ? 'bad_outcome' : 'internal' };
   const { code, field, limit, retryAfterMs } = error;

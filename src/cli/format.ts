@@ -10,7 +10,7 @@ export function bytes(value: number): string {
     rest /= 1024;
     unit++;
   }
-  return `${short(rest, unit === 0 ? 0 : 1)} ${SIZES[unit]!}`;
+  return `${rounded(rest, unit === 0 ? 0 : 1)} ${SIZES[unit]!}`;
 }
 
 /** `1,234,567`. */
@@ -31,7 +31,7 @@ export function significant(value: number): string {
 
 /** A rate per second. */
 export function rate(perSecond: number): string {
-  return perSecond >= 100 ? count(perSecond) : short(perSecond, 1);
+  return perSecond >= 100 ? count(perSecond) : rounded(perSecond, 1);
 }
 
 /** `42 %`. */
@@ -44,6 +44,6 @@ export function time(ms: number): string {
   return new Date(ms).toISOString();
 }
 
-function short(value: number, digits: number): string {
+function rounded(value: number, digits: number): string {
   return value >= 100 ? String(Math.round(value)) : value.toFixed(digits).replace(/\.0$/, '');
 }

@@ -13,10 +13,10 @@ export class InteractiveWorker implements Disposable {
   private onLine: ((line: Line) => void) | undefined;
 
   /** `onEnd` is called at the end of the input, such as after Ctrl-D. */
-  constructor(terminal: Terminal, left: () => void) {
+  constructor(terminal: Terminal, onEnd: () => void) {
     this.terminal = terminal;
     // The terminal driver provides line editing, and turns Ctrl-C into a signal.
-    terminal.stdin.on('data', this.read).once('end', left);
+    terminal.stdin.on('data', this.read).once('end', onEnd);
     note(terminal.stderr, 'Answer each task with a line. Ctrl-C stops, and requeues the open task.');
   }
 

@@ -10,7 +10,7 @@ import { requiredClaims } from '../config/required-claims.ts';
 const YEAR_MS = 365 * 86_400_000;
 
 /** Parses the value of an option like a value of the configuration. */
-export function as<T>(kind: Kind<T>): (input: string) => T {
+export function parserOf<T>(kind: Kind<T>): (input: string) => T {
   return (input) => {
     const value = kind.parse(input);
     if (value === undefined)
@@ -20,25 +20,25 @@ export function as<T>(kind: Kind<T>): (input: string) => T {
 }
 
 /** Parses a whole number from `min` to `max`. */
-export function whole(min: number, max = 1_000_000): (input: string) => number {
-  return as(count(min, max));
+export function integerParser(min: number, max = 1_000_000): (input: string) => number {
+  return parserOf(count(min, max));
 }
 
-const span = { ...duration(0, YEAR_MS), hint: 'such as 500ms, 30s, 1h30m or 7d' };
+const durationKind = { ...duration(0, YEAR_MS), hint: 'such as 500ms, 30s, 1h30m or 7d' };
 
 /** Parses a duration to milliseconds. A unit is required, except for 0, because a bare number might mean seconds. */
-function aDuration(input: string): number {
+function parseDurationArg(input: string): number {
   const bare = input.trim();
   if (Number(bare.replaceAll('_', '')) > 0)
     throw new InvalidArgumentError(`Add a unit: ${bare}s or ${bare}ms.`);
-  return as(span)(input);
+  return parserOf(durationKind)(input);
 }
 
 /** An option for a duration, in milliseconds. Its help shows the default, or else an example. */
 export function durationOption(flag: string, description: string, fallback?: string): Option {
   const value = fallback === undefined ? '<time, like 30s>' : '<duration>';
-  const option = new Option(`${flag} ${value}`, description).argParser(aDuration);
-  return fallback === undefined ? option : option.default(aDuration(fallback), fallback);
+  const option = new Option(`${flag} ${value}`, description).argParser(parseDurationArg);
+  return fallback === undefined ? option : option.default(parseDurationArg(fallback), fallback);
 }
 
 /** Restricts an option or an argument to `words`, which can be typed in any case. */
@@ -53,10 +53,10 @@ export function withChoices<T extends Option | Argument>(target: T, words: reado
 }
 
 /** Parses a size to bytes. */
-export const aSize = as(size(0, UNBOUNDED));
+export const parseSizeArg = parserOf(size(0, UNBOUNDED));
 
 /** Collects the values of an option that can be repeated. */
-export function several(input: string, before: readonly string[] = []): readonly string[] {
+export function collectValues(input: string, before: readonly string[] = []): readonly string[] {
   return [...before, input];
 }
 
@@ -68,7 +68,7 @@ export function checkChoice(ids: readonly string[], all: boolean): void {
 
 /** Formats examples for a command's help: what to type, and what it does. */
 export function examples(...lines: readonly (readonly [type: string, does: string])[]): string {
-  return `\nExamples:\n${lines.map(([type, does]) => `  $ ${type}\n      ${does}`).join('\n')}`;
+  return `\nExamples:\n${lines.map(([type, description]) => `  $ ${type}\n      ${description}`).join('\n')}`;
 }
 
 /** Adds a flag for each configuration key of the broker, grouped by section. Hidden flags are not in the help. */

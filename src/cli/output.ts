@@ -11,7 +11,7 @@ export interface Column<T> {
 }
 
 /** A column of numbers. */
-export function figures<T>(head: string, value: (item: T) => string | number): Column<T> {
+export function numberColumn<T>(head: string, value: (item: T) => string | number): Column<T> {
   return { head, value, right: true };
 }
 
@@ -28,19 +28,19 @@ export class Output {
   }
 
   /** Writes a table, or one JSON array. An empty table is replaced by `emptyText`. */
-  list<T extends object>(items: readonly T[], columns: readonly Column<T>[], none: string): void {
+  list<T extends object>(items: readonly T[], columns: readonly Column<T>[], emptyText: string): void {
     if (this.json) this.document(items);
-    else if (items.length === 0) this.say(printable(none));
-    else this.say(this.table(items, columns));
+    else if (items.length === 0) this.line(printable(emptyText));
+    else this.line(this.table(items, columns));
   }
 
   /** Writes one line per field, or one JSON object. Empty fields are omitted. */
-  item(value: object, facts: Readonly<Record<string, string | number | undefined>>): void {
+  item(value: object, fields: Readonly<Record<string, string | number | undefined>>): void {
     if (this.json) return this.document(value);
-    const rows = Object.entries(facts).filter(([, fact]) => fact !== undefined && fact !== '');
+    const rows = Object.entries(fields).filter(([, field]) => field !== undefined && field !== '');
     const width = Math.max(...rows.map(([name]) => name.length));
-    for (const [name, fact] of rows)
-      this.say(`${this.colors.dim(printable(name).padEnd(width))}  ${printable(String(fact))}`);
+    for (const [name, field] of rows)
+      this.line(`${this.colors.dim(printable(name).padEnd(width))}  ${printable(String(field))}`);
   }
 
   /** Formats a table without borders, so that it is easy to cut, search and paste. */
@@ -50,7 +50,7 @@ export class Output {
     );
     const heads = columns.map(({ head }) => head);
     const widths = heads.map((head, at) =>
-      rows.reduce((most, row) => Math.max(most, widthOf(row[at]!)), widthOf(head)),
+      rows.reduce((max, row) => Math.max(max, widthOf(row[at]!)), widthOf(head)),
     );
     const line = (cells: readonly string[]): string => {
       const padded = cells.map((cell, at) => {
@@ -64,16 +64,16 @@ export class Output {
 
   /** Writes one event of a stream: a line of text, or a line of JSON. */
   event(value: object, text: string): void {
-    this.say(this.json ? printableJson(JSON.stringify(value)) : printable(text));
+    this.line(this.json ? printableJson(JSON.stringify(value)) : printable(text));
   }
 
   /** Writes a JSON document. */
   document(value: object): void {
-    this.say(printableJson(JSON.stringify(value, undefined, 2)));
+    this.line(printableJson(JSON.stringify(value, undefined, 2)));
   }
 
   /** Writes a line of text unchanged, with its colours. Untrusted text in it must be {@link printable}. */
-  say(text: string): void {
+  line(text: string): void {
     this.stream.write(`${text}\n`);
   }
 

@@ -9,10 +9,12 @@ export interface Page<T> {
 }
 
 /** Yields all items of a long list, loading each page when the one before has been read. */
-export async function* paged<T>(ask: (pageToken: string) => Promise<Page<T>>): AsyncGenerator<T, undefined> {
+export async function* paged<T>(
+  fetchPage: (pageToken: string) => Promise<Page<T>>,
+): AsyncGenerator<T, undefined> {
   let token = '';
   do {
-    const { items, nextPageToken } = await ask(token);
+    const { items, nextPageToken } = await fetchPage(token);
     yield* items;
     token = nextPageToken;
   } while (token !== '');
@@ -21,14 +23,14 @@ export async function* paged<T>(ask: (pageToken: string) => Promise<Page<T>>): A
 /** Collects at most `--limit` items. If the limit is the default, tells the user when there are more. */
 export async function limited<T>(cli: Cli, command: Command, all: AsyncIterable<T>): Promise<T[]> {
   const { limit } = command.opts<{ readonly limit: number }>();
-  const taken: T[] = [];
+  const items: T[] = [];
   for await (const one of all) {
-    if (taken.length === limit) {
+    if (items.length === limit) {
       cli.terminal.stderr.write(`Showing the first ${limit}; raise --limit to see more.\n`);
       break;
     }
-    taken.push(one);
-    if (taken.length === limit && command.getOptionValueSource('limit') !== 'default') break;
+    items.push(one);
+    if (items.length === limit && command.getOptionValueSource('limit') !== 'default') break;
   }
-  return taken;
+  return items;
 }

@@ -10,16 +10,16 @@ import https from 'node:https';
 
 const [seconds = '60', base = 'http://127.0.0.1:8080'] = process.argv.slice(2);
 const TOKEN = process.env['AGENTHUB_CLIENT_TOKEN']?.trim() ?? '';
-const ASK_MS = 100;
+const POLL_MS = 100;
 const TIMEOUT_MS = 5000;
 const until = performance.now() + Number(seconds) * 1000;
 
-interface Answer {
+interface DrainResponse {
   readonly status: number;
   readonly text: string;
 }
 
-function ask(method: string): Promise<Answer> {
+function requestDrain(method: string): Promise<DrainResponse> {
   const url = new URL('/drain', base);
   const options = {
     method,
@@ -46,7 +46,7 @@ function ask(method: string): Promise<Answer> {
 }
 
 async function drained(method: string): Promise<boolean> {
-  const { status, text } = await ask(method);
+  const { status, text } = await requestDrain(method);
   if (status >= 300) throw new Error(`HTTP ${status}: ${text}`);
   return (JSON.parse(text) as { readonly state?: string }).state === 'drained';
 }
@@ -55,7 +55,7 @@ try {
   let method = 'POST';
   while (!(await drained(method)) && performance.now() < until) {
     method = 'GET';
-    await new Promise((resolve) => setTimeout(resolve, ASK_MS));
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 } catch (error) {
   // Kubernetes records this as an event and continues. The broker also drains on SIGTERM.

@@ -5,10 +5,10 @@ import type { Terminal } from './terminal.ts';
 export class Progress implements Disposable {
   private readonly bar: SingleBar | undefined;
 
-  /** @param what label in front of the bar */
-  constructor(screen: Terminal['stderr'], what: string, total: number) {
+  /** @param label label in front of the bar */
+  constructor(screen: Terminal['stderr'], label: string, total: number) {
     if (screen.isTTY !== true) return;
-    const format = `${what} {bar} {percentage} %  {note}`;
+    const format = `${label} {bar} {percentage} %  {note}`;
     this.bar = new SingleBar({
       format,
       stream: screen,

@@ -8,9 +8,9 @@ export async function run(args: readonly string[], cli: Cli): Promise<number> {
   const program = createProgram(cli);
   // Commander's own `help` does not support subcommands, as in `agenthub help task publish`.
   const [first, ...rest] = args;
-  const asked = first === 'help' ? [...rest, '--help'] : args;
+  const argv = first === 'help' ? [...rest, '--help'] : args;
   try {
-    await program.parseAsync(asked, { from: 'user' });
+    await program.parseAsync(argv, { from: 'user' });
     return 0;
   } catch (error) {
     const { output, debug = false } = globalFlags(program);

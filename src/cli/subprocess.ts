@@ -8,10 +8,10 @@ import { printable } from '../std/terminal.ts';
 import type { Terminal } from './terminal.ts';
 
 /** EX_DATAERR of sysexits.h: the input is wrong, so a retry would not help. */
-const FOR_GOOD = 65;
+const EX_DATAERR = 65;
 /** EX_TEMPFAIL of sysexits.h: something that the command needs is busy. */
-const BUSY = 75;
-const BUSY_MS = 10_000;
+const EX_TEMPFAIL = 75;
+const RETRY_LATER_MS = 10_000;
 const KILL_AFTER_MS = 5_000;
 /** Interval of checks whether the processes of a stopped command have exited. */
 const EXIT_POLL_MS = 20;
@@ -19,7 +19,7 @@ const EXIT_POLL_MS = 20;
 const ERROR_BYTES = 2_000;
 const MIB = 1024 * 1024;
 /** No broker accepts a larger result (`limits.taskBytes`). */
-const MOST_MIB = 6;
+const MAX_OUTPUT_MIB = 6;
 
 /** Running commands. None may outlive this process, because their tasks are then redelivered. */
 const running = new Set<ChildProcess>();
@@ -39,7 +39,7 @@ export async function runCommand(
   { signal, attempt }: Pick<TaskContext, 'signal' | 'attempt'>,
   { env, stderr }: Pick<Terminal, 'env' | 'stderr'>,
 ): Promise<Buffer> {
-  const facts = {
+  const taskEnv = {
     TASK_ID: task.id,
     TASK_TYPE: task.type,
     TASK_MAILBOX: task.mailbox,
@@ -48,14 +48,14 @@ export async function runCommand(
     TASK_CONTENT_TYPE: task.contentType,
   };
   // In its own process group, so that everything that the shell has started can be stopped, too.
-  const child = spawn('/bin/sh', ['-c', command], { env: { ...env, ...facts }, detached: true });
+  const child = spawn('/bin/sh', ['-c', command], { env: { ...env, ...taskEnv }, detached: true });
   if (child.pid === undefined) {
     // For example, the machine is out of processes or file descriptors. That is not the task's fault.
     const [error] = (await once(child, 'error')) as [Error];
-    throw new RetryLater(BUSY_MS, `the command can't be started: ${error.message}`);
+    throw new RetryLater(RETRY_LATER_MS, `the command can't be started: ${error.message}`);
   }
   running.add(child);
-  let killer: NodeJS.Timeout | undefined;
+  let killTimer: NodeJS.Timeout | undefined;
   let isKilled = false;
   const kill = (): void => {
     isKilled = true;
@@ -66,7 +66,7 @@ export async function runCommand(
   };
   const stop = (): void => {
     killGroup(child.pid, 'SIGTERM');
-    killer ??= setTimeout(kill, KILL_AFTER_MS);
+    killTimer ??= setTimeout(kill, KILL_AFTER_MS);
   };
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();
@@ -74,16 +74,16 @@ export async function runCommand(
   let bytes = 0;
   child.stdout.on('data', (chunk: Buffer) => {
     bytes += chunk.length;
-    if (bytes <= MOST_MIB * MIB) output.push(chunk);
-    else if (killer === undefined) stop();
+    if (bytes <= MAX_OUTPUT_MIB * MIB) output.push(chunk);
+    else if (killTimer === undefined) stop();
   });
-  let complaint = '';
+  let errorTail = '';
   const decoder = new TextDecoder();
   child.stderr.on('data', (chunk: Buffer) => {
     const text = decoder.decode(chunk, { stream: true });
     // Error messages of the command may quote the payload.
     stderr.write(stderr.isTTY ? printable(text) : chunk);
-    complaint = (complaint + text).slice(-ERROR_BYTES);
+    errorTail = (errorTail + text).slice(-ERROR_BYTES);
   });
   // The command may ignore its input.
   child.stdin.on('error', () => {});
@@ -94,23 +94,23 @@ export async function runCommand(
       child.on('close', (...end) => resolve(end));
     });
     // The shell exits on SIGTERM at once, while the programs that it has started may still be cleaning up.
-    while (killer !== undefined && !isKilled && killGroup(child.pid, 0)) await sleep(EXIT_POLL_MS);
-    if (bytes > MOST_MIB * MIB) {
+    while (killTimer !== undefined && !isKilled && killGroup(child.pid, 0)) await sleep(EXIT_POLL_MS);
+    if (bytes > MAX_OUTPUT_MIB * MIB) {
       throw new PermanentError(
-        `the command has printed more than ${MOST_MIB} MiB; have it store the data elsewhere, and print a reference`,
+        `the command has printed more than ${MAX_OUTPUT_MIB} MiB; have it store the data elsewhere, and print a reference`,
       );
     }
     if (code === 0) return Buffer.concat(output);
     const what = killedBy === null ? `exited with code ${code}` : `was killed by ${killedBy}`;
-    const message = `the command ${what}${complaint === '' ? '' : `: ${complaint.trim().toWellFormed()}`}`;
-    if (code === BUSY) throw new RetryLater(BUSY_MS, message);
-    const failure = code === FOR_GOOD ? new PermanentError(message) : new Error(message);
+    const message = `the command ${what}${errorTail === '' ? '' : `: ${errorTail.trim().toWellFormed()}`}`;
+    if (code === EX_TEMPFAIL) throw new RetryLater(RETRY_LATER_MS, message);
+    const failure = code === EX_DATAERR ? new PermanentError(message) : new Error(message);
     // The dead letter would show the stack trace of this function, which says nothing about the command.
     failure.stack = '';
     throw failure;
   } finally {
     running.delete(child);
-    clearTimeout(killer);
+    clearTimeout(killTimer);
     signal.removeEventListener('abort', stop);
   }
 }

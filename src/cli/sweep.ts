@@ -12,14 +12,14 @@ import { checkChoice } from './options.ts';
  * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with their
  * number.
  */
-type Sweep = (broker: Caller, mailbox: string, taskIds: string[]) => Promise<bigint>;
+type BulkOperation = (broker: Caller, mailbox: string, taskIds: string[]) => Promise<bigint>;
 
 /** Sets up a command that acts on tasks of a mailbox, given by id or with `--all`. */
-export function sweeps(
+export function addBulkAction(
   command: Command,
   cli: Cli,
   { what, done, states }: { readonly what: string; readonly done: string } & Pick<TaskQuery, 'states'>,
-  sweep: Sweep,
+  operation: BulkOperation,
 ): void {
   command
     .argument('<mailbox>', 'mailbox that the tasks were sent to')
@@ -30,7 +30,7 @@ export function sweeps(
       using broker = cli.caller(command);
       // One call each, to know which ids were not found.
       const calls = all ? [[]] : [...new Set(ids)].map((id) => [id]);
-      const counts = await Promise.all(calls.map((taskIds) => sweep(broker, mailbox, taskIds)));
+      const counts = await Promise.all(calls.map((taskIds) => operation(broker, mailbox, taskIds)));
       const total = Number(counts.reduce((sum, one) => sum + one, 0n));
       cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
       if (total === 0) await hintAtCapability(cli, command, broker, { mailbox, states });
@@ -41,5 +41,5 @@ export function sweeps(
 }
 
 /** Deletes tasks permanently. */
-export const purge: Sweep = async (broker, mailbox, taskIds) =>
+export const purge: BulkOperation = async (broker, mailbox, taskIds) =>
   (await broker.call(Admin.method.purgeMailbox, { mailbox, taskIds })).purged;

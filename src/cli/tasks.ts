@@ -1,17 +1,17 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
 import type { TaskQuery } from '../client/index.ts';
-import { whyOf } from '../client/task-summary.ts';
+import { reasonOf } from '../client/task-summary.ts';
 import { HubError } from '../std/errors.ts';
-import { browse, TaskInfo } from '../client/task-query.ts';
-import { span } from '../std/duration.ts';
+import { listAllTasks, TaskInfo } from '../client/task-query.ts';
+import { shortDuration } from '../std/duration.ts';
 import type { GetTaskRequestSchema, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
 import { bytes } from './format.ts';
 import type { Column } from './output.ts';
-import { figures } from './output.ts';
+import { numberColumn } from './output.ts';
 import { taskView } from './views.ts';
 
 /** Looks a task up; undefined if it is unknown. Without its mailbox, all unfinished tasks are searched. */
@@ -39,15 +39,15 @@ export function noTask(verb: 'get' | 'why' | 'cancel', id: string, mailbox: stri
 
 /** Lists unfinished tasks and dead letters, loaded page by page. */
 export function listTasks(cli: Cli, broker: Caller, query: TaskQuery): AsyncIterable<TaskInfo> {
-  return browse(
+  return listAllTasks(
     (request) => broker.call(Broker.method.listTasks, request),
     query,
-    (pools) => cli.miss(pools),
+    (pools) => cli.warnMissingPools(pools),
   );
 }
 
 /** Prints a list of tasks. An empty table is replaced by `emptyText`. */
-export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[], none: string): void {
+export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[], emptyText: string): void {
   const output = cli.output(command);
   if (output.json) return output.document(tasks.map(taskView));
   const now = cli.clock.now();
@@ -57,23 +57,23 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
     { head: 'STATE', value: ({ state }: TaskInfo) => state },
     { head: 'TYPE', value: ({ type }: TaskInfo) => type },
     { head: 'PRIORITY', value: ({ priority }: TaskInfo) => priority },
-    figures('ATTEMPTS', ({ attempts, maxAttempts }: TaskInfo) => `${attempts}/${maxAttempts}`),
-    figures('STORED', ({ payloadBytes }: TaskInfo) => bytes(payloadBytes)),
-    figures('AGE', ({ acceptedAtMs }: TaskInfo) => span(now - acceptedAtMs)),
-    ...only(
+    numberColumn('ATTEMPTS', ({ attempts, maxAttempts }: TaskInfo) => `${attempts}/${maxAttempts}`),
+    numberColumn('STORED', ({ payloadBytes }: TaskInfo) => bytes(payloadBytes)),
+    numberColumn('AGE', ({ acceptedAtMs }: TaskInfo) => shortDuration(now - acceptedAtMs)),
+    ...unlessEmpty(
       tasks,
-      figures('HELD', ({ heldSinceMs }: TaskInfo) =>
-        heldSinceMs === undefined ? '' : span(now - heldSinceMs),
+      numberColumn('HELD', ({ heldSinceMs }: TaskInfo) =>
+        heldSinceMs === undefined ? '' : shortDuration(now - heldSinceMs),
       ),
     ),
-    ...only(tasks, { head: 'SESSION', value: ({ sessionId }: TaskInfo) => sessionId }),
-    ...only(tasks, { head: 'WORKER', value: ({ executor }: TaskInfo) => executor }),
-    ...only(tasks, { head: 'WHY', value: whyOf }),
+    ...unlessEmpty(tasks, { head: 'SESSION', value: ({ sessionId }: TaskInfo) => sessionId }),
+    ...unlessEmpty(tasks, { head: 'WORKER', value: ({ executor }: TaskInfo) => executor }),
+    ...unlessEmpty(tasks, { head: 'WHY', value: reasonOf }),
   ];
-  output.list(tasks, columns, none);
+  output.list(tasks, columns, emptyText);
 }
 
 /** The column, unless it is empty for all tasks. */
-function only(tasks: readonly TaskInfo[], column: Column<TaskInfo>): Column<TaskInfo>[] {
+function unlessEmpty(tasks: readonly TaskInfo[], column: Column<TaskInfo>): Column<TaskInfo>[] {
   return tasks.some((task) => column.value(task) !== '') ? [column] : [];
 }

@@ -12,19 +12,19 @@ import type { ImportedTask } from '../wire/gen/agenthub/v1/admin_pb.ts';
 const BATCH = 1000;
 const BATCH_BYTES = 1024 * 1024;
 /** Interval of checks whether pending transitions have reached the log, in milliseconds. */
-const LOOK_MS = 20;
+const POLL_MS = 20;
 
 /** Sends tasks to the target broker. Resolves with the permanent refusals, by index. */
-export type Bring = (tasks: readonly ImportedTask[]) => Promise<ReadonlyMap<number, HubError>>;
+export type SendBatch = (tasks: readonly ImportedTask[]) => Promise<ReadonlyMap<number, HubError>>;
 
 /** Number of items that the target broker has accepted. */
-export interface Arrived {
+export interface ImportCounts {
   tasks: number;
   results: number;
   deadLetters: number;
 }
 
-interface Found {
+interface ExportedTask {
   readonly slot: number;
   readonly order: number;
   readonly tag: number;
@@ -37,18 +37,18 @@ interface Found {
  * target ignores the duplicates.
  */
 export class Transfer {
-  readonly arrived: Arrived = { tasks: 0, results: 0, deadLetters: 0 };
+  readonly imported: ImportCounts = { tasks: 0, results: 0, deadLetters: 0 };
   /** Errors of the tasks that were refused. */
   readonly refused: HubError[] = [];
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly bring: Bring;
-  private readonly staying = new Set<string>();
+  private readonly sendBatch: SendBatch;
+  private readonly refusedKeys = new Set<string>();
 
-  constructor(broker: Broker, clock: Clock, bring: Bring) {
+  constructor(broker: Broker, clock: Clock, sendBatch: SendBatch) {
     this.broker = broker;
     this.clock = clock;
-    this.bring = bring;
+    this.sendBatch = sendBatch;
   }
 
   /** Number of tasks, results and dead letters that are still at the source. */
@@ -61,10 +61,10 @@ export class Transfer {
     const { broker, clock } = this;
     // Sessions will not return, so release their tasks.
     for (const { state } of broker.owners)
-      for (const session of [...state.sessions.values()]) broker.seating.gone(session, false);
+      for (const session of [...state.sessions.values()]) broker.binder.endSession(session, false);
     while (!signal.aborted && this.isBusy()) {
-      for (const owner of broker.owners) await this.empty(owner, signal);
-      await sleep(clock, LOOK_MS);
+      for (const owner of broker.owners) await this.moveShard(owner, signal);
+      await sleep(clock, POLL_MS);
     }
   }
 
@@ -73,39 +73,39 @@ export class Transfer {
     return this.broker.owners.some((owner) => {
       const { tasks, outbox } = owner.state;
       if (outbox.size > 0) return true;
-      for (const slot of tasks.slots()) if (this.isMeant(owner, slot)) return true;
+      for (const slot of tasks.slots()) if (this.shouldMove(owner, slot)) return true;
       return false;
     });
   }
 
   /** Whether to move a task. Broadcasts end by themselves, because their receivers are not connected here. */
-  private isMeant({ shard, state: { tasks } }: Owner, slot: number): boolean {
-    return tasks.kind[slot] !== Kind.broadcast && !this.staying.has(`${shard}/${tasks.order[slot]!}`);
+  private shouldMove({ shard, state: { tasks } }: Owner, slot: number): boolean {
+    return tasks.kind[slot] !== Kind.broadcast && !this.refusedKeys.has(`${shard}/${tasks.order[slot]!}`);
   }
 
   /** Moves the tasks of a shard in the order of acceptance, so that they keep their order. */
-  private async empty(owner: Owner, signal: AbortSignal): Promise<void> {
-    const { state, decisions } = owner;
+  private async moveShard(owner: Owner, signal: AbortSignal): Promise<void> {
+    const { state, uncommitted } = owner;
     const { tasks } = state;
     const free = (slot: number): boolean =>
-      tasks.state[slot] !== State.leased && decisions.decided[slot] === PendingTransition.nothing;
+      tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none;
     const orders = Float64Array.from(
-      [...tasks.slots()].filter((slot) => this.isMeant(owner, slot)),
+      [...tasks.slots()].filter((slot) => this.shouldMove(owner, slot)),
       (slot) => tasks.order[slot]!,
     ).sort();
-    let found: Found[] = [];
+    let batch: ExportedTask[] = [];
     let bytes = 0;
     for (const order of orders) {
       const slot = state.at(order);
       if (slot === NONE || !free(slot)) continue;
-      const length = tasks.length[slot]! + Buffer.byteLength(state.deaths.get(slot)?.error ?? '');
-      if (found.length === BATCH || (found.length > 0 && bytes + length > BATCH_BYTES)) {
-        await this.send(owner, found);
-        found = [];
+      const length = tasks.length[slot]! + Buffer.byteLength(state.deadLetters.get(slot)?.error ?? '');
+      if (batch.length === BATCH || (batch.length > 0 && bytes + length > BATCH_BYTES)) {
+        await this.send(owner, batch);
+        batch = [];
         bytes = 0;
         if (signal.aborted) return;
       }
-      found.push({
+      batch.push({
         slot,
         order,
         tag: tasks.tag[slot]!,
@@ -113,22 +113,22 @@ export class Transfer {
       });
       bytes += length;
     }
-    if (found.length > 0) await this.send(owner, found);
+    if (batch.length > 0) await this.send(owner, batch);
   }
 
-  private async send(owner: Owner, found: readonly Found[]): Promise<void> {
-    const refused = await this.bring(found.map(({ task }) => task));
-    for (const [index, { slot, order, tag, task }] of found.entries()) {
+  private async send(owner: Owner, batch: readonly ExportedTask[]): Promise<void> {
+    const refused = await this.sendBatch(batch.map(({ task }) => task));
+    for (const [index, { slot, order, tag, task }] of batch.entries()) {
       const error = refused.get(index);
       if (error) {
         this.refused.push(error);
-        this.staying.add(`${owner.shard}/${order}`);
+        this.refusedKeys.add(`${owner.shard}/${order}`);
         continue;
       }
-      if (owner.state.find(order, tag, slot) === slot) owner.endings.markExported(slot, this.clock.now());
-      if (task.content.case === 'result') this.arrived.results++;
-      else if (task.deadReason !== '') this.arrived.deadLetters++;
-      else this.arrived.tasks++;
+      if (owner.state.find(order, tag, slot) === slot) owner.transitions.markExported(slot, this.clock.now());
+      if (task.content.case === 'result') this.imported.results++;
+      else if (task.deadReason !== '') this.imported.deadLetters++;
+      else this.imported.tasks++;
     }
   }
 }

@@ -1,28 +1,28 @@
 import { isUtf8 } from 'node:buffer';
 import type { TaskInfo, TaskProgress, TaskResult } from '../client/index.ts';
-import { span } from '../std/duration.ts';
+import { shortDuration } from '../std/duration.ts';
 import { time } from './format.ts';
 
 /** A task, a result or a progress report. */
-interface Carrier {
+interface HasPayload {
   readonly payload: Uint8Array;
   readonly contentType: string;
 }
 
 /** A payload as JSON: `payload` if it is text, otherwise `payloadBase64`. */
-export function payloadView({ payload, contentType }: Carrier): object {
+export function payloadView({ payload, contentType }: HasPayload): object {
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
   const text = isUtf8(bytes) ? { payload: bytes.toString() } : { payloadBase64: bytes.toString('base64') };
   return { ...(contentType === '' ? {} : { contentType }), ...text };
 }
 
 /** Whether the broker still stores the task. Of a finished task it knows only the outcome. */
-function isKept({ acceptedAtMs }: TaskInfo): boolean {
+function isStored({ acceptedAtMs }: TaskInfo): boolean {
   return acceptedAtMs > 0;
 }
 
 /** Whether to show the kept result. A dead letter's own fields already include its error. */
-function isAnswered(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
+function hasKeptResult(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
   return info.result !== undefined && info.state !== 'dead';
 }
 
@@ -35,9 +35,9 @@ export function taskView(info: TaskInfo): object {
     id,
     mailbox,
     state,
-    ...(isKept(info) ? { type, requester, priority, attempts, maxAttempts } : {}),
+    ...(isStored(info) ? { type, requester, priority, attempts, maxAttempts } : {}),
     shard,
-    ...(isKept(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
+    ...(isStored(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
     ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
     ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
@@ -51,23 +51,23 @@ export function taskView(info: TaskInfo): object {
     ...(info.deadStack === '' ? {} : { deadStack: info.deadStack }),
     ...(progress === undefined ? {} : { progress: progressView(progress) }),
     ...(task === undefined ? {} : { headers: task.headers, contextId: task.contextId, ...payloadView(task) }),
-    ...(isAnswered(info) ? { result: resultView(info.result) } : {}),
+    ...(hasKeptResult(info) ? { result: resultView(info.result) } : {}),
   };
 }
 
 /** A task as human-readable fields. */
-export function taskFacts(info: TaskInfo, now: number): Record<string, string | number | undefined> {
+export function taskFields(info: TaskInfo, now: number): Record<string, string | number | undefined> {
   const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
-  const ago = (ms: number): string => `${time(ms)} (${span(now - ms)} ago)`;
+  const ago = (ms: number): string => `${time(ms)} (${shortDuration(now - ms)} ago)`;
   return {
     id: info.id,
     mailbox: info.mailbox,
     state: info.state,
     type: info.type,
     requester: info.requester,
-    priority: isKept(info) ? info.priority : undefined,
-    attempts: isKept(info) ? `${info.attempts} of ${info.maxAttempts}` : undefined,
-    accepted: isKept(info) ? ago(info.acceptedAtMs) : undefined,
+    priority: isStored(info) ? info.priority : undefined,
+    attempts: isStored(info) ? `${info.attempts} of ${info.maxAttempts}` : undefined,
+    accepted: isStored(info) ? ago(info.acceptedAtMs) : undefined,
     'not before': notBeforeMs === undefined ? undefined : time(notBeforeMs),
     deadline: deadlineMs === undefined ? undefined : time(deadlineMs),
     repeats: info.repeat && `${info.repeat.cron} ${info.repeat.timeZone}`,
@@ -77,7 +77,7 @@ export function taskFacts(info: TaskInfo, now: number): Record<string, string | 
     progress:
       progress === undefined
         ? undefined
-        : `${progress.percent} % ${progress.message} (${span(now - progress.updatedAtMs)} ago)`,
+        : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
     'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
     error: info.deadError,
@@ -85,12 +85,12 @@ export function taskFacts(info: TaskInfo, now: number): Record<string, string | 
     context: task?.contextId,
     headers: task === undefined ? undefined : headerText(task.headers),
     payload: task && contentOf(task),
-    result: isAnswered(info) ? contentOf(info.result) : undefined,
+    result: hasKeptResult(info) ? contentOf(info.result) : undefined,
   };
 }
 
-function contentOf(carrier: Carrier): string {
-  return `${carrier.contentType} ${carrier.payload.length} bytes\n${shown(carrier)}`.trimStart();
+function contentOf(message: HasPayload): string {
+  return `${message.contentType} ${message.payload.length} bytes\n${payloadText(message)}`.trimStart();
 }
 
 /** A result as JSON. */
@@ -112,15 +112,15 @@ export function resultView(result: TaskResult): object {
 }
 
 /** A protobuf message as JSON, with 64-bit integers as numbers. */
-export function plain(message: object): object {
+export function messageView(message: object): object {
   const fields = Object.entries(message).filter(([name]) => !name.startsWith('$'));
-  return Object.fromEntries(fields.map(([name, value]) => [name, plainValue(value)]));
+  return Object.fromEntries(fields.map(([name, value]) => [name, valueView(value)]));
 }
 
-function plainValue(value: unknown): unknown {
+function valueView(value: unknown): unknown {
   if (typeof value === 'bigint') return Number(value);
-  if (Array.isArray(value)) return value.map(plainValue);
-  return typeof value === 'object' && value !== null ? plain(value) : value;
+  if (Array.isArray(value)) return value.map(valueView);
+  return typeof value === 'object' && value !== null ? messageView(value) : value;
 }
 
 function progressView(progress: TaskProgress): object {
@@ -129,7 +129,7 @@ function progressView(progress: TaskProgress): object {
 }
 
 /** A human-readable payload: its text, or its size if it is binary. */
-export function shown({ payload }: Carrier): string {
+export function payloadText({ payload }: HasPayload): string {
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
   return isUtf8(bytes) ? bytes.toString() : `(${bytes.length} bytes of binary data)`;
 }

@@ -6,20 +6,20 @@ import type { Screen } from '../std/terminal.ts';
 import { colorsOf, printable } from '../std/terminal.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
-import { sentenceOf } from './commands/task-why.ts';
+import { explainTask } from './commands/task-why.ts';
 
 /** Long enough that most tasks finish before the first poll. */
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 
 /** Shows the progress of a task, and what it is waiting for, while the user waits for its result. */
-export class Watch implements Disposable {
+export class WaitReporter implements Disposable {
   private readonly hub: Hub;
   private readonly task: { readonly to: string; readonly id: string };
   private readonly clock: Clock;
   private readonly screen: Screen;
   private timer: Timer;
-  private told = '';
-  private over = false;
+  private lastCause = '';
+  private closed = false;
 
   constructor(
     hub: Hub,
@@ -30,37 +30,37 @@ export class Watch implements Disposable {
     this.task = task;
     this.clock = clock;
     this.screen = terminal.stderr;
-    this.timer = clock.after(LOOK_MS, () => void this.look());
+    this.timer = clock.after(POLL_MS, () => void this.poll());
   }
 
   progressed({ percent, message }: TaskProgress): void {
-    this.tell(`${percent} % ${message}`);
+    this.print(`${percent} % ${message}`);
   }
 
   [Symbol.dispose](): void {
-    this.over = true;
+    this.closed = true;
     this.timer.cancel();
   }
 
   /** Checks the task regularly, and prints only changes. */
-  private async look(): Promise<void> {
+  private async poll(): Promise<void> {
     const { to: mailbox, id: taskId } = this.task;
     try {
       const { task, wait } = await this.hub.call(Broker.method.getTask, { taskId, mailbox, explain: true });
       const cause = `${wait?.cause} ${task?.attempts}`;
-      if (task && wait && cause !== this.told && !this.over) {
-        this.told = cause;
-        this.tell(sentenceOf(new TaskInfo(task), wait, this.clock.now()));
-        const meant = await suggestMailbox(this.hub, mailbox);
-        if (meant !== '') this.tell(meant);
+      if (task && wait && cause !== this.lastCause && !this.closed) {
+        this.lastCause = cause;
+        this.print(explainTask(new TaskInfo(task), wait, this.clock.now()));
+        const hint = await suggestMailbox(this.hub, mailbox);
+        if (hint !== '') this.print(hint);
       }
     } catch {
       // The task may not be published yet, or the broker can't be reached; the request itself reports errors.
     }
-    if (!this.over) this.timer = this.clock.after(LOOK_MS, () => void this.look());
+    if (!this.closed) this.timer = this.clock.after(POLL_MS, () => void this.poll());
   }
 
-  private tell(text: string): void {
+  private print(text: string): void {
     this.screen.write(`${colorsOf(this.screen).dim(printable(text))}\n`);
   }
 }

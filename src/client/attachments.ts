@@ -5,13 +5,13 @@ import { encodeFrame } from '../wire/native/client-frame.ts';
 import type { Attached, AttachSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../wire/native/status.ts';
 import type { Receiver } from './delivery.ts';
-import { mayPass } from './failures.ts';
+import { isTemporary } from './failures.ts';
 import type { Logger } from './logger.ts';
 import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 1_000;
 /** How often to retry an attachment that a policy has denied. */
-const BARRED_MS = 5_000;
+const DENIED_RETRY_MS = 5_000;
 
 /** The parameters of an attachment. */
 export interface AttachmentSpec {
@@ -35,10 +35,10 @@ export interface Attachment {
 
 interface State extends Attachment {
   /** Whether the attachment was sent on the current connection. */
-  said: boolean;
+  isSent: boolean;
   retry: Timer | undefined;
   /** Whether a policy change has revoked the permission. */
-  barred: boolean;
+  isDenied: boolean;
   /** Settles the promise of `attach`; undefined once the broker has answered. */
   answer: { resolve: () => void; reject: (error: HubError) => void } | undefined;
 }
@@ -48,14 +48,14 @@ interface State extends Attachment {
  * session.
  */
 export class Attachments {
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly states = new Map<number, State>();
   private last = 0;
 
-  constructor(outbox: SendBuffer, clock: Clock, logger: Logger) {
-    this.outbox = outbox;
+  constructor(sendBuffer: SendBuffer, clock: Clock, logger: Logger) {
+    this.sendBuffer = sendBuffer;
     this.clock = clock;
     this.logger = logger;
   }
@@ -71,15 +71,15 @@ export class Attachments {
       number: ++this.last,
       spec,
       receiver,
-      said: false,
+      isSent: false,
       retry: undefined,
-      barred: false,
+      isDenied: false,
       answer: { resolve, reject },
     };
-    const { ended } = this.outbox;
+    const { ended } = this.sendBuffer;
     if (ended === undefined) {
       this.states.set(state.number, state);
-      this.say(state);
+      this.sendAttach(state);
     } else reject(ended);
     return { attachment: state, attached };
   }
@@ -90,52 +90,52 @@ export class Attachments {
     if (state === undefined) return;
     this.states.delete(number);
     state.retry?.cancel();
-    this.stray(number);
+    this.sendDetach(number);
   }
 
   /** Detaches again, after a delivery for an attachment that is gone: the broker missed the first detach. */
-  stray(number: number): void {
-    this.outbox.say(encodeFrame({ detach: [{ attachment: number }] }));
+  sendDetach(number: number): void {
+    this.sendBuffer.add(encodeFrame({ detach: [{ attachment: number }] }));
   }
 
   /** Changes how many tasks may be delivered and unfinished at a time. */
   resize({ number, spec }: Attachment, window: number): void {
     spec.window = window;
-    if (this.outbox.connected)
-      return this.outbox.say(encodeFrame({ window: [{ attachment: number, window }] }));
+    if (this.sendBuffer.connected)
+      return this.sendBuffer.add(encodeFrame({ window: [{ attachment: number, window }] }));
     // The hello of a new connection may be in flight with the previous window.
     const state = this.states.get(number);
-    if (state !== undefined) state.said = false;
+    if (state !== undefined) state.isSent = false;
   }
 
   /** Handles the broker's answer to `attach`. */
   attached({ attachment, refusal }: Attached): void {
     const state = this.states.get(attachment);
     // It was detached while the first frame of this connection was on its way.
-    if (state === undefined && refusal === undefined) return this.stray(attachment);
+    if (state === undefined && refusal === undefined) return this.sendDetach(attachment);
     if (state === undefined) return;
     if (refusal === undefined) {
       state.answer?.resolve();
       state.answer = undefined;
-      if (state.barred) this.logger.info({ mailbox: state.spec.mailbox }, 'attached again');
-      state.barred = false;
+      if (state.isDenied) this.logger.info({ mailbox: state.spec.mailbox }, 'attached again');
+      state.isDenied = false;
       return;
     }
     const error = errorOfRefusal(refusal);
     if (state.answer !== undefined) {
       this.states.delete(attachment);
       state.answer.reject(error);
-    } else if (mayPass(error)) {
+    } else if (isTemporary(error)) {
       // The broker accepted the attachment earlier, so the refusal is temporary.
       this.retry(state, error.retryAfterMs ?? RETRY_MS);
-    } else if (error.code === 'permission' && state.receiver.returns) {
-      if (!state.barred)
+    } else if (error.code === 'permission' && state.receiver.retriesWhenDenied) {
+      if (!state.isDenied)
         this.logger.error(
           { mailbox: state.spec.mailbox, code: error.code },
           `detached until the policy allows it again: ${error.message}`,
         );
-      state.barred = true;
-      this.retry(state, BARRED_MS);
+      state.isDenied = true;
+      this.retry(state, DENIED_RETRY_MS);
     } else {
       this.states.delete(attachment);
       this.logger.error(
@@ -147,23 +147,23 @@ export class Attachments {
   }
 
   /** All attachments, for the first frame of a new connection. */
-  introduction(): Buffer {
-    for (const state of this.states.values()) state.said = true;
+  helloPart(): Buffer {
+    for (const state of this.states.values()) state.isSent = true;
     return encodeFrame({ attach: [...this.states.values()].map(attachOf) });
   }
 
   /** Called when the connection is lost. */
   disconnected(): void {
-    for (const state of this.states.values()) state.said = false;
+    for (const state of this.states.values()) state.isSent = false;
   }
 
   /** Called when a new connection is ready: sends the attachments that were added after its first frame. */
-  welcomed(): void {
-    for (const state of this.states.values()) if (!state.said) this.say(state);
+  onConnected(): void {
+    for (const state of this.states.values()) if (!state.isSent) this.sendAttach(state);
   }
 
   /** Called when the session has ended: rejects pending attachments, and notifies all receivers. */
-  over(error: HubError): void {
+  onSessionEnd(error: HubError): void {
     const states = [...this.states.values()];
     this.states.clear();
     for (const { retry, answer, receiver } of states) {
@@ -176,13 +176,13 @@ export class Attachments {
   private retry(state: State, afterMs: number): void {
     // After a reconnect, the previous timer may still be running.
     state.retry?.cancel();
-    state.retry = this.clock.after(afterMs, () => this.say(state));
+    state.retry = this.clock.after(afterMs, () => this.sendAttach(state));
   }
 
-  private say(state: State): void {
-    if (!this.outbox.connected) return;
-    state.said = true;
-    this.outbox.say(encodeFrame({ attach: [attachOf(state)] }));
+  private sendAttach(state: State): void {
+    if (!this.sendBuffer.connected) return;
+    state.isSent = true;
+    this.sendBuffer.add(encodeFrame({ attach: [attachOf(state)] }));
   }
 }
 

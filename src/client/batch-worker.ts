@@ -1,11 +1,11 @@
 import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
-import type { Answer } from '../wire/native/client-batch.ts';
+import type { TaskOutput } from '../wire/native/client-batch.ts';
 import type { Attachment } from './attachments.ts';
 import { checkHeaders } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
-import { caught } from './guarded.ts';
+import { runCatching } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import type { Session } from './session.ts';
@@ -28,7 +28,7 @@ export type BatchHandler = (deliveries: Delivery[], worker: BatchWorker) => unkn
  * turns false when the lease is lost; settle the delivery all the same, to free its slot in the broker's throttle.
  */
 export class BatchWorker implements Receiver {
-  readonly returns = true;
+  readonly retriesWhenDenied = true;
   readonly mailbox: string;
   /** Resolves after `close`. Rejects if the broker detaches the worker, or the session ends before that. */
   readonly closed: Promise<void>;
@@ -71,12 +71,12 @@ export class BatchWorker implements Receiver {
   }
 
   /** Completes all deliveries with the same answer. */
-  settleAll(deliveries: readonly Delivery[], answer?: Answer): void {
+  settleAll(deliveries: readonly Delivery[], answer?: TaskOutput): void {
     for (const delivery of deliveries) this.complete(delivery, answer);
   }
 
   /** Completes one delivery. If the broker would refuse the result, the task fails permanently. */
-  complete(delivery: Delivery, answer?: Answer): void {
+  complete(delivery: Delivery, answer?: TaskOutput): void {
     try {
       checkHeaders(answer?.headers, 'result.headers');
       this.session.settler.completed(delivery, answer);
@@ -133,7 +133,7 @@ export class BatchWorker implements Receiver {
 
   private begin(deliveries: Delivery[]): void {
     const { settler } = this.session;
-    const ends = caught(
+    const ends = runCatching(
       () => this.handler(deliveries, this),
       (error) => {
         const failure = failureOf(error);

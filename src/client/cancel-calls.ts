@@ -6,7 +6,7 @@ import { encodeFrame } from '../wire/native/client-frame.ts';
 import type { CancelAnswer } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../wire/native/status.ts';
-import { mayPass } from './failures.ts';
+import { isTemporary } from './failures.ts';
 import type { Cancellation } from './messages.ts';
 import { cancellationOf } from './messages.ts';
 import type { SendBuffer } from './send-buffer.ts';
@@ -16,7 +16,7 @@ const RETRY = { initialMs: 100, maxMs: 5_000 };
 interface Call {
   readonly part: Buffer;
   /** Whether to try again after a temporary refusal. */
-  readonly insist: boolean;
+  readonly retriesRefusals: boolean;
   attempts: number;
   retry: Timer | undefined;
   readonly resolve: (outcome: Cancellation) => void;
@@ -25,14 +25,14 @@ interface Call {
 
 /** Cancellations that wait for an answer. They are sent again on each new connection. */
 export class CancelCalls {
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly clock: Clock;
   private readonly random: Random;
   private readonly calls = new Map<bigint, Call>();
   private last = 0n;
 
-  constructor(outbox: SendBuffer, clock: Clock, random: Random) {
-    this.outbox = outbox;
+  constructor(sendBuffer: SendBuffer, clock: Clock, random: Random) {
+    this.sendBuffer = sendBuffer;
     this.clock = clock;
     this.random = random;
   }
@@ -42,14 +42,19 @@ export class CancelCalls {
    *
    * @throws HubError `invalid` if `mailbox` is not a mailbox, or the broker's refusal.
    */
-  async cancel(mailbox: string, taskId: string, reason: string, insist = false): Promise<Cancellation> {
+  async cancel(
+    mailbox: string,
+    taskId: string,
+    reason: string,
+    retriesRefusals = false,
+  ): Promise<Cancellation> {
     checkMailbox(mailbox, 'mailbox');
-    if (this.outbox.ended !== undefined) throw this.outbox.ended;
+    if (this.sendBuffer.ended !== undefined) throw this.sendBuffer.ended;
     const call = ++this.last;
     const part = encodeFrame({ cancel: [{ call, mailbox, taskId, reason }] });
     return new Promise((resolve, reject) => {
-      this.calls.set(call, { part, insist, attempts: 0, retry: undefined, resolve, reject });
-      this.outbox.say(part);
+      this.calls.set(call, { part, retriesRefusals, attempts: 0, retry: undefined, resolve, reject });
+      this.sendBuffer.add(part);
     });
   }
 
@@ -58,18 +63,18 @@ export class CancelCalls {
     if (waiting === undefined) return;
     waiting.retry?.cancel();
     const error = refusal && errorOfRefusal(refusal);
-    if (error && waiting.insist && mayPass(error)) return this.again(waiting, error);
+    if (error && waiting.retriesRefusals && isTemporary(error)) return this.scheduleRetry(waiting, error);
     this.calls.delete(call);
     if (outcome !== CancelOutcome.UNSPECIFIED) waiting.resolve(cancellationOf(outcome));
     else if (error) waiting.reject(error);
     else waiting.reject(new HubError('internal', 'the broker could not cancel the task; its log says why'));
   }
 
-  welcomed(): void {
-    for (const { part } of this.calls.values()) this.outbox.say(part);
+  onConnected(): void {
+    for (const { part } of this.calls.values()) this.sendBuffer.add(part);
   }
 
-  over(error: HubError): void {
+  onSessionEnd(error: HubError): void {
     for (const { retry, reject } of this.calls.values()) {
       retry?.cancel();
       reject(error);
@@ -77,8 +82,8 @@ export class CancelCalls {
     this.calls.clear();
   }
 
-  private again(call: Call, { retryAfterMs = 0 }: HubError): void {
+  private scheduleRetry(call: Call, { retryAfterMs = 0 }: HubError): void {
     const wait = Math.max(retryAfterMs, backoff(++call.attempts, RETRY, this.random.float()));
-    call.retry = this.clock.after(wait, () => this.outbox.say(call.part));
+    call.retry = this.clock.after(wait, () => this.sendBuffer.add(call.part));
   }
 }

@@ -1,19 +1,19 @@
 /** An async iterator over values that arrive one at a time. Asking for the next value acknowledges the one before. */
 export class Channel<T> implements AsyncIterableIterator<T> {
-  private readonly take: () => T | undefined;
+  private readonly poll: () => T | undefined;
   private readonly finished: (value: T) => void;
   private readonly closed: () => void;
-  private handed: T | undefined;
+  private current: T | undefined;
   private waiting: PromiseWithResolvers<IteratorResult<T>> | undefined;
   private end: { readonly error: Error | undefined } | undefined;
 
   /**
-   * @param take returns the next value, if there is one; called again after {@link wake}
+   * @param poll returns the next value, if there is one; called again after {@link wake}
    * @param finished called when the reader is done with a value
    * @param closed called when the iteration ends
    */
-  constructor(take: () => T | undefined, finished: (value: T) => void, closed: () => void) {
-    this.take = take;
+  constructor(poll: () => T | undefined, finished: (value: T) => void, closed: () => void) {
+    this.poll = poll;
     this.finished = finished;
     this.closed = closed;
   }
@@ -23,8 +23,8 @@ export class Channel<T> implements AsyncIterableIterator<T> {
     if (this.waiting !== undefined) {
       return Promise.reject(new TypeError('next() was called before the previous call had resolved'));
     }
-    const value = this.end === undefined ? this.take() : undefined;
-    if (value !== undefined) return Promise.resolve(this.hand(value));
+    const value = this.end === undefined ? this.poll() : undefined;
+    if (value !== undefined) return Promise.resolve(this.emit(value));
     if (this.end === undefined) {
       this.waiting = Promise.withResolvers();
       return this.waiting.promise;
@@ -48,10 +48,10 @@ export class Channel<T> implements AsyncIterableIterator<T> {
   wake(): boolean {
     const { waiting } = this;
     if (waiting === undefined) return false;
-    const value = this.take();
+    const value = this.poll();
     if (value === undefined) return false;
     this.waiting = undefined;
-    waiting.resolve(this.hand(value));
+    waiting.resolve(this.emit(value));
     return true;
   }
 
@@ -66,14 +66,14 @@ export class Channel<T> implements AsyncIterableIterator<T> {
     else waiting?.reject(error);
   }
 
-  private hand(value: T): IteratorResult<T> {
-    this.handed = value;
+  private emit(value: T): IteratorResult<T> {
+    this.current = value;
     return { done: false, value };
   }
 
   private finish(): void {
-    const { handed } = this;
-    this.handed = undefined;
-    if (handed !== undefined) this.finished(handed);
+    const { current } = this;
+    this.current = undefined;
+    if (current !== undefined) this.finished(current);
   }
 }

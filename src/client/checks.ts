@@ -3,15 +3,15 @@ import { closest } from '../std/did-you-mean.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 
 /** The largest count, and the longest time in milliseconds, that fits into a field of the protocol. */
-const MOST = 0xffff_ffff;
+const MAX_UINT32 = 0xffff_ffff;
 
 /** An `invalid` error that names the field. */
-export function bad(field: string, what: string): HubError {
+export function invalidField(field: string, what: string): HubError {
   return new HubError('invalid', `${field} ${what}`, { field });
 }
 
-/** The names of all options in `T`, for {@link checkNames}. */
-export function names<T>(all: Readonly<Record<keyof T, true>>): ReadonlySet<string> {
+/** The names of all options in `T`, for {@link checkOptionNames}. */
+export function optionNames<T>(all: Readonly<Record<keyof T, true>>): ReadonlySet<string> {
   return new Set(Object.keys(all));
 }
 
@@ -20,13 +20,14 @@ export function names<T>(all: Readonly<Record<keyof T, true>>): ReadonlySet<stri
  *
  * @throws HubError `invalid`, naming the option and the closest known one.
  */
-export function checkNames(options: object, known: ReadonlySet<string>, owner = ''): void {
+export function checkOptionNames(options: object, known: ReadonlySet<string>, owner = ''): void {
   if (typeof options !== 'object')
-    throw bad(owner || 'options', `must be an object, not ${messageOf(options)}`);
+    throw invalidField(owner || 'options', `must be an object, not ${messageOf(options)}`);
   for (const given in options) {
     if (known.has(given)) continue;
-    const near = closest(given, known);
-    const hint = near === undefined ? `the options are ${[...known].join(', ')}` : `did you mean ${near}?`;
+    const suggestion = closest(given, known);
+    const hint =
+      suggestion === undefined ? `the options are ${[...known].join(', ')}` : `did you mean ${suggestion}?`;
     const field = owner === '' ? given : `${owner}.${given}`;
     throw new HubError('invalid', `unknown option "${field}"; ${hint}`, { field });
   }
@@ -34,7 +35,7 @@ export function checkNames(options: object, known: ReadonlySet<string>, owner = 
 
 /** Checks that a value is a string. @throws HubError `invalid`, naming the field. */
 export function text(value: unknown, field: string): string {
-  if (typeof value !== 'string') throw bad(field, 'must be text');
+  if (typeof value !== 'string') throw invalidField(field, 'must be text');
   return value;
 }
 
@@ -42,7 +43,7 @@ export function text(value: unknown, field: string): string {
 export function name(value: unknown, field: string): string {
   const given = text(value, field);
   if (!given.isWellFormed())
-    throw bad(field, 'must be well-formed Unicode; it may have been cut within a character');
+    throw invalidField(field, 'must be well-formed Unicode; it may have been cut within a character');
   return given;
 }
 
@@ -51,7 +52,7 @@ export function checkHeaders(headers: unknown, field: string): void {
   if (headers === undefined || headers === null) return;
   // The entries of a Map or of `Headers` are not properties, and would be dropped.
   if (typeof headers !== 'object' || Symbol.iterator in headers)
-    throw bad(
+    throw invalidField(
       field,
       'must be a plain object; Object.fromEntries() converts a Map, Headers or a list of pairs',
     );
@@ -70,7 +71,8 @@ export function checkHeaders(headers: unknown, field: string): void {
  */
 export function mailboxFor(capability: unknown, field: string): string {
   const word = name(capability, field);
-  if (capabilityOf(word) !== '') throw bad(field, `must not have the prefix type: ${capabilityOf(word)}`);
+  if (capabilityOf(word) !== '')
+    throw invalidField(field, `must not have the prefix type: ${capabilityOf(word)}`);
   return capabilityMailbox(word);
 }
 
@@ -78,28 +80,28 @@ export function mailboxFor(capability: unknown, field: string): string {
  * Checks that a handler is a function; otherwise every task would fail. @throws HubError `invalid`, naming the field.
  */
 export function checkHandler(value: unknown): void {
-  if (typeof value !== 'function') throw bad('handler', 'must be a function');
+  if (typeof value !== 'function') throw invalidField('handler', 'must be a function');
 }
 
 /** Checks for an AbortSignal, which is easily confused with its AbortController. @throws HubError `invalid`. */
 export function checkSignal(value: unknown, field: string): void {
   if (value === undefined || value === null) return;
   if (typeof value === 'object' && 'aborted' in value && 'addEventListener' in value) return;
-  throw bad(field, 'must be an AbortSignal; an AbortController has it as its `signal`');
+  throw invalidField(field, 'must be an AbortSignal; an AbortController has it as its `signal`');
 }
 
 /**
  * The position of a value among the choices, from 1; 0 if it is undefined. @throws HubError `invalid`, naming the
  * field.
  */
-export function placeIn<T extends string>(
+export function enumNumber<T extends string>(
   choices: readonly T[],
   value: T | undefined,
   field: string,
 ): number {
   if (value === undefined) return 0;
   const index = choices.indexOf(value);
-  if (index < 0) throw bad(field, `must be one of ${choices.join(', ')}`);
+  if (index < 0) throw invalidField(field, `must be one of ${choices.join(', ')}`);
   return index + 1;
 }
 
@@ -107,26 +109,26 @@ export function placeIn<T extends string>(
  * Checks a count; 0 if it is undefined. @throws HubError `invalid`, naming the field, if it does not fit the
  * protocol.
  */
-export function count(value: number | undefined, field: string, least = 0): number {
+export function count(value: number | undefined, field: string, min = 0): number {
   if (value === undefined) return 0;
-  if (!Number.isInteger(value) || value < least || value > MOST)
-    throw bad(field, `must be a whole number from ${least} to ${MOST}`);
+  if (!Number.isInteger(value) || value < min || value > MAX_UINT32)
+    throw invalidField(field, `must be a whole number from ${min} to ${MAX_UINT32}`);
   return value;
 }
 
 /** Checks a timeout in milliseconds; `Infinity` means no limit. @throws HubError `invalid`, naming the field. */
-export function checkWait(value: unknown, field: string): void {
+export function checkTimeout(value: unknown, field: string): void {
   if (value === undefined || (typeof value === 'number' && value >= 0)) return;
-  throw bad(field, `must be milliseconds, not ${messageOf(value)}`);
+  throw invalidField(field, `must be milliseconds, not ${messageOf(value)}`);
 }
 
 /** Checks a time in Unix milliseconds. @throws HubError `invalid`, naming the field. */
 export function time(value: number, field: string): number {
-  if (!(value >= 0 && value <= 8.64e15)) throw bad(field, 'must be a Date or milliseconds');
+  if (!(value >= 0 && value <= 8.64e15)) throw invalidField(field, 'must be a Date or milliseconds');
   return Math.floor(value);
 }
 
 /** Clamps milliseconds to what the protocol can carry: at most 49 days, and 0 for NaN. */
-export function span(ms: number): number {
-  return Math.min(MOST, Math.max(0, Math.ceil(ms) || 0));
+export function clampMs(ms: number): number {
+  return Math.min(MAX_UINT32, Math.max(0, Math.ceil(ms) || 0));
 }

@@ -4,7 +4,7 @@ import { brokerAddressesFromEnv } from '../std/broker-address.ts';
 import type { HubError } from '../std/errors.ts';
 import { silent } from '../std/logger.ts';
 import { systemClock, systemRandom } from '../std/system.ts';
-import { bad, checkNames, checkWait, names } from './checks.ts';
+import { invalidField, checkOptionNames, checkTimeout, optionNames } from './checks.ts';
 import type { TlsOptions } from './dial.ts';
 import { withEnvironment } from './environment.ts';
 import type { Token } from './grpc.ts';
@@ -65,7 +65,7 @@ export interface ConnectOptions {
   readonly onStateChange?: ((state: SessionState, why: HubError | undefined) => unknown) | undefined;
 }
 
-const CONNECT = names<ConnectOptions>({
+const CONNECT = optionNames<ConnectOptions>({
   address: true,
   agent: true,
   token: true,
@@ -96,11 +96,11 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
   checkNodeVersion(process.versions.node);
   // JavaScript callers may pass a bare address. Ignoring it would silently connect to the default broker.
   if (typeof options !== 'object')
-    throw bad('options', "must be an object: connect({ address: 'localhost:50051' })");
-  checkNames(options, CONNECT);
+    throw invalidField('options', "must be an object: connect({ address: 'localhost:50051' })");
+  checkOptionNames(options, CONNECT);
   const { logger = warnings } = options;
-  checkWait(options.connectTimeoutMs, 'connectTimeoutMs');
-  checkWait(options.publishTimeoutMs, 'publishTimeoutMs');
+  checkTimeout(options.connectTimeoutMs, 'connectTimeoutMs');
+  checkTimeout(options.publishTimeoutMs, 'publishTimeoutMs');
   // eslint-disable-next-line no-restricted-properties -- `connect` is the composition root of the SDK
   const { env = process.env, maxFrameBytes = 64 * MIB } = options;
   const { targets, token, namespace, tls } = withEnvironment(options, env);

@@ -5,7 +5,7 @@ import type { DeliveryScan } from '../wire/native/server-frame.ts';
 /** Receives what is delivered to an attachment. Its methods must not throw. */
 export interface Receiver {
   /** Whether to keep retrying the attachment while a policy denies it. Earlier deliveries stay valid. */
-  readonly returns: boolean;
+  readonly retriesWhenDenied: boolean;
   /** Called with the deliveries of one frame, in order. */
   deliver(deliveries: Delivery[]): void;
   /** Called when a lease was lost, so that its work should stop. */
@@ -95,8 +95,8 @@ export class Leases {
   /** Removes the deliveries with these leases, and returns them. */
   take(leases: readonly Uint8Array[]): Delivery[] {
     if (leases.length === 0) return [];
-    const names = new Set(leases.map((lease) => nameOf(lease, 0)));
-    const taken = this.held.filter(({ frame, lease }) => names.has(nameOf(frame, lease)));
+    const names = new Set(leases.map((lease) => leaseKey(lease, 0)));
+    const taken = this.held.filter(({ frame, lease }) => names.has(leaseKey(frame, lease)));
     for (const delivery of taken) this.remove(delivery);
     return taken;
   }
@@ -121,6 +121,6 @@ export class Leases {
   }
 }
 
-function nameOf(bytes: Uint8Array, start: number): string {
+function leaseKey(bytes: Uint8Array, start: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, LEASE_BYTES).toString('latin1');
 }

@@ -7,7 +7,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { HubError, toHubError } from '../std/errors.ts';
 import { unaryMethod } from '../wire/native/service.ts';
 import { errorOf } from '../wire/native/status.ts';
-import { checkNames, names } from './checks.ts';
+import { checkOptionNames, optionNames } from './checks.ts';
 import type { UnaryMethod } from './link.ts';
 
 /** Certificates, in PEM. */
@@ -21,7 +21,7 @@ export interface TlsOptions {
   readonly serverName?: string | undefined;
 }
 
-const TLS = names<TlsOptions>({ ca: true, cert: true, key: true, serverName: true });
+const TLS = optionNames<TlsOptions>({ ca: true, cert: true, key: true, serverName: true });
 
 /**
  * A gRPC client for the broker at `address`, in plaintext without `tls`. It connects when it is first used.
@@ -65,7 +65,7 @@ export function callOnce<I extends DescMessage, O extends DescMessage>(
 
 function credentialsOf(address: string, tls: TlsOptions | undefined): ChannelCredentials {
   if (tls === undefined) return credentials.createInsecure();
-  checkNames(tls, TLS, 'tls');
+  checkOptionNames(tls, TLS, 'tls');
   const ip = ipOf(address);
   const verify =
     ip === undefined || tls.serverName !== undefined

@@ -3,7 +3,7 @@ import type { Environment } from '../std/broker-address.ts';
 import { brokerAddressesFromEnv, envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { pemIn, textIn } from '../std/text.ts';
-import { bad, text } from './checks.ts';
+import { invalidField, text } from './checks.ts';
 import type { TlsOptions } from './dial.ts';
 import type { GrpcOptions, Token } from './grpc.ts';
 
@@ -44,7 +44,7 @@ function tokenFromEnv(env: Environment): Token | undefined {
   if (path === undefined) return envValue(env, 'AGENTHUB_CLIENT_TOKEN');
   const load = (): string => {
     const token = readFile(path, TOKEN_FILE, textIn).trim();
-    if (token === '') throw bad(TOKEN_FILE, `names an empty file: ${path}`);
+    if (token === '') throw invalidField(TOKEN_FILE, `names an empty file: ${path}`);
     return token;
   };
   // A wrong path fails at once, instead of being retried until the connect timeout.
@@ -56,8 +56,10 @@ function tlsFromEnv(env: Environment): (() => TlsOptions) | undefined {
   const [ca, cert, key] = [CA_FILE, CERT_FILE, KEY_FILE].map((variable) => envValue(env, variable));
   const serverName = envValue(env, 'AGENTHUB_CLIENT_SERVER_NAME');
   if (!flag(env, TLS) && (ca ?? cert ?? key ?? serverName) === undefined) return undefined;
-  if (cert !== undefined && key === undefined) throw bad(KEY_FILE, `is missing; ${CERT_FILE} needs it`);
-  if (key !== undefined && cert === undefined) throw bad(CERT_FILE, `is missing; ${KEY_FILE} needs it`);
+  if (cert !== undefined && key === undefined)
+    throw invalidField(KEY_FILE, `is missing; ${CERT_FILE} needs it`);
+  if (key !== undefined && cert === undefined)
+    throw invalidField(CERT_FILE, `is missing; ${KEY_FILE} needs it`);
   const load = (): TlsOptions => ({
     ca: ca && readFile(ca, CA_FILE, pemIn),
     cert: cert && readFile(cert, CERT_FILE, pemIn),
@@ -72,7 +74,7 @@ function flag(env: Environment, variable: string): boolean {
   const value = envValue(env, variable) ?? 'false';
   if (/^(true|1|yes|on)$/i.test(value)) return true;
   if (/^(false|0|no|off)$/i.test(value)) return false;
-  throw bad(variable, `must be true or false, not ${JSON.stringify(value)}`);
+  throw invalidField(variable, `must be true or false, not ${JSON.stringify(value)}`);
 }
 
 function readFile(path: string, field: string, decode: (bytes: Uint8Array) => string): string {

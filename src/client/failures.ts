@@ -50,12 +50,12 @@ export class TaskFailedError extends HubError {
 }
 
 /** Whether the caller has ended the request, with its signal or by closing the connection. */
-export function isGivenUp(error: unknown): boolean {
+export function isCancelledByCaller(error: unknown): boolean {
   return error instanceof HubError && error.code === 'cancelled' && !(error instanceof TaskFailedError);
 }
 
 /** Whether a refusal is temporary. `exhausted` is temporary only if the broker names a delay. */
-export function mayPass(refusal: HubError): boolean {
+export function isTemporary(refusal: HubError): boolean {
   return retryable(refusal) && (refusal.code !== 'exhausted' || refusal.retryAfterMs !== undefined);
 }
 

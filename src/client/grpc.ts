@@ -53,14 +53,14 @@ export class GrpcTransport implements Transport {
 
   open(address: string, events: LinkEvents): Link {
     const { clock, token, namespace, tls } = this.options;
-    const client = dial(address, typeof tls === 'function' ? this.renewed(tls) : tls, this.channel);
+    const client = dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
     return new GrpcLink(client, { token, namespace }, clock, events);
   }
 
   /** Loads the TLS options. If that fails, as during a certificate rotation, uses the previous ones. */
-  private renewed(ask: () => TlsOptions): TlsOptions {
+  private reloadTls(load: () => TlsOptions): TlsOptions {
     try {
-      return (this.tls = ask());
+      return (this.tls = load());
     } catch (error) {
       if (this.tls === undefined) throw error;
       return this.tls;
@@ -92,10 +92,10 @@ class GrpcLink implements Link {
     else this.start(authorization(token));
   }
 
-  private async startWith(ask: () => string | Promise<string>): Promise<void> {
+  private async startWith(load: () => string | Promise<string>): Promise<void> {
     let header: string | undefined;
     try {
-      header = authorization(await ask());
+      header = authorization(await load());
     } catch (cause) {
       const message = `can't get the token: ${toHubError(cause).message}`;
       return this.closed(new HubError('unavailable', message, { cause, field: 'token' }));

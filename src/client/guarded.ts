@@ -4,7 +4,10 @@ import type { Logger } from './logger.ts';
  * Calls `run`, and passes its error to `failed`. That includes rejections, which would otherwise end the process.
  * Returns a promise if `run` has not ended yet; it never rejects.
  */
-export function caught(run: () => unknown, failed: (error: unknown) => void): Promise<unknown> | undefined {
+export function runCatching(
+  run: () => unknown,
+  failed: (error: unknown) => void,
+): Promise<unknown> | undefined {
   try {
     const value = run();
     if (isThenable(value)) return Promise.resolve(value).catch(failed);
@@ -15,14 +18,14 @@ export function caught(run: () => unknown, failed: (error: unknown) => void): Pr
 }
 
 /** Wraps a user's callback so that its errors are logged, and don't break the connection that calls it. */
-export function guarded<Heard extends unknown[]>(
+export function guarded<Args extends unknown[]>(
   logger: Logger,
   name: string,
-  callback: (...heard: Heard) => unknown,
-): (...heard: Heard) => void {
-  return (...heard) =>
-    void caught(
-      () => callback(...heard),
+  callback: (...args: Args) => unknown,
+): (...args: Args) => void {
+  return (...args) =>
+    void runCatching(
+      () => callback(...args),
       (error) => logger.error({ err: error }, `${name} has thrown`),
     );
 }

@@ -1,5 +1,5 @@
 import { HubError, messageOf } from '../std/errors.ts';
-import { isGivenUp, PermanentError, RetryLater, TaskFailedError } from './failures.ts';
+import { isCancelledByCaller, PermanentError, RetryLater, TaskFailedError } from './failures.ts';
 
 /** How to settle the task of a handler that has thrown. */
 export type Failure =
@@ -85,7 +85,7 @@ function groupVerdict(members: readonly ErrorTree[]): Verdict | undefined {
 }
 
 function isCancellation(error: unknown): boolean {
-  return isGivenUp(error) || (Error.isError(error) && error.name === 'AbortError');
+  return isCancelledByCaller(error) || (Error.isError(error) && error.name === 'AbortError');
 }
 
 /** `Class: message: cause`. Causes matter: the message of a network error is often just `fetch failed`, or empty. */

@@ -1,7 +1,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import type { Context } from '@opentelemetry/api';
-import { withoutBroker } from '../core/placement/pools.ts';
+import { noBrokerMessage } from '../core/placement/pools.ts';
 import { BROADCAST, parseMailbox } from '../core/mailbox-name.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
@@ -11,9 +11,18 @@ import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
 import type { TaskQuery } from './task-query.ts';
-import { browse, QUERY, TaskInfo } from './task-query.ts';
-import { bad, checkHandler, checkNames, checkSignal, checkWait, mailboxFor, name, names } from './checks.ts';
-import { isGivenUp } from './failures.ts';
+import { listAllTasks, QUERY, TaskInfo } from './task-query.ts';
+import {
+  invalidField,
+  checkHandler,
+  checkOptionNames,
+  checkSignal,
+  checkTimeout,
+  mailboxFor,
+  name,
+  optionNames,
+} from './checks.ts';
+import { isCancelledByCaller } from './failures.ts';
 import { guarded } from './guarded.ts';
 import { Inbox } from './inbox.ts';
 import { Listener } from './listener.ts';
@@ -21,11 +30,11 @@ import type { Transport, UnaryMethod } from './link.ts';
 import type { Logger } from './logger.ts';
 import type { Cancellation, OutgoingTask, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
 import { cancellationOf, durabilityNumber, fieldsOf, TaskProgress } from './messages.ts';
-import type { BatchOutcome, Retry, TaskHandle } from './publisher.ts';
+import type { BatchOutcome, RetryPredicate, TaskHandle } from './publisher.ts';
 import type { SessionOptions, SessionState } from './session.ts';
 import { Session } from './session.ts';
 import type { PublishOptions, RequestOptions } from './request.ts';
-import { aborted, NAMELESS, Request } from './request.ts';
+import { abortError, GENERATED_NAME_PREFIX, Request } from './request.ts';
 import { TaskPoller } from './task-poller.ts';
 import type { ClientTraces } from './traces.ts';
 import { Semaphore } from './semaphore.ts';
@@ -36,23 +45,28 @@ import type { Handler, Worker, WorkOptions } from './worker.ts';
 import { sizesOf, TaskWorker, WORK } from './worker.ts';
 
 /** How many caller-chosen task ids are remembered as published by this connection. */
-const NAMED = 10_000;
+const MAX_CHOSEN_IDS = 10_000;
 /** Above this many requesters, idle ones are evicted, because a broker limits the agents of a session. */
-const REQUESTERS = 1_000;
+const MAX_REQUESTERS = 1_000;
 
 /** A mailbox by its name, such as `planner`, or that of a capability, such as `{ capability: 'summarize' }`. */
 export type Mailbox = string | { readonly capability: string };
 
 const PUBLISH = new Set(['durability', 'retry']);
-const PUBLISH_BATCH = names<PublishOptions>({ durability: true });
-const REQUEST = names<RequestOptions>({ durability: true, timeoutMs: true, signal: true, onProgress: true });
-const WORK_BATCH = names<Omit<WorkOptions, 'concurrency'>>({ window: true, types: true, agent: true });
-const LISTEN = names<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
-const WATCH = names<Pick<WorkOptions, 'types'>>({ types: true });
+const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
+const REQUEST = optionNames<RequestOptions>({
+  durability: true,
+  timeoutMs: true,
+  signal: true,
+  onProgress: true,
+});
+const WORK_BATCH = optionNames<Omit<WorkOptions, 'concurrency'>>({ window: true, types: true, agent: true });
+const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
+const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
 const CAPABILITY = new Set(['capability']);
 
 /** Options of a {@link Hub}. */
-export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTaken'> {
+export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTakenOver'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
   readonly clock: Clock;
@@ -69,16 +83,16 @@ const REPEAT_LEVEL = 2;
 
 const GRACE_MS = 10_000;
 /** Maximum concurrent task lookups by requests. Thousands would overload the broker. */
-const LOOKING = 8;
+const MAX_LOOKUPS = 8;
 /** Maximum concurrent lookups that explain a slow request, and their timeout. */
-const ASKING = 100;
-const ASKING_MS = 500;
+const MAX_DIAGNOSES = 100;
+const DIAGNOSIS_TIMEOUT_MS = 500;
 /** A request that waits this long logs a warning if its mailbox has no worker, because the name may be wrong. */
-const LONELY_MS = 10_000;
+const NO_WORKER_WARNING_MS = 10_000;
 /** How many mailboxes are remembered as already warned about. */
-const TOLD = 1_000;
+const MAX_WARNED_MAILBOXES = 1_000;
 /** How long `close` waits for the results of cancelled requests, which would otherwise stay in the reply mailbox. */
-const GIVEN_UP_MS = 1_000;
+const ABANDONED_WAIT_MS = 1_000;
 
 /**
  * A connection to AgentHub, for any number of agents. Created by `connect`.
@@ -94,35 +108,35 @@ export class Hub implements AsyncDisposable {
   private prefix: string;
   private published = 0;
   /** The most recent caller-chosen task ids. */
-  private readonly named = new BoundedCache<true>(NAMED);
+  private readonly chosenIds = new BoundedCache<true>(MAX_CHOSEN_IDS);
   /** Abandoned requests whose late results have not yet been discarded. */
-  private readonly givenUp = new Set<Promise<void>>();
+  private readonly abandoned = new Set<Promise<void>>();
   private readonly requests = new Set<Request>();
-  private readonly looks = new Semaphore(LOOKING);
+  private readonly lookupLimit = new Semaphore(MAX_LOOKUPS);
   private readonly poller: TaskPoller;
-  private asking = 0;
+  private runningDiagnoses = 0;
   /** Mailboxes that were reported as having no worker. */
-  private readonly told = new BoundedCache<true>(TOLD);
+  private readonly warnedMailboxes = new BoundedCache<true>(MAX_WARNED_MAILBOXES);
   private closing: Promise<void> | undefined;
 
   constructor(transport: Transport, options: HubOptions) {
     this.options = options;
-    const fresh = (): string => `${options.random.token(8)}-`;
-    this.prefix = fresh();
+    const newPrefix = (): string => `${options.random.token(8)}-`;
+    this.prefix = newPrefix();
     this.poller = new TaskPoller(options.clock);
     const changed = guarded(options.logger, 'onStateChange', options.onStateChange);
     this.session = new Session(transport, {
       ...options,
       onStateChange: (state, why) => {
         // The broker may have lost the tasks of pending requests.
-        if (state === 'connected') for (const request of this.requests) request.doubt();
+        if (state === 'connected') for (const request of this.requests) request.verifyTask();
         // An inbox that only reads progress has no attachment through which it would be notified.
         if (state === 'closed' && why) for (const inbox of this.inboxes.values()) inbox.lost(why);
         changed(state, why);
       },
       onProgress: (progress) => this.progressed(progress),
       // A clone of this process generates the same ids, so the broker would drop our tasks as duplicates.
-      onTaken: () => (this.prefix = fresh()),
+      onTakenOver: () => (this.prefix = newPrefix()),
     });
   }
 
@@ -151,9 +165,9 @@ export class Hub implements AsyncDisposable {
     task: TaskInput,
     options: PublishOptions & { readonly retry?: boolean | undefined } = {},
   ): Promise<TaskHandle> {
-    checkNames(options, PUBLISH);
+    checkOptionNames(options, PUBLISH);
     const { durability, retry = true } = options;
-    return this.send(this.fields(task), durabilityNumber(durability), () => retry);
+    return this.send(this.prepareTask(task), durabilityNumber(durability), () => retry);
   }
 
   /**
@@ -162,13 +176,13 @@ export class Hub implements AsyncDisposable {
    * @throws HubError `invalid` if one of them is not valid; then none is published.
    */
   async publishBatch(tasks: readonly TaskInput[], options: PublishOptions = {}): Promise<BatchOutcome> {
-    checkNames(options, PUBLISH_BATCH);
-    const fields = tasks.map((task) => this.fields(task));
+    checkOptionNames(options, PUBLISH_BATCH);
+    const prepareTask = tasks.map((task) => this.prepareTask(task));
     const level = durabilityNumber(options.durability);
     const send = (all: readonly OutgoingTask[]): Promise<BatchOutcome> =>
       this.session.publisher.publishBatch(all, level);
     const { traces } = this.options;
-    return traces === undefined ? send(fields) : traces.publishBatch(fields, send);
+    return traces === undefined ? send(prepareTask) : traces.publishBatch(prepareTask, send);
   }
 
   /**
@@ -180,22 +194,23 @@ export class Hub implements AsyncDisposable {
    *   id has already been delivered and is not kept, `aborted` if the broker has lost the task.
    */
   request(task: TaskInput, options: RequestOptions = {}): Promise<TaskResult> {
-    const answer: Promise<TaskResult> = this.answer(task, options).catch((error: unknown) => {
+    const startRequest: Promise<TaskResult> = this.startRequest(task, options).catch((error: unknown) => {
       // A cancelled handler with two pending requests awaits only the first. Avoid an unhandled rejection of the
       // second.
-      if (isGivenUp(error)) answer.catch(() => {});
+      if (isCancelledByCaller(error)) startRequest.catch(() => {});
       throw error;
     });
-    return answer;
+    return startRequest;
   }
 
-  private async answer(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
-    checkNames(options, REQUEST);
-    if (typeof task !== 'object') throw bad('task', "must be an object, such as { capability: 'summarize' }");
+  private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
+    checkOptionNames(options, REQUEST);
+    if (typeof task !== 'object')
+      throw invalidField('task', "must be an object, such as { capability: 'summarize' }");
     const { signal } = options;
     checkSignal(signal, 'signal');
-    checkWait(options.timeoutMs, 'timeoutMs');
-    if (signal?.aborted) throw aborted(signal, false);
+    checkTimeout(options.timeoutMs, 'timeoutMs');
+    if (signal?.aborted) throw abortError(signal, false);
     if (task.keepResult && !task.id) {
       const message = 'task.id: a kept result needs an explicit id, to request it again';
       throw new HubError('invalid', message, { field: 'task.id' });
@@ -204,40 +219,44 @@ export class Hub implements AsyncDisposable {
       const message = 'task.repeat: a task that repeats has many results; publish it and read results()';
       throw new HubError('invalid', message, { field: 'task.repeat' });
     }
-    const fields = this.fields({ ...task, requester: this.requester(task.requester) });
+    const prepareTask = this.prepareTask({ ...task, requester: this.requester(task.requester) });
     const { traces } = this.options;
-    if (traces === undefined) return this.ask(fields, options);
-    return traces.request(fields, (under) => this.ask(fields, options, under));
+    if (traces === undefined) return this.runRequest(prepareTask, options);
+    return traces.request(prepareTask, (parent) => this.runRequest(prepareTask, options, parent));
   }
 
-  private async ask(fields: OutgoingTask, options: RequestOptions, under?: Context): Promise<TaskResult> {
+  private async runRequest(
+    prepareTask: OutgoingTask,
+    options: RequestOptions,
+    parent?: Context,
+  ): Promise<TaskResult> {
     const durability = durabilityNumber(options.durability);
-    const { to: mailbox, id, requester } = fields;
+    const { to: mailbox, id, requester } = prepareTask;
     if (mailbox === BROADCAST) {
       throw new HubError('invalid', 'a broadcast has many results; publish it and read results()', {
         field: 'task.to',
       });
     }
     const { clock, logger } = this.options;
-    const request = new Request(fields, options, {
+    const request = new Request(prepareTask, options, {
       clock,
       logger,
       inbox: this.inbox(requester),
-      publish: (retry) => this.send(fields, durability, retry, under),
-      cancel: (why) => this.session.calls.cancel(mailbox, id, why, true),
-      looks: this.looks,
+      publish: (retry) => this.send(prepareTask, durability, retry, parent),
+      cancel: (why) => this.session.cancelCalls.cancel(mailbox, id, why, true),
+      lookupLimit: this.lookupLimit,
       poller: this.poller,
       proxyCuts: this.session.proxyCuts,
-      look: (includeResult) => this.getTask({ mailbox, id, includeResult }),
-      unserved: () => this.unserved(fields),
-      givenUp: this.givenUp,
+      lookUp: (includeResult) => this.getTask({ mailbox, id, includeResult }),
+      explainWait: () => this.explainWait(prepareTask),
+      abandoned: this.abandoned,
     });
     this.requests.add(request);
-    const lonely = clock.after(LONELY_MS, () => void this.warn(fields));
+    const warningTimer = clock.after(NO_WORKER_WARNING_MS, () => void this.warnIfNoWorker(prepareTask));
     try {
       return await request.result();
     } finally {
-      lonely.cancel();
+      warningTimer.cancel();
       this.requests.delete(request);
     }
   }
@@ -278,8 +297,8 @@ export class Hub implements AsyncDisposable {
     const id = name(task.id, 'id');
     if (mailbox !== undefined) {
       // Send buffered publishes first, because the task may be among them.
-      this.session.publisher.speak();
-      return this.session.calls.cancel(mailbox, id, reason);
+      this.session.publisher.flush();
+      return this.session.cancelCalls.cancel(mailbox, id, reason);
     }
     const { outcome } = await this.call(Broker.method.cancelTask, { taskId: id, reason });
     return cancellationOf(outcome);
@@ -310,13 +329,13 @@ export class Hub implements AsyncDisposable {
    * warning is logged.
    */
   listTasks(query: TaskQuery = {}): AsyncIterableIterator<TaskInfo> {
-    checkNames(query, QUERY);
+    checkOptionNames(query, QUERY);
     const missing = (pools: readonly string[]): void =>
       this.options.logger.warn(
         { pools },
-        `some tasks are not listed: ${pools.map(withoutBroker).join('; ')}`,
+        `some tasks are not listed: ${pools.map(noBrokerMessage).join('; ')}`,
       );
-    return browse((request) => this.call(Broker.method.listTasks, request), query, missing);
+    return listAllTasks((request) => this.call(Broker.method.listTasks, request), query, missing);
   }
 
   // ── Workers ──────────────────────────────────────────────────────────
@@ -325,9 +344,9 @@ export class Hub implements AsyncDisposable {
   async work(mailbox: Mailbox, handler: Handler, options: WorkOptions = {}): Promise<Worker> {
     const { clock, logger } = this.options;
     checkHandler(handler);
-    checkNames(options, WORK);
+    checkOptionNames(options, WORK);
     const { concurrency, window, prefetch } = sizesOf(options);
-    const worker = new TaskWorker(this.session, tasksAt(mailbox), handler, {
+    const worker = new TaskWorker(this.session, taskMailboxName(mailbox), handler, {
       concurrency,
       prefetch,
       clock,
@@ -335,7 +354,7 @@ export class Hub implements AsyncDisposable {
       traces: this.options.traces,
     });
     await worker.attach(window, typesOf(options), this.agentFor(options));
-    this.keep(worker);
+    this.track(worker);
     return worker;
   }
 
@@ -346,11 +365,11 @@ export class Hub implements AsyncDisposable {
     options: Omit<WorkOptions, 'concurrency'> = {},
   ): Promise<BatchWorker> {
     checkHandler(handler);
-    checkNames(options, WORK_BATCH);
+    checkOptionNames(options, WORK_BATCH);
     const { window } = sizesOf({ window: options.window ?? 0 });
     const worker = new BatchWorker(this.session, nameOf(mailbox), handler, this.options);
     await worker.attach(window, typesOf(options), this.agentFor(options));
-    this.keep(worker);
+    this.track(worker);
     return worker;
   }
 
@@ -364,8 +383,8 @@ export class Hub implements AsyncDisposable {
     options: Pick<WorkOptions, 'types' | 'agent'> = {},
   ): Promise<Listener> {
     checkHandler(handler);
-    checkNames(options, LISTEN);
-    const listener = new Listener(this.session, tasksAt(mailbox), handler, this.options);
+    checkOptionNames(options, LISTEN);
+    const listener = new Listener(this.session, taskMailboxName(mailbox), handler, this.options);
     await listener.attach(typesOf(options), this.agentFor(options));
     return listener;
   }
@@ -380,12 +399,12 @@ export class Hub implements AsyncDisposable {
     options: Pick<WorkOptions, 'types'> = {},
   ): Promise<Watcher> {
     checkHandler(handler);
-    checkNames(options, WATCH);
+    checkOptionNames(options, WATCH);
     const { clock, logger, callMs } = this.options;
     const types = typesOf(options);
     const watcher = new Watcher(this.session, nameOf(mailbox), handler, { types, clock, logger, callMs });
     await watcher.open();
-    this.keep(watcher);
+    this.track(watcher);
     return watcher;
   }
 
@@ -413,7 +432,7 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Tracks a worker or a watcher until it is closed, so that `close` can close it. */
-  private keep(worker: Worker | BatchWorker | Watcher): void {
+  private track(worker: Worker | BatchWorker | Watcher): void {
     this.workers.add(worker);
     worker.closed.catch(() => {}).finally(() => this.workers.delete(worker));
   }
@@ -423,9 +442,9 @@ export class Hub implements AsyncDisposable {
     const { publisher, settler, state } = this.session;
     if (state !== 'closed') {
       const workers = [...this.workers].map((worker) => worker.close({ graceMs }));
-      const givenUp = withTimeout(clock, Math.min(graceMs, GIVEN_UP_MS), Promise.all(this.givenUp));
+      const abandoned = withTimeout(clock, Math.min(graceMs, ABANDONED_WAIT_MS), Promise.all(this.abandoned));
       // Handlers may still publish, so wait for the workers first.
-      const done = Promise.all([...workers, givenUp]).then(() =>
+      const done = Promise.all([...workers, abandoned]).then(() =>
         Promise.all([publisher.whenIdle(), settler.whenAcknowledged()]),
       );
       await withTimeout(clock, graceMs, done);
@@ -434,57 +453,62 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Warns, once per mailbox, that a request is waiting for a worker. */
-  private async warn(fields: OutgoingTask): Promise<void> {
-    const { id: task, to: mailbox } = fields;
-    if (this.told.get(mailbox)) return;
-    const why = await this.unserved(fields);
-    if (why === '' || this.told.get(mailbox)) return;
-    this.told.set(mailbox, true);
+  private async warnIfNoWorker(prepareTask: OutgoingTask): Promise<void> {
+    const { id: task, to: mailbox } = prepareTask;
+    if (this.warnedMailboxes.get(mailbox)) return;
+    const why = await this.explainWait(prepareTask);
+    if (why === '' || this.warnedMailboxes.get(mailbox)) return;
+    this.warnedMailboxes.set(mailbox, true);
     this.options.logger.warn({ task }, `a request is waiting${why}`);
   }
 
   /** Explains why a slow task has no worker; '' if it has one or the reason is unknown. */
-  private async unserved({ id, to: mailbox }: OutgoingTask): Promise<string> {
+  private async explainWait({ id, to: mailbox }: OutgoingTask): Promise<string> {
     // Thousands of requests may time out at once, and must not add to the broker's load.
-    if (this.state !== 'connected' || this.asking >= ASKING) return '';
-    this.asking++;
+    if (this.state !== 'connected' || this.runningDiagnoses >= MAX_DIAGNOSES) return '';
+    this.runningDiagnoses++;
     let found: TaskInfo | undefined;
-    const asked = this.getTask({ mailbox, id }).then((task) => (found = task));
+    const lookup = this.getTask({ mailbox, id }).then((task) => (found = task));
     await withTimeout(
       this.options.clock,
-      ASKING_MS,
-      asked.catch(() => {}),
+      DIAGNOSIS_TIMEOUT_MS,
+      lookup.catch(() => {}),
     );
-    this.asking--;
+    this.runningDiagnoses--;
     if (found?.state === 'delivered') return `: only listeners to ${mailbox} have received it`;
     if (found?.waitsFor === 'no-worker') return `: there is no worker for ${mailbox}`;
     return found?.waitsFor === 'type' ? `: no worker of ${mailbox} accepts its type` : '';
   }
 
   /** Publishes a task; its span is a child of `under`. */
-  private send(fields: OutgoingTask, durability: number, retry: Retry, under?: Context): Promise<TaskHandle> {
+  private send(
+    prepareTask: OutgoingTask,
+    durability: number,
+    retry: RetryPredicate,
+    parent?: Context,
+  ): Promise<TaskHandle> {
     const { traces } = this.options;
     const send = (task: OutgoingTask): Promise<TaskHandle> =>
       this.session.publisher.publish(task, durability, retry);
-    return traces === undefined ? send(fields) : traces.publish(fields, send, under);
+    return traces === undefined ? send(prepareTask) : traces.publish(prepareTask, send, parent);
   }
 
-  private fields(task: TaskInput): OutgoingTask {
+  private prepareTask(task: TaskInput): OutgoingTask {
     const { agent } = this.options;
     const id = task.id || this.prefix + (this.published++).toString(36);
-    if (task.id) this.named.set(id, true);
-    const fields = fieldsOf(task, id, agent);
-    if (task.repeat && this.session.level < REPEAT_LEVEL) {
+    if (task.id) this.chosenIds.set(id, true);
+    const prepareTask = fieldsOf(task, id, agent);
+    if (task.repeat && this.session.featureLevel < REPEAT_LEVEL) {
       const message =
         'task.repeat: this broker is too old for schedules, and would run the task only once; update it';
       throw new HubError('precondition', message, { field: 'task.repeat' });
     }
-    return fields;
+    return prepareTask;
   }
 
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */
   private requester(agent: string | undefined): string {
-    return agent || this.options.agent || `${NAMELESS}${this.prefix.slice(0, -1)}`;
+    return agent || this.options.agent || `${GENERATED_NAME_PREFIX}${this.prefix.slice(0, -1)}`;
   }
 
   private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {
@@ -492,14 +516,14 @@ export class Hub implements AsyncDisposable {
   }
 
   private readonly isOwn = (taskId: string): boolean =>
-    taskId.startsWith(this.prefix) || this.named.get(taskId) === true;
+    taskId.startsWith(this.prefix) || this.chosenIds.get(taskId) === true;
 
   private inbox(agent: string): Inbox {
     let inbox = this.inboxes.get(agent);
     if (inbox === undefined) {
       for (const [former, one] of this.inboxes) {
-        if (this.inboxes.size < REQUESTERS) break;
-        if (one.leave()) this.inboxes.delete(former);
+        if (this.inboxes.size < MAX_REQUESTERS) break;
+        if (one.detachIfUnused()) this.inboxes.delete(former);
       }
       inbox = new Inbox(this.session, name(agent, 'agent'), this.isOwn);
       this.inboxes.set(agent, inbox);
@@ -514,7 +538,7 @@ export class Hub implements AsyncDisposable {
 
 function nameOf(mailbox: Mailbox): string {
   if (typeof mailbox !== 'object' || mailbox === null) return name(mailbox, 'mailbox');
-  checkNames(mailbox, CAPABILITY);
+  checkOptionNames(mailbox, CAPABILITY);
   return mailboxFor(mailbox.capability, 'capability');
 }
 
@@ -523,12 +547,12 @@ function nameOf(mailbox: Mailbox): string {
  *
  * @throws HubError `invalid`.
  */
-function tasksAt(mailbox: Mailbox): string {
+function taskMailboxName(mailbox: Mailbox): string {
   const given = nameOf(mailbox);
   const of = parseMailbox(given);
   if (of.kind !== 'reply') return given;
   const how = `results('${of.agent}') reads them, or agenthub task result ${of.agent}`;
-  throw bad('mailbox', `must be a task mailbox; ${given} has results: ${how}`);
+  throw invalidField('mailbox', `must be a task mailbox; ${given} has results: ${how}`);
 }
 
 function typesOf({ types = [] }: Pick<WorkOptions, 'types'>): readonly string[] {

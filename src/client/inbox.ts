@@ -18,16 +18,16 @@ const WINDOW = 256;
 /** Bytes of unread results that are kept here at most, besides those of one frame. */
 const WAITING_BYTES = 16 * 1024 * 1024;
 /** Backoff of results that are returned to the broker because the buffer is full. */
-const KEPT = { initialMs: 2_000, maxMs: 600_000 };
+const OVERFLOW_BACKOFF = { initialMs: 2_000, maxMs: 600_000 };
 /**
  * Backoff of results that belong to another session of the agent, so that they reach that session. {@link
  * LostResultDetector} waits longer than the maximum before it fails a request.
  */
-const STRAY = { initialMs: 250, maxMs: 20_000 };
+const FOREIGN_BACKOFF = { initialMs: 250, maxMs: 20_000 };
 /** How many ended requests are remembered, to recognize late and repeated results. */
-const REMEMBERED = 10_000;
+const MAX_ENDED_REQUESTS = 10_000;
 /** Progress reports that are kept for a slow reader. */
-const PROGRESS_KEPT = 1_000;
+const MAX_BUFFERED_PROGRESS = 1_000;
 
 /** A request that no longer waits. */
 interface Settled {
@@ -50,15 +50,15 @@ export interface Expectation {
  * readers of {@link results}. It is settled only when one of them has it, so none is lost.
  */
 export class Inbox implements Receiver {
-  readonly returns = false;
+  readonly retriesWhenDenied = false;
   private readonly session: Session;
   private readonly agent: string;
   private readonly isOwn: (taskId: string) => boolean;
   private readonly expected = new ChurnMap<string, readonly Expectation[]>();
   /** Requests that were answered or abandoned, by key. */
-  private readonly settled = new BoundedCache<Settled>(REMEMBERED);
+  private readonly settled = new BoundedCache<Settled>(MAX_ENDED_REQUESTS);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
-  private readonly given = new ChurnMap<TaskResult, Delivery>();
+  private readonly handedOut = new ChurnMap<TaskResult, Delivery>();
   private readonly resultReaders = new Set<Channel<TaskResult>>();
   private readonly progressReaders = new Set<ProgressReader>();
   private attachment: Attachment | undefined;
@@ -124,11 +124,11 @@ export class Inbox implements Receiver {
   /** Results that no request waits for. If there are several readers, each result goes to one of them. */
   results(): Channel<TaskResult> {
     const channel = new Channel<TaskResult>(
-      () => this.take(),
+      () => this.nextResult(),
       (result) => this.acknowledge(result),
       () => {
         this.resultReaders.delete(channel);
-        this.rest();
+        this.detachIfIdle();
       },
     );
     this.resultReaders.add(channel);
@@ -144,9 +144,9 @@ export class Inbox implements Receiver {
   }
 
   /** Detaches and returns true, unless the inbox has readers or pending requests. */
-  leave(): boolean {
+  detachIfUnused(): boolean {
     if (this.progressReaders.size > 0) return false;
-    this.rest();
+    this.detachIfIdle();
     return this.attachment === undefined;
   }
 
@@ -159,12 +159,12 @@ export class Inbox implements Receiver {
 
   deliver(deliveries: Delivery[]): void {
     for (const delivery of deliveries) this.arrived(delivery);
-    this.serve();
+    this.wakeReaders();
   }
 
   aborted(delivery: Delivery): void {
-    const place = this.waiting.findIndex((one) => one.delivery === delivery);
-    if (place >= 0) this.waiting.splice(place, 1);
+    const index = this.waiting.findIndex((one) => one.delivery === delivery);
+    if (index >= 0) this.waiting.splice(index, 1);
   }
 
   lost(error: HubError): void {
@@ -208,12 +208,12 @@ export class Inbox implements Receiver {
         delivery,
         'this session has not requested the result',
         true,
-        backoff(delivery.attempt, STRAY, 0),
+        backoff(delivery.attempt, FOREIGN_BACKOFF, 0),
       );
   }
 
   /** Detaches when there are no readers or pending requests, so that other sessions of the agent get the results. */
-  private rest(): void {
+  private detachIfIdle(): void {
     const { attachment, session } = this;
     if (attachment === undefined || this.resultReaders.size > 0 || this.expected.size > 0) return;
     session.attachments.detach(attachment);
@@ -226,7 +226,7 @@ export class Inbox implements Receiver {
   }
 
   /** Hands waiting results to readers. */
-  private serve(): void {
+  private wakeReaders(): void {
     for (const reader of this.resultReaders) {
       if (this.waiting.length === 0) return;
       reader.wake();
@@ -246,23 +246,28 @@ export class Inbox implements Receiver {
     const isAwaited = this.expected.size > 0;
     if (isAwaited && window < maxWindow && waiting.length * 2 >= window)
       session.attachments.resize(attachment, Math.min(window * 2, maxWindow));
-    const isFull = isAwaited && window >= maxWindow && waiting.length + this.given.size >= maxWindow;
+    const isFull = isAwaited && window >= maxWindow && waiting.length + this.handedOut.size >= maxWindow;
     const bytes = waiting.reduce((sum, { delivery: { start, end } }) => sum + end - start, 0);
     if (!isFull && bytes <= WAITING_BYTES) return;
     for (const { delivery } of waiting.splice(waiting.length / 2))
-      settler.failed(delivery, 'the result has not been read yet', true, backoff(delivery.attempt, KEPT, 0));
+      settler.failed(
+        delivery,
+        'the result has not been read yet',
+        true,
+        backoff(delivery.attempt, OVERFLOW_BACKOFF, 0),
+      );
   }
 
-  private take(): TaskResult | undefined {
+  private nextResult(): TaskResult | undefined {
     const next = this.waiting.shift();
     if (next === undefined) return undefined;
-    this.given.set(next.result, next.delivery);
+    this.handedOut.set(next.result, next.delivery);
     return next.result;
   }
 
   private acknowledge(result: TaskResult): void {
-    const delivery = this.given.get(result);
-    this.given.delete(result);
+    const delivery = this.handedOut.get(result);
+    this.handedOut.delete(result);
     if (delivery !== undefined) this.session.settler.completed(delivery);
   }
 }
@@ -283,7 +288,7 @@ class ProgressReader extends Channel<TaskProgress> {
   push(progress: TaskProgress): void {
     this.kept.push(progress);
     this.wake();
-    if (this.kept.length > PROGRESS_KEPT) this.kept.shift();
+    if (this.kept.length > MAX_BUFFERED_PROGRESS) this.kept.shift();
   }
 }
 

@@ -1,6 +1,6 @@
 import { types } from 'node:util';
 import { HubError, messageOf } from '../std/errors.ts';
-import { bad } from './checks.ts';
+import { invalidField } from './checks.ts';
 
 /** A part of a value that JSON can't represent. */
 interface Loss {
@@ -32,7 +32,8 @@ export function stringifyJson(value: unknown, field: string): string {
     throw new HubError('invalid', message, { field, cause });
   }
   if (json !== undefined) return json;
-  if (loss === undefined) throw bad(field, "can't be written as JSON: its toJSON() returns undefined");
+  if (loss === undefined)
+    throw invalidField(field, "can't be written as JSON: its toJSON() returns undefined");
   const message = `${field}${loss.path} is ${loss.what}, which can't be written as JSON; ${loss.remedy}`;
   throw new HubError('invalid', message, { field });
 }

@@ -1,6 +1,6 @@
 import { ChurnMap } from '../std/collections/churn-map.ts';
 import { encodeFrame } from '../wire/native/client-frame.ts';
-import { name, span } from './checks.ts';
+import { name, clampMs } from './checks.ts';
 import type { Delivery } from './delivery.ts';
 import type { Logger } from './logger.ts';
 import { encodePayload } from './payload.ts';
@@ -15,7 +15,7 @@ interface Update {
 
 /** Buffers progress reports and time limit extensions for running tasks. Only the latest report per tick is sent. */
 export class LeaseUpdates {
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly logger: Logger;
   private readonly updates = new ChurnMap<Delivery, Update>();
   private readonly extensions = new ChurnMap<Delivery, number>();
@@ -23,8 +23,8 @@ export class LeaseUpdates {
   /** The largest report, in bytes. */
   taskBytes = Infinity;
 
-  constructor(outbox: SendBuffer, logger: Logger) {
-    this.outbox = outbox;
+  constructor(sendBuffer: SendBuffer, logger: Logger) {
+    this.sendBuffer = sendBuffer;
     this.logger = logger;
   }
 
@@ -33,7 +33,7 @@ export class LeaseUpdates {
    * encoded or is too large. Never throws, because that would fail the task.
    */
   progress(delivery: Delivery, percent: number, message: string, data: unknown): void {
-    if (!this.outbox.connected) return;
+    if (!this.sendBuffer.connected) return;
     let update: Update;
     try {
       update = updateOf(percent, message, data);
@@ -46,7 +46,7 @@ export class LeaseUpdates {
       return this.logger.warn({ limit: 'limits.taskBytes' }, why);
     }
     this.updates.set(delivery, update);
-    this.outbox.wake();
+    this.sendBuffer.scheduleFlush();
   }
 
   /**
@@ -54,27 +54,28 @@ export class LeaseUpdates {
    * next one.
    */
   extend(delivery: Delivery, ms: number): void {
-    this.extensions.set(delivery, span(ms));
-    this.outbox.wake();
+    this.extensions.set(delivery, clampMs(ms));
+    this.sendBuffer.scheduleFlush();
   }
 
   /** Sends the progress reports. Called before settlements are sent, because the broker ignores later reports. */
-  speakProgress(): void {
+  flushProgress(): void {
     let precedesSettlement = false;
     for (const [delivery, update] of this.updates) {
       if (!delivery.held && !delivery.settled) continue;
-      this.outbox.say(encodeFrame({ progress: [{ ...update, lease: delivery.leaseBytes }] }));
+      this.sendBuffer.add(encodeFrame({ progress: [{ ...update, lease: delivery.leaseBytes }] }));
       precedesSettlement ||= delivery.settled;
     }
     this.updates.clear();
-    if (precedesSettlement) this.outbox.endFrame();
+    if (precedesSettlement) this.sendBuffer.endFrame();
   }
 
   /** Sends the buffered reports and extensions. */
-  speak(): void {
-    this.speakProgress();
+  flush(): void {
+    this.flushProgress();
     for (const [delivery, runMs] of this.extensions) {
-      if (delivery.held) this.outbox.say(encodeFrame({ extend: [{ lease: delivery.leaseBytes, runMs }] }));
+      if (delivery.held)
+        this.sendBuffer.add(encodeFrame({ extend: [{ lease: delivery.leaseBytes, runMs }] }));
     }
     this.extensions.clear();
   }

@@ -2,7 +2,7 @@ import type { Clock } from '../std/clock.ts';
 import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
 import type { Delivery, Receiver } from './delivery.ts';
-import { caught } from './guarded.ts';
+import { runCatching } from './guarded.ts';
 import type { Logger } from './logger.ts';
 import { ReceivedTask } from './messages.ts';
 import type { Session } from './session.ts';
@@ -13,7 +13,7 @@ const MAX_QUEUED_BYTES = 16 * 1024 * 1024;
 
 /** Receives copies of the tasks of a mailbox, without being responsible for them. */
 export class Listener implements Receiver {
-  readonly returns = true;
+  readonly retriesWhenDenied = true;
   readonly mailbox: string;
   private readonly session: Session;
   private readonly handler: (task: ReceivedTask) => unknown;
@@ -77,7 +77,7 @@ export class Listener implements Receiver {
   }
 
   private begin({ frame, start, end, acceptedAtMs }: Delivery): void {
-    const ends = caught(
+    const ends = runCatching(
       () => this.handler(new ReceivedTask(this.reader.read(frame, start, end), acceptedAtMs)),
       (error) => this.logger.error({ err: error }, `the listener to ${this.mailbox} has thrown`),
     );

@@ -1,8 +1,8 @@
 import type { Clock, Timer } from '../std/clock.ts';
 import type { TaskInfo, TaskState } from './task-query.ts';
 
-const FIRST_LOOK_MS = 1_000;
-const LONGEST_MS = 60_000;
+const FIRST_CHECK_MS = 1_000;
+const MAX_INTERVAL_MS = 60_000;
 /**
  * How long the result of an ended task may take to arrive. Brokers reserve it for the session that asked until the
  * grace period is over, and our session may have been replaced by a new one.
@@ -19,22 +19,22 @@ const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired',
  */
 export class LostResultDetector {
   private readonly clock: Clock;
-  private readonly isUnique: boolean;
-  private readonly ask: () => Promise<TaskInfo | undefined>;
-  private readonly missed: (state: TaskState | undefined) => void;
+  private readonly hasGeneratedId: boolean;
+  private readonly lookUp: () => Promise<TaskInfo | undefined>;
+  private readonly onLost: (state: TaskState | undefined) => void;
   private timer: Timer | undefined;
   private cancelled = false;
 
   constructor(
     clock: Clock,
-    isUnique: boolean,
-    ask: () => Promise<TaskInfo | undefined>,
-    missed: (state: TaskState | undefined) => void,
+    hasGeneratedId: boolean,
+    lookUp: () => Promise<TaskInfo | undefined>,
+    onLost: (state: TaskState | undefined) => void,
   ) {
     this.clock = clock;
-    this.isUnique = isUnique;
-    this.ask = ask;
-    this.missed = missed;
+    this.hasGeneratedId = hasGeneratedId;
+    this.lookUp = lookUp;
+    this.onLost = onLost;
   }
 
   /**
@@ -44,7 +44,7 @@ export class LostResultDetector {
   begin(): void {
     if (this.cancelled) return;
     this.timer?.cancel();
-    this.lookIn(FIRST_LOOK_MS, false);
+    this.scheduleCheck(FIRST_CHECK_MS, false);
   }
 
   /** Ends the checks. Called when the request has ended. */
@@ -53,21 +53,22 @@ export class LostResultDetector {
     this.timer?.cancel();
   }
 
-  private lookIn(ms: number, isOver: boolean): void {
-    this.timer = this.clock.after(ms, () => void this.look(ms, isOver));
+  private scheduleCheck(ms: number, hasEnded: boolean): void {
+    this.timer = this.clock.after(ms, () => void this.check(ms, hasEnded));
   }
 
-  private async look(ms: number, wasOver: boolean): Promise<void> {
+  private async check(ms: number, hadEnded: boolean): Promise<void> {
     const { timer } = this;
     // A failed lookup does not mean that the task is lost.
-    const state = await this.ask().then(
+    const state = await this.lookUp().then(
       (task) => task?.state,
       () => 'unknown' as const,
     );
     if (this.cancelled || this.timer !== timer) return;
-    if (state === undefined || (!this.isUnique && ENDED.has(state))) {
-      if (wasOver) this.missed(state);
-      else this.lookIn(GRACE_MS, true);
-    } else if (!this.isUnique || state === 'unknown') this.lookIn(Math.min(2 * ms, LONGEST_MS), false);
+    if (state === undefined || (!this.hasGeneratedId && ENDED.has(state))) {
+      if (hadEnded) this.onLost(state);
+      else this.scheduleCheck(GRACE_MS, true);
+    } else if (!this.hasGeneratedId || state === 'unknown')
+      this.scheduleCheck(Math.min(2 * ms, MAX_INTERVAL_MS), false);
   }
 }

@@ -6,14 +6,14 @@ import type { Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/native/task.ts';
 import {
-  bad,
+  invalidField,
   checkHeaders,
-  checkNames,
+  checkOptionNames,
   count,
   mailboxFor,
   name,
-  names,
-  placeIn,
+  optionNames,
+  enumNumber,
   text,
   time,
 } from './checks.ts';
@@ -98,9 +98,9 @@ export interface Repetition {
   readonly timeZone?: string | undefined;
 }
 
-const REPETITION = names<Repetition>({ cron: true, timeZone: true });
+const REPETITION = optionNames<Repetition>({ cron: true, timeZone: true });
 
-const TASK = names<TaskInput>({
+const TASK = optionNames<TaskInput>({
   to: true,
   capability: true,
   type: true,
@@ -137,7 +137,7 @@ export class Body {
     const { buffer, byteOffset, byteLength } = this.payload;
     const decoded = Buffer.from(buffer, byteOffset, byteLength).toString();
     if (decoded.includes('\uFFFD') && !isUtf8(this.payload))
-      throw bad('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
+      throw invalidField('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
     return decoded;
   }
 
@@ -292,7 +292,7 @@ export function mailboxOf({ to, capability }: Pick<TaskInput, 'to' | 'capability
 }
 
 function repeatOf(repeat: Repetition): TaskFields['repeat'] {
-  checkNames(repeat, REPETITION, 'task.repeat');
+  checkOptionNames(repeat, REPETITION, 'task.repeat');
   return {
     cron: text(repeat.cron, 'task.repeat.cron'),
     timeZone: text(repeat.timeZone ?? '', 'task.repeat.timeZone'),
@@ -307,12 +307,12 @@ export interface OutgoingTask extends TaskFields {
 
 /** Validates a task, and converts it for the protocol. @throws HubError `invalid`, naming the field. */
 export function fieldsOf(task: TaskInput, id: string, requester: string): OutgoingTask {
-  checkNames(task, TASK, 'task');
+  checkOptionNames(task, TASK, 'task');
   const { payload, contentType } = encodePayload(task.payload, 'task.payload');
   const { deadline, ttlMs, delay, headers } = task;
   const to = name(mailboxOf(task), 'task.to');
-  const asker = name(task.requester ?? requester, 'task.requester');
-  if (task.keepResult && asker === '') {
+  const taskRequester = name(task.requester ?? requester, 'task.requester');
+  if (task.keepResult && taskRequester === '') {
     const message = 'task.requester: a kept result needs a requester; name one here or in connect()';
     throw new HubError('invalid', message, { field: 'task.requester' });
   }
@@ -321,8 +321,8 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     id: name(id, 'task.id'),
     to,
     type: name(task.type ?? capabilityOf(to), 'task.type'),
-    requester: asker,
-    priority: placeIn(PRIORITIES, task.priority, 'task.priority'),
+    requester: taskRequester,
+    priority: enumNumber(PRIORITIES, task.priority, 'task.priority'),
     deadlineMs: deadline === undefined ? 0 : time(Number(deadline), 'task.deadline'),
     notBeforeMs: 0,
     maxAttempts: count(task.maxAttempts, 'task.maxAttempts'),
@@ -343,7 +343,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
 
 /** The `agenthub.v1.Durability` for a level; 0, the broker's own, if it is undefined. @throws HubError `invalid`. */
 export function durabilityNumber(level: Durability | undefined): number {
-  return placeIn(DURABILITIES, level, 'durability');
+  return enumNumber(DURABILITIES, level, 'durability');
 }
 
 /** The name of an `agenthub.v1.Durability`; `memory` if it is unknown. */

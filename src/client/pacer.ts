@@ -19,19 +19,19 @@ const RAMP_STARTS = 16;
  */
 export class Pacer {
   /** How often the event loop was found blocked. */
-  blockedTurns = 0;
+  blockedTicks = 0;
   private readonly clock: Clock;
   private readonly flush: () => void;
   /** Callers that were not admitted, served round-robin. */
   private readonly waiting = new Set<() => void>();
   /** When the first handler of this tick started; undefined if none has. */
-  private turnStart: number | undefined;
+  private tickStart: number | undefined;
   /** When the event loop was last known not to be blocked. */
   private lastActive: number;
-  private asyncInTurn = 0;
+  private asyncInTick = 0;
   private asyncSinceBlocked = 0;
   private pauses = 0;
-  private isOver = false;
+  private hasSessionEnded = false;
 
   /** @param flush writes pending messages to the connection */
   constructor(clock: Clock, flush: () => void) {
@@ -42,19 +42,19 @@ export class Pacer {
 
   /** Whether a handler may start now. If not, `retry` is called once when it may. */
   admit(retry: () => void): boolean {
-    if (this.isOver) return true;
+    if (this.hasSessionEnded) return true;
     const now = this.clock.elapsed();
     if (!this.hasRoom(now)) {
       this.waiting.add(retry);
       return false;
     }
-    if (this.turnStart === undefined) this.beginTurn(now);
+    if (this.tickStart === undefined) this.beginTick(now);
     return true;
   }
 
   /** Called when an admitted handler has returned a promise. */
   suspended(): void {
-    this.asyncInTurn++;
+    this.asyncInTick++;
     this.asyncSinceBlocked++;
   }
 
@@ -63,37 +63,37 @@ export class Pacer {
     const now = this.clock.elapsed();
     if (now - this.lastActive >= SLICE_MS) {
       // The time was spent waiting or blocking. Only an overdue pause tells which, but pausing is cheap in both cases.
-      if (this.pauses > 0) this.blockedTurns++;
+      if (this.pauses > 0) this.blockedTicks++;
       this.pause(0);
     }
     this.lastActive = now;
   }
 
   /** Called when the session has ended: there is nothing left to send, so all handlers may start. */
-  over(): void {
-    this.isOver = true;
+  onSessionEnd(): void {
+    this.hasSessionEnded = true;
     const waiting = [...this.waiting];
     this.waiting.clear();
     for (const retry of waiting) retry();
   }
 
   private hasRoom(now: number): boolean {
-    if (this.pauses > 0 || this.asyncInTurn > this.asyncSinceBlocked / RAMP_STARTS) return false;
-    return this.turnStart === undefined || now - this.turnStart < SLICE_MS;
+    if (this.pauses > 0 || this.asyncInTick > this.asyncSinceBlocked / RAMP_STARTS) return false;
+    return this.tickStart === undefined || now - this.tickStart < SLICE_MS;
   }
 
-  private beginTurn(start: number): void {
+  private beginTick(start: number): void {
     // The tasks after an idle time may be of another kind.
     if (start - this.lastActive >= SLICE_MS) this.asyncSinceBlocked = 0;
-    this.turnStart = this.lastActive = start;
+    this.tickStart = this.lastActive = start;
     this.clock.soon(() => {
       this.lastActive = this.clock.elapsed();
-      this.turnStart = undefined;
-      this.asyncInTurn = 0;
-      const turnMs = this.lastActive - start;
-      if (turnMs < SLICE_MS) return this.resume();
-      this.blockedTurns++;
-      this.pause(Math.min(turnMs * PAUSE_SHARE, MAX_PAUSE_MS));
+      this.tickStart = undefined;
+      this.asyncInTick = 0;
+      const tickMs = this.lastActive - start;
+      if (tickMs < SLICE_MS) return this.resume();
+      this.blockedTicks++;
+      this.pause(Math.min(tickMs * PAUSE_SHARE, MAX_PAUSE_MS));
     });
   }
 

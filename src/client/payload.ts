@@ -1,12 +1,12 @@
 import { types } from 'node:util';
-import type { Answer } from '../wire/native/client-batch.ts';
+import type { TaskOutput } from '../wire/native/client-batch.ts';
 import { name } from './checks.ts';
 import { stringifyJson } from './json.ts';
 
-const NOTHING = { payload: new Uint8Array(0), contentType: '' };
+const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 
 /** Encodes the return value of a handler; undefined if there is none. */
-export function answerOf(value: unknown): Answer | undefined {
+export function answerOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
   const { payload, contentType } = encodePayload(value, 'result');
   return {
@@ -21,7 +21,7 @@ export function encodePayload(
   value: unknown,
   field: string,
 ): { payload: Uint8Array | string; contentType: string } {
-  if (value === undefined) return NOTHING;
+  if (value === undefined) return EMPTY_PAYLOAD;
   if (typeof value === 'string') return { payload: name(value, field), contentType: 'text/plain' };
   const bytes = bytesOf(value);
   if (bytes !== undefined) return { payload: bytes, contentType: '' };

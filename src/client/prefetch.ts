@@ -29,13 +29,13 @@ export class Prefetch {
   }
 
   /** Counts a finished task. Returns whether the window, which is at most `max`, has changed. */
-  finishedOne(most: number): boolean {
+  finishedOne(max: number): boolean {
     if (++this.finished < this.window) return false;
     const now = this.clock.now();
     // If the clock was set back, the handlers' speed is unknown.
     const ms = now < this.since ? Infinity : Math.max(1, now - this.since);
     const ahead = Math.floor((this.finished * AHEAD_MS) / ms);
-    const wanted = Math.max(this.concurrency, Math.min(this.concurrency + ahead, most));
+    const wanted = Math.max(this.concurrency, Math.min(this.concurrency + ahead, max));
     this.finished = 0;
     this.since = now;
     // Small changes are not worth a message to the broker.

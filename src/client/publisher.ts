@@ -5,7 +5,7 @@ import { ERRORS, HubError } from '../std/errors.ts';
 import { PublishWriter, withDuplicateChecks } from '../wire/native/client-batch.ts';
 import type { PublishAck } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../wire/native/status.ts';
-import { mayPass } from './failures.ts';
+import { isTemporary } from './failures.ts';
 import type { Durability, OutgoingTask } from './messages.ts';
 import { durabilityName } from './messages.ts';
 import type { SendBuffer } from './send-buffer.ts';
@@ -58,14 +58,14 @@ export interface PublisherLimits {
 }
 
 /** Called with a temporary refusal; returns whether to publish the task again. */
-export type Retry = (refusal: HubError) => boolean;
+export type RetryPredicate = (refusal: HubError) => boolean;
 
 /** A task that was passed to `publish`, not to `publishBatch`. */
-interface Single {
+interface SingleTask {
   readonly task: OutgoingTask;
   readonly durability: number;
-  readonly retry: Retry;
-  readonly giveUpAt: number;
+  readonly retry: RetryPredicate;
+  readonly deadline: number;
   attempts: number;
   /** Whether an earlier try may have been stored, so that the task could be a duplicate of itself. */
   mayBeStored: boolean;
@@ -78,7 +78,7 @@ interface Single {
 /** A batch that is not yet acknowledged. */
 interface Batch {
   readonly part: Buffer;
-  readonly giveUpAt: number;
+  readonly deadline: number;
   /** Indexes of the tasks that the broker checks for duplicates, when the batch is sent for the first time. */
   readonly checks: readonly number[];
   readonly acknowledged: (ack: PublishAck, wasResent: boolean) => void;
@@ -97,7 +97,7 @@ type Outcome = { -readonly [Key in keyof PublishOutcome]: PublishOutcome[Key] };
  * twice.
  */
 export class Publisher {
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly proxyCuts: ProxyCutDetector;
   private readonly clock: Clock;
   /** The time base of all deadlines. Each sweep reads it. */
@@ -106,32 +106,32 @@ export class Publisher {
   private readonly limits: PublisherLimits;
   private readonly writer = new PublishWriter();
   private readonly unacknowledged = new ChurnMap<number, PendingBatch>();
-  private readonly retries = new Map<Single, Timer>();
+  private readonly retries = new Map<SingleTask, Timer>();
   private bytes = 0;
   private batch = 0;
   /** The tasks of the open batch; undefined if none is open. */
-  private singles: Single[] | undefined;
+  private singles: SingleTask[] | undefined;
   private durability = 0;
   /** The deadline of the open batch: the latest deadline of its tasks. */
-  private giveUpAt = 0;
-  private held = false;
+  private deadline = 0;
+  private isPaused = false;
   private sweeper: Timer | undefined;
   /** Callers blocked by backpressure. Each removes itself from the queue when it continues. */
   private readonly queue: (() => void)[] = [];
-  private finishing: (() => void)[] = [];
+  private idleWaiters: (() => void)[] = [];
   /** The largest task, in bytes. */
   taskBytes = Infinity;
   /** The most tasks in one batch. */
   batchTasks = 1000;
 
   constructor(
-    outbox: SendBuffer,
+    sendBuffer: SendBuffer,
     proxyCuts: ProxyCutDetector,
     clock: Clock,
     random: Random,
     limits: PublisherLimits,
   ) {
-    this.outbox = outbox;
+    this.sendBuffer = sendBuffer;
     this.proxyCuts = proxyCuts;
     this.clock = clock;
     this.stopwatch = new Stopwatch(clock);
@@ -150,20 +150,20 @@ export class Publisher {
    *
    * @throws HubError with the code of the refusal, or `deadline` if there was no acknowledgement in time.
    */
-  async publish(task: OutgoingTask, durability: number, retry: Retry): Promise<TaskHandle> {
-    const giveUpAt = this.stopwatch.read() + this.limits.timeoutMs;
-    if (this.crowded) {
-      await this.turn();
+  async publish(task: OutgoingTask, durability: number, retry: RetryPredicate): Promise<TaskHandle> {
+    const deadline = this.stopwatch.read() + this.limits.timeoutMs;
+    if (this.mustWait) {
+      await this.waitForCapacity();
       this.queue.shift();
-      if (this.stopwatch.read() >= giveUpAt) {
-        this.answered();
-        throw this.outbox.ended ?? this.late();
+      if (this.stopwatch.read() >= deadline) {
+        this.notifyWaiters();
+        throw this.sendBuffer.ended ?? this.timeoutError();
       }
     }
     const handle = new Promise<TaskHandle>((resolve, reject) => {
-      this.add({ task, durability, retry, giveUpAt, attempts: 0, mayBeStored: false, resolve, reject });
+      this.add({ task, durability, retry, deadline, attempts: 0, mayBeStored: false, resolve, reject });
     });
-    this.answered();
+    this.notifyWaiters();
     return handle;
   }
 
@@ -181,29 +181,29 @@ export class Publisher {
     }));
     const answers: Promise<number>[] = [];
     for (let from = 0; from < tasks.length;) {
-      if (this.crowded) {
-        await this.turn();
+      if (this.mustWait) {
+        await this.waitForCapacity();
         this.queue.shift();
       }
-      this.close();
+      this.closeBatch();
       const sent: Outcome[] = [];
       const checks: number[] = [];
       this.writer.open(++this.batch, durability);
       while (
         from < tasks.length &&
         sent.length < this.batchTasks &&
-        this.writer.bytes < this.outbox.batchBytes
+        this.writer.bytes < this.sendBuffer.batchBytes
       ) {
         const outcome = outcomes[from]!;
         const task = tasks[from++]!;
         if (this.writer.add(task, this.taskBytes)) {
           if (task.hasChosenId) checks.push(sent.length);
           sent.push(outcome);
-        } else outcome.error = this.tooLarge();
+        } else outcome.error = this.tooLargeError();
       }
       const part = this.writer.take();
-      if (sent.length > 0) answers.push(this.batchAnswer(part, sent, checks));
-      this.answered();
+      if (sent.length > 0) answers.push(this.sendBatch(part, sent, checks));
+      this.notifyWaiters();
     }
     const levels = await Promise.all(answers);
     // Ignore failed batches, which have level 0.
@@ -212,41 +212,41 @@ export class Publisher {
   }
 
   /** Sends the tasks that were collected in this tick. */
-  speak(): void {
-    this.close();
+  flush(): void {
+    this.closeBatch();
   }
 
   /** Holds tasks back until the next connection, because the broker is draining. */
-  hold(): void {
-    this.held = true;
+  pause(): void {
+    this.isPaused = true;
   }
 
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
-  welcomed(): void {
-    this.held = false;
+  onConnected(): void {
+    this.isPaused = false;
     for (const batch of this.unacknowledged.values()) this.transmit(batch);
-    if (this.singles !== undefined) this.outbox.wake();
+    if (this.singles !== undefined) this.sendBuffer.scheduleFlush();
   }
 
   acknowledged(ack: PublishAck): void {
     const number = Number(ack.batch);
     // A stopping broker refuses what arrives late. The whole batch is sent again on the next connection, including
     // tasks that were accepted.
-    if (this.held && ack.refused.some(({ code }) => code === ERRORS.unavailable.grpc)) return;
+    if (this.isPaused && ack.refused.some(({ code }) => code === ERRORS.unavailable.grpc)) return;
     const batch = this.forget(number);
     batch?.acknowledged(ack, batch.timesSent > 1);
-    this.answered();
+    this.notifyWaiters();
   }
 
   /** Resolves when all tasks have been accepted or refused. */
   whenIdle(): Promise<void> {
     if (this.idle) return Promise.resolve();
-    return new Promise((resolve) => this.finishing.push(resolve));
+    return new Promise((resolve) => this.idleWaiters.push(resolve));
   }
 
   /** Called when the session has ended: unanswered tasks fail with `error`. */
-  over(error: HubError): void {
-    this.close();
+  onSessionEnd(error: HubError): void {
+    this.closeBatch();
     for (const number of [...this.unacknowledged.keys()]) this.forget(number)?.failed(error);
     for (const [single, timer] of this.retries) {
       timer.cancel();
@@ -254,35 +254,35 @@ export class Publisher {
     }
     this.retries.clear();
     this.sweeper?.cancel();
-    this.answered();
+    this.notifyWaiters();
   }
 
-  private add(single: Single): void {
-    const { ended } = this.outbox;
+  private add(single: SingleTask): void {
+    const { ended } = this.sendBuffer;
     if (ended !== undefined) return single.reject(ended);
     // A retried task has an earlier deadline, and must not inherit that of the open batch.
-    const isOld = single.giveUpAt < this.giveUpAt - SWEEP_MS;
-    if (this.singles !== undefined && (this.durability !== single.durability || isOld || this.bulky))
-      this.close();
+    const isOld = single.deadline < this.deadline - SWEEP_MS;
+    if (this.singles !== undefined && (this.durability !== single.durability || isOld || this.isBatchFull))
+      this.closeBatch();
     if (this.singles === undefined) {
       this.singles = [];
       this.durability = single.durability;
-      this.giveUpAt = 0;
+      this.deadline = 0;
       this.writer.open(++this.batch, single.durability);
-      this.outbox.wake();
-      this.watch();
+      this.sendBuffer.scheduleFlush();
+      this.scheduleSweep();
     }
-    this.giveUpAt = Math.max(this.giveUpAt, single.giveUpAt);
+    this.deadline = Math.max(this.deadline, single.deadline);
     if (this.writer.add(single.task, this.taskBytes)) this.singles.push(single);
-    else single.reject(this.tooLarge());
+    else single.reject(this.tooLargeError());
   }
 
-  private get bulky(): boolean {
-    return this.writer.count >= this.batchTasks || this.writer.bytes >= this.outbox.batchBytes;
+  private get isBatchFull(): boolean {
+    return this.writer.count >= this.batchTasks || this.writer.bytes >= this.sendBuffer.batchBytes;
   }
 
   /** Sends the open batch of single tasks. */
-  private close(): void {
+  private closeBatch(): void {
     const { singles } = this;
     if (singles === undefined) return;
     this.singles = undefined;
@@ -294,17 +294,17 @@ export class Publisher {
     });
     this.send({
       part,
-      giveUpAt: this.giveUpAt,
+      deadline: this.deadline,
       checks,
-      acknowledged: (ack, wasResent) => this.answerSingles(singles, ack, wasResent),
+      acknowledged: (ack, wasResent) => this.settleSingles(singles, ack, wasResent),
       failed: (error) => {
         for (const single of singles)
-          single.reject(error.code === 'deadline' ? this.late(single.refusal) : error);
+          single.reject(error.code === 'deadline' ? this.timeoutError(single.refusal) : error);
       },
     });
   }
 
-  private answerSingles(singles: readonly Single[], ack: PublishAck, wasResent: boolean): void {
+  private settleSingles(singles: readonly SingleTask[], ack: PublishAck, wasResent: boolean): void {
     const duplicates = duplicatesIn(ack);
     const durability = durabilityName(ack.durability);
     const refused = new Map(ack.refused.map((refusal) => [refusal.index, refusal]));
@@ -324,11 +324,11 @@ export class Publisher {
     }
   }
 
-  private refused(single: Single, error: HubError): void {
+  private refused(single: SingleTask, error: HubError): void {
     single.attempts++;
     single.refusal = error;
     const wait = error.retryAfterMs ?? backoff(single.attempts, RETRY, this.random.float());
-    if (!mayPass(error) || this.stopwatch.read() + wait > single.giveUpAt || !single.retry(error)) {
+    if (!isTemporary(error) || this.stopwatch.read() + wait > single.deadline || !single.retry(error)) {
       return single.reject(error);
     }
     const timer = this.clock.after(wait, () => {
@@ -342,15 +342,11 @@ export class Publisher {
    * Sends a batch, and fills in the outcome of each task. Resolves with the durability level, or 0 if the batch
    * failed.
    */
-  private batchAnswer(
-    part: Buffer,
-    outcomes: readonly Outcome[],
-    checks: readonly number[],
-  ): Promise<number> {
+  private sendBatch(part: Buffer, outcomes: readonly Outcome[], checks: readonly number[]): Promise<number> {
     return new Promise((resolve) => {
       this.send({
         part,
-        giveUpAt: this.stopwatch.read() + this.limits.timeoutMs,
+        deadline: this.stopwatch.read() + this.limits.timeoutMs,
         checks,
         acknowledged: (ack) => {
           const duplicates = duplicatesIn(ack);
@@ -378,20 +374,20 @@ export class Publisher {
 
   /** Sends the latest batch, and keeps it until it is acknowledged. */
   private send(batch: Batch): void {
-    const { ended } = this.outbox;
+    const { ended } = this.sendBuffer;
     if (ended !== undefined) return batch.failed(ended);
     const pending = { ...batch, timesSent: 0 };
     this.unacknowledged.set(this.batch, pending);
     this.bytes += batch.part.length;
-    if (!this.held && this.outbox.connected) this.transmit(pending);
-    this.watch();
+    if (!this.isPaused && this.sendBuffer.connected) this.transmit(pending);
+    this.scheduleSweep();
   }
 
   /** Only the first copy asks for duplicate checks: a later one may be a duplicate of the first. */
   private transmit(batch: PendingBatch): void {
     const { part, checks } = batch;
     const isFirst = batch.timesSent++ === 0;
-    this.outbox.say(isFirst && checks.length > 0 ? withDuplicateChecks(part, checks) : part);
+    this.sendBuffer.add(isFirst && checks.length > 0 ? withDuplicateChecks(part, checks) : part);
   }
 
   private forget(number: number): PendingBatch | undefined {
@@ -402,7 +398,7 @@ export class Publisher {
     return batch;
   }
 
-  private watch(): void {
+  private scheduleSweep(): void {
     this.sweeper ??= this.clock.after(SWEEP_MS, () => this.sweep());
   }
 
@@ -410,46 +406,46 @@ export class Publisher {
   private sweep(): void {
     this.sweeper = undefined;
     // While the connection is blocked, nothing else closes the open batch.
-    this.close();
+    this.closeBatch();
     const now = this.stopwatch.read();
-    for (const [number, { giveUpAt }] of this.unacknowledged) {
-      if (giveUpAt <= now) this.forget(number)?.failed(this.late());
+    for (const [number, { deadline }] of this.unacknowledged) {
+      if (deadline <= now) this.forget(number)?.failed(this.timeoutError());
     }
-    this.watch();
-    this.answered();
+    this.scheduleSweep();
+    this.notifyWaiters();
   }
 
-  private answered(): void {
-    this.next();
+  private notifyWaiters(): void {
+    this.wakeNext();
     if (!this.idle) return;
     this.sweeper?.cancel();
     this.sweeper = undefined;
-    const { finishing } = this;
-    this.finishing = [];
-    for (const resolve of finishing) resolve();
+    const { idleWaiters } = this;
+    this.idleWaiters = [];
+    for (const resolve of idleWaiters) resolve();
   }
 
-  private get full(): boolean {
-    return this.bytes > this.limits.unacknowledgedBytes && this.outbox.ended === undefined;
+  private get isOverLimit(): boolean {
+    return this.bytes > this.limits.unacknowledgedBytes && this.sendBuffer.ended === undefined;
   }
 
-  private get crowded(): boolean {
-    return this.full || this.queue.length > 0;
+  private get mustWait(): boolean {
+    return this.isOverLimit || this.queue.length > 0;
   }
 
   /**
    * Resolves when the caller may add tasks. The caller must then leave the queue, and call `notifyWaiters` after adding
    * them.
    */
-  private turn(): Promise<void> {
+  private waitForCapacity(): Promise<void> {
     return new Promise((resolve) => this.queue.push(resolve));
   }
 
-  private next(): void {
-    if (this.queue.length > 0 && !this.full) this.queue[0]!();
+  private wakeNext(): void {
+    if (this.queue.length > 0 && !this.isOverLimit) this.queue[0]!();
   }
 
-  private tooLarge(): HubError {
+  private tooLargeError(): HubError {
     return new HubError(
       'invalid',
       `the task is larger than the ${this.taskBytes} bytes that the broker accepts; store the data elsewhere and send a reference`,
@@ -457,7 +453,7 @@ export class Publisher {
     );
   }
 
-  private late(refusal?: HubError): HubError {
+  private timeoutError(refusal?: HubError): HubError {
     const { timeoutMs } = this.limits;
     const cut = this.proxyCuts.causeWithin(timeoutMs);
     const cause = cut === undefined ? '' : ` (${cut})`;

@@ -7,13 +7,13 @@ import type { Expectation, Inbox } from './inbox.ts';
 import type { Logger } from './logger.ts';
 import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
 import type { ProxyCutDetector } from './proxy-cuts.ts';
-import type { Retry, TaskHandle } from './publisher.ts';
+import type { RetryPredicate, TaskHandle } from './publisher.ts';
 import type { TaskPoller } from './task-poller.ts';
 import type { Semaphore } from './semaphore.ts';
 import { LostResultDetector } from './lost-result-detector.ts';
 
 /** The prefix of generated requester names. */
-export const NAMELESS = 'client-';
+export const GENERATED_NAME_PREFIX = 'client-';
 
 /** Options of `Hub.publish`. */
 export interface PublishOptions {
@@ -35,32 +35,32 @@ export interface RequestOptions extends PublishOptions {
 }
 
 /** The dependencies of a {@link Request}. */
-export interface RequestParts {
+export interface RequestDependencies {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Where results for the requester arrive. */
   readonly inbox: Inbox;
   /** Publishes the task, and retries for as long as `retry` allows. */
-  readonly publish: (retry: Retry) => Promise<TaskHandle>;
+  readonly publish: (retry: RetryPredicate) => Promise<TaskHandle>;
   readonly cancel: (why: string) => Promise<Cancellation>;
-  readonly looks: Semaphore;
+  readonly lookupLimit: Semaphore;
   readonly poller: TaskPoller;
   readonly proxyCuts: ProxyCutDetector;
-  readonly look: (includeResult: boolean) => Promise<TaskInfo | undefined>;
+  readonly lookUp: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why the task has no worker, as a suffix for an error message; '' if it has one or the reason is unknown. */
-  readonly unserved: () => Promise<string>;
+  readonly explainWait: () => Promise<string>;
   /** Collects a promise for each abandoned request, which resolves when its late result has been discarded. */
-  readonly givenUp: Set<Promise<void>>;
+  readonly abandoned: Set<Promise<void>>;
 }
 
 /** Publishes a task and waits for its result, across restarts of the broker and the worker. */
 export class Request {
   private readonly task: OutgoingTask;
   private readonly options: RequestOptions;
-  private readonly parts: RequestParts;
+  private readonly deps: RequestDependencies;
   private readonly answer = Promise.withResolvers<TaskResult>();
   private readonly expectation: Expectation;
-  private readonly watch: LostResultDetector;
+  private readonly lostResultDetector: LostResultDetector;
   private readonly published: Promise<TaskHandle>;
   private readonly onProgress: (progress: TaskProgress) => void;
   private polling: Timer | undefined;
@@ -77,25 +77,25 @@ export class Request {
   private refusal: HubError | undefined;
 
   /** Publishes the task at once. */
-  constructor(task: OutgoingTask, options: RequestOptions, parts: RequestParts) {
-    const { clock, logger, inbox } = parts;
-    const isUnique = !task.hasChosenId;
+  constructor(task: OutgoingTask, options: RequestOptions, deps: RequestDependencies) {
+    const { clock, logger, inbox } = deps;
+    const hasGeneratedId = !task.hasChosenId;
     this.task = task;
     this.mayBeKept = task.keepResult;
     this.options = options;
-    this.parts = parts;
+    this.deps = deps;
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
     const { resolve, reject } = this.answer;
     this.expectation = { resolve, reject, onProgress: (progress) => this.pushed(progress) };
-    this.watch = new LostResultDetector(
+    this.lostResultDetector = new LostResultDetector(
       clock,
-      isUnique,
-      () => this.look(),
-      (state) => void this.fail(missed(task, state)),
+      hasGeneratedId,
+      () => this.lookUp(),
+      (state) => void this.fail(lostResultError(task, state)),
     );
     inbox.expect(task.to, task.id, this.expectation);
     const opened = inbox.open();
-    this.published = parts.publish((error) => {
+    this.published = deps.publish((error) => {
       this.refusal = error;
       return this.isWanted;
     });
@@ -106,18 +106,18 @@ export class Request {
     opened.catch((error: HubError) => {
       void this.fail(error);
       // The result could not be received.
-      if (isUnique) this.cancel(error.message).catch(() => {});
+      if (hasGeneratedId) this.cancel(error.message).catch(() => {});
     });
-    if (!isUnique) this.doubt();
+    if (!hasGeneratedId) this.verifyTask();
   }
 
   /** Waits for the result. Rejects as `Hub.request` does. */
   async result(): Promise<TaskResult> {
     const { timeoutMs, signal } = this.options;
-    const abort = (): void => this.giveUp(aborted(signal, this.task.keepResult));
+    const abort = (): void => this.abandon(abortError(signal, this.task.keepResult));
     signal?.addEventListener('abort', abort, { once: true });
     const timer =
-      timeoutMs === undefined ? undefined : this.parts.clock.after(timeoutMs, () => this.timeOut(timeoutMs));
+      timeoutMs === undefined ? undefined : this.deps.clock.after(timeoutMs, () => this.timeOut(timeoutMs));
     try {
       const result = await this.answer.promise;
       if (result.outcome !== 'succeeded' && result.outcome !== 'delivered') throw new TaskFailedError(result);
@@ -125,15 +125,15 @@ export class Request {
     } finally {
       this.isWanted = false;
       timer?.cancel();
-      this.watch.cancel();
+      this.lostResultDetector.cancel();
       this.polling?.cancel();
       signal?.removeEventListener('abort', abort);
     }
   }
 
   /** Checks, a second after the publish, that the broker still knows the task. */
-  doubt(): void {
-    this.published.then(() => this.watch.begin()).catch(() => {});
+  verifyTask(): void {
+    this.published.then(() => this.lostResultDetector.begin()).catch(() => {});
   }
 
   /** The broker pushes progress and the result only to the session that has created the task. Others poll. */
@@ -144,13 +144,13 @@ export class Request {
     this.mayBeKept ||= duplicate === true;
     if (duplicate === false || !this.isWanted) return;
     // A kept result may be there already. If this fails, the next poll tries again.
-    if (this.mayBeKept) this.look().catch(() => {});
-    if (this.mayBeKept || this.options.onProgress) this.polling = this.parts.poller.start(() => this.poll());
+    if (this.mayBeKept) this.lookUp().catch(() => {});
+    if (this.mayBeKept || this.options.onProgress) this.polling = this.deps.poller.start(() => this.poll());
   }
 
   private async poll(): Promise<boolean> {
     const before = this.polledAtMs;
-    await this.look();
+    await this.lookUp();
     return this.polledAtMs !== before;
   }
 
@@ -167,53 +167,53 @@ export class Request {
     this.onProgress(progress);
   }
 
-  private async look(): Promise<TaskInfo | undefined> {
-    const { looks, look } = this.parts;
-    const info = await looks.take(async () => (this.isWanted ? look(this.mayBeKept) : undefined));
+  private async lookUp(): Promise<TaskInfo | undefined> {
+    const { lookupLimit, lookUp } = this.deps;
+    const info = await lookupLimit.run(async () => (this.isWanted ? lookUp(this.mayBeKept) : undefined));
     if (info?.progress) this.polled(info.progress);
     // A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next lookup.
     if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;
-    else if (info?.result) this.parts.inbox.answer(info.result);
+    else if (info?.result) this.deps.inbox.answer(info.result);
     return info;
   }
 
   private timeOut(ms: number): void {
-    if (this.refusal !== undefined) return this.giveUp(notAccepted(this.task, ms, this.refusal));
-    const cut = this.isAccepted ? undefined : this.parts.proxyCuts.causeWithin(ms);
-    if (cut !== undefined) return this.giveUp(late(this.task, ms, ` (${cut})`));
-    void this.parts.unserved().then((why) => this.giveUp(late(this.task, ms, why)));
+    if (this.refusal !== undefined) return this.abandon(notAccepted(this.task, ms, this.refusal));
+    const cut = this.isAccepted ? undefined : this.deps.proxyCuts.causeWithin(ms);
+    if (cut !== undefined) return this.abandon(timeoutError(this.task, ms, ` (${cut})`));
+    void this.deps.explainWait().then((why) => this.abandon(timeoutError(this.task, ms, why)));
   }
 
   /** Ends the wait. Cancels the task unless its result is kept, in which case it may be requested again. */
-  private giveUp(error: HubError): void {
+  private abandon(error: HubError): void {
     const dropped = this.fail(error);
     if (dropped === undefined || this.task.keepResult) return;
-    const { givenUp } = this.parts;
+    const { abandoned } = this.deps;
     const cancelled = this.cancel(error.message).then((outcome) =>
       outcome === 'not_found' ? undefined : dropped,
     );
     const ended = Promise.race([cancelled, dropped])
       .catch(() => {})
-      .finally(() => givenUp.delete(ended));
-    givenUp.add(ended);
+      .finally(() => abandoned.delete(ended));
+    abandoned.add(ended);
   }
 
   /** Ends the wait. Resolves when a late result has arrived and was dropped; undefined if there will be none. */
   private fail(error: HubError): Promise<void> | undefined {
     const { to, id, requester } = this.task;
-    this.answer.reject(requester.startsWith(NAMELESS) ? withAdvice(error, requester) : error);
-    return this.parts.inbox.forget(to, id, this.expectation);
+    this.answer.reject(requester.startsWith(GENERATED_NAME_PREFIX) ? withAdvice(error, requester) : error);
+    return this.deps.inbox.forget(to, id, this.expectation);
   }
 
   /** Waits for the publish to settle first. Even after a failed publish, the task may have been accepted. */
   private cancel(why: string): Promise<Cancellation> {
-    return this.published.catch(() => {}).then(() => this.parts.cancel(why));
+    return this.published.catch(() => {}).then(() => this.deps.cancel(why));
   }
 }
 
 /** The error of a request that was aborted by its signal. */
-export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubError {
-  const then = goesOn ? 'continues' : 'is being cancelled';
+export function abortError(signal: AbortSignal | undefined, taskContinues: boolean): HubError {
+  const then = taskContinues ? 'continues' : 'is being cancelled';
   return new HubError('cancelled', `the request was aborted, and its task ${then}`, {
     cause: signal?.reason as unknown,
   });
@@ -229,16 +229,16 @@ function withAdvice(error: HubError, requester: string): HubError {
 
 function notAccepted({ id, to }: OutgoingTask, ms: number, refusal: HubError): HubError {
   const { message, limit } = refusal;
-  const said = `task ${id} for ${to} was not accepted within ${ms} ms: ${message}`;
-  return new HubError('deadline', said, { limit, cause: refusal });
+  const text = `task ${id} for ${to} was not accepted within ${ms} ms: ${message}`;
+  return new HubError('deadline', text, { limit, cause: refusal });
 }
 
-function late({ id, to, keepResult }: OutgoingTask, ms: number, why: string): HubError {
+function timeoutError({ id, to, keepResult }: OutgoingTask, ms: number, why: string): HubError {
   const then = keepResult ? 'the task continues, so request it again' : 'its task is being cancelled';
   return new HubError('deadline', `task ${id} for ${to} had no result within ${ms} ms${why}; ${then}`);
 }
 
-function missed({ id, to, keepResult }: OutgoingTask, state: string | undefined): HubError {
+function lostResultError({ id, to, keepResult }: OutgoingTask, state: string | undefined): HubError {
   if (state === undefined) {
     return new HubError(
       'aborted',

@@ -22,7 +22,7 @@ const FRAME_END = Buffer.alloc(0);
  */
 export class SendBuffer {
   private readonly clock: Clock;
-  private readonly speak: () => void;
+  private readonly collect: () => void;
   private link: Link | undefined;
   private parts: Buffer[] = [];
   private scheduled = false;
@@ -36,9 +36,9 @@ export class SendBuffer {
   ended: HubError | undefined;
 
   /** @param collect called before a frame is written, to add the messages that were held back until then */
-  constructor(clock: Clock, speak: () => void) {
+  constructor(clock: Clock, collect: () => void) {
     this.clock = clock;
-    this.speak = speak;
+    this.collect = collect;
   }
 
   get connected(): boolean {
@@ -54,7 +54,7 @@ export class SendBuffer {
     this.link = link;
     this.sentBytes = 0;
     this.blocked = false;
-    this.wake();
+    this.scheduleFlush();
   }
 
   /** Called when the connection is lost. Drops what was not yet written. */
@@ -64,10 +64,10 @@ export class SendBuffer {
   }
 
   /** Adds a part to the next frame. */
-  say(part: Buffer): void {
+  add(part: Buffer): void {
     if (this.link === undefined) return;
     this.parts.push(part);
-    this.wake();
+    this.scheduleFlush();
   }
 
   /** Puts later parts into another frame. Within a frame, fields are handled in the order of their numbers. */
@@ -76,7 +76,7 @@ export class SendBuffer {
   }
 
   /** Schedules a flush for the end of this tick. */
-  wake(): void {
+  scheduleFlush(): void {
     if (this.scheduled || this.blocked || this.link === undefined) return;
     this.scheduled = true;
     this.clock.soon(() => {
@@ -95,7 +95,7 @@ export class SendBuffer {
   flush(): void {
     const { link } = this;
     if (link === undefined || this.blocked) return;
-    this.speak();
+    this.collect();
     const { parts } = this;
     let from = 0;
     while (from < parts.length && !this.blocked) {

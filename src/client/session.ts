@@ -55,16 +55,16 @@ export interface SessionOptions {
   readonly onStateChange: (state: SessionState, why: HubError | undefined) => void;
   readonly onProgress: (progress: Progress) => void;
   /** Called when another client has taken over the session id, so that a new session begins. */
-  readonly onTaken: () => void;
+  readonly onTakenOver: () => void;
 }
 
-interface Opening {
-  readonly giveUpAt: number;
+interface PendingOpen {
+  readonly deadline: number;
   readonly resolve: () => void;
   readonly reject: (error: HubError) => void;
 }
 
-interface Waiting {
+interface LinkWaiter {
   readonly resolve: (link: Link) => void;
   readonly reject: (error: HubError) => void;
 }
@@ -73,18 +73,18 @@ const DEFAULT_WINDOW = 1_000;
 const DEFAULT_BATCH = 1_000;
 const DEFAULT_HEARTBEAT_MS = 3_000;
 /** How long `close` waits for the broker to end the stream. */
-const FAREWELL_MS = 1_000;
+const GOODBYE_TIMEOUT_MS = 1_000;
 const RECONNECT = { initialMs: 100, maxMs: 2_000 };
 /** Heartbeats without a frame from the broker after which the connection counts as lost. */
-const MISSED = 3;
+const MAX_MISSED_HEARTBEATS = 3;
 /** How long a redirect address is avoided after it could not be reached. */
 const UNREACHABLE_MS = 600_000;
 /** After failures, the timeout of a connection attempt grows up to this multiple of `dialMs`. */
-const PATIENCE = 4;
+const MAX_DIAL_TIMEOUT_FACTOR = 4;
 /** Share of a draining broker's deadline that may be used to finish running tasks. */
 const DRAIN_SHARE = 0.8;
 /** Errors that a retry can't fix. */
-const FATAL = new Set<HubError['code']>(['unauthenticated', 'permission', 'invalid', 'unimplemented']);
+const FATAL_CODES = new Set<HubError['code']>(['unauthenticated', 'permission', 'invalid', 'unimplemented']);
 
 /**
  * A session, which outlives its connections. After each reconnect it resumes with a higher incarnation and a list of
@@ -97,43 +97,43 @@ export class Session implements ServerFrameVisitor {
   readonly publisher: Publisher;
   readonly settler: Settler;
   readonly attachments: Attachments;
-  readonly calls: CancelCalls;
-  readonly notes: LeaseUpdates;
+  readonly cancelCalls: CancelCalls;
+  readonly leaseUpdates: LeaseUpdates;
   readonly pacer: Pacer;
   readonly proxyCuts: ProxyCutDetector;
   private readonly transport: Transport;
   private readonly options: SessionOptions;
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly reader = new ServerFrameReader();
-  private current: SessionState = 'connecting';
+  private currentState: SessionState = 'connecting';
   private id = '';
   private incarnation = 0;
   private link: Link | undefined;
   /** Set while the connection is usable. */
   private welcome: Welcome | undefined;
   /** The feature level of the most recently connected broker. */
-  level = 0;
+  featureLevel = 0;
   /** The address that a broker has redirected the session to, or empty. */
-  private elsewhere = '';
+  private redirectAddress = '';
   /**
    * Redirect addresses that were unreachable or refused the session, and until when to avoid them. Clients outside the
    * brokers' network can reach none of them.
    */
-  private readonly unreachable = new Map<string, number>();
+  private readonly avoidedUntil = new Map<string, number>();
   /** The address of the current or last connection. */
   private target = '';
   private failures = 0;
   /** The failure messages that were logged since the last successful connection. */
-  private readonly told = new Set<string>();
+  private readonly loggedFailures = new Set<string>();
   /** Runs until the next dial, the timeout of a dial, or the next heartbeat. */
   private timer: Timer | undefined;
   private drainTimer: Timer | undefined;
-  private pulseDue = false;
+  private isHeartbeatDue = false;
   /** Heartbeats since the last frame from the broker. */
-  private unheard = 0;
-  private opening: Opening | undefined;
-  private farewell: (() => void) | undefined;
-  private waitingForLink: Waiting[] = [];
+  private missedHeartbeats = 0;
+  private opening: PendingOpen | undefined;
+  private onGoodbyeDone: (() => void) | undefined;
+  private waitingForLink: LinkWaiter[] = [];
   /** Deliveries of the current frame, for one receiver. */
   private delivered: Delivery[] = [];
   private receiver: Receiver | undefined;
@@ -147,23 +147,23 @@ export class Session implements ServerFrameVisitor {
     const { clock, random, logger } = options;
     this.transport = transport;
     this.options = options;
-    this.outbox = new SendBuffer(clock, () => this.speak());
+    this.sendBuffer = new SendBuffer(clock, () => this.collectOutgoing());
     this.proxyCuts = new ProxyCutDetector(clock, logger);
-    this.publisher = new Publisher(this.outbox, this.proxyCuts, clock, random, options.publisher);
-    this.notes = new LeaseUpdates(this.outbox, logger);
-    this.settler = new Settler(this.outbox, this.leases, this.notes, clock, logger);
-    this.attachments = new Attachments(this.outbox, clock, logger);
-    this.calls = new CancelCalls(this.outbox, clock, random);
-    this.pacer = new Pacer(clock, () => this.outbox.flush());
+    this.publisher = new Publisher(this.sendBuffer, this.proxyCuts, clock, random, options.publisher);
+    this.leaseUpdates = new LeaseUpdates(this.sendBuffer, logger);
+    this.settler = new Settler(this.sendBuffer, this.leases, this.leaseUpdates, clock, logger);
+    this.attachments = new Attachments(this.sendBuffer, clock, logger);
+    this.cancelCalls = new CancelCalls(this.sendBuffer, clock, random);
+    this.pacer = new Pacer(clock, () => this.sendBuffer.flush());
   }
 
   get state(): SessionState {
-    return this.current;
+    return this.currentState;
   }
 
   /** Why the session has ended; undefined while it is open. */
   get ended(): HubError | undefined {
-    return this.outbox.ended;
+    return this.sendBuffer.ended;
   }
 
   /** The largest window that the broker grants to an attachment. */
@@ -173,9 +173,9 @@ export class Session implements ServerFrameVisitor {
 
   /** Connects for the first time. Rejects after `connectMs`, or at once if the error is not retryable. */
   open(): Promise<void> {
-    const giveUpAt = this.options.clock.now() + this.options.connectMs;
+    const deadline = this.options.clock.now() + this.options.connectMs;
     return new Promise((resolve, reject) => {
-      this.opening = { giveUpAt, resolve, reject };
+      this.opening = { deadline, resolve, reject };
       this.dial();
     });
   }
@@ -186,15 +186,15 @@ export class Session implements ServerFrameVisitor {
     request: MessageShape<I>,
     timeoutMs: number,
   ): Promise<MessageShape<O>> {
-    const link = await this.usable(timeoutMs);
+    const link = await this.currentLink(timeoutMs);
     try {
       return await link.call(method, request, timeoutMs);
     } catch (error) {
       if (toHubError(error).code !== 'unauthenticated') throw error;
       // The token has expired. Reconnect with a new one, as the broker is about to request.
-      if (link === this.link) this.lost(new HubError('unavailable', toHubError(error).message));
+      if (link === this.link) this.reconnect(new HubError('unavailable', toHubError(error).message));
     }
-    return (await this.usable(timeoutMs)).call(method, request, timeoutMs);
+    return (await this.currentLink(timeoutMs)).call(method, request, timeoutMs);
   }
 
   /** Ends the session permanently. The broker redelivers its tasks to other workers. */
@@ -202,19 +202,19 @@ export class Session implements ServerFrameVisitor {
     const { link } = this;
     if (link !== undefined && this.welcome !== undefined) {
       await new Promise<void>((resolve) => {
-        const timer = this.options.clock.after(FAREWELL_MS, resolve);
-        this.farewell = () => {
+        const timer = this.options.clock.after(GOODBYE_TIMEOUT_MS, resolve);
+        this.onGoodbyeDone = () => {
           timer.cancel();
           resolve();
         };
-        this.outbox.flush();
+        this.sendBuffer.flush();
         // Drop the backlog of a congested connection, so that the goodbye does not wait behind it.
-        this.outbox.close();
+        this.sendBuffer.close();
         link.write(encodeFrame({ goodbye: true }));
         link.end();
       });
     }
-    this.over(new HubError('cancelled', 'this client has closed its session'));
+    this.terminate(new HubError('cancelled', 'this client has closed its session'));
   }
 
   // ── Incoming frames ──────────────────────────────────────────────────────────
@@ -232,7 +232,7 @@ export class Session implements ServerFrameVisitor {
   delivery(scan: DeliveryScan): void {
     let receiver = this.attachments.get(scan.attachment)?.receiver;
     if (receiver !== this.receiver) {
-      this.hand();
+      this.flushDeliveries();
       // A handler may have closed the attachment.
       receiver = this.attachments.get(scan.attachment)?.receiver;
     }
@@ -241,7 +241,7 @@ export class Session implements ServerFrameVisitor {
     if (receiver === undefined) {
       // The delivery raced with the detach, or the detach was lost with a connection.
       this.settler.released(delivery);
-      this.attachments.stray(scan.attachment);
+      this.attachments.sendDetach(scan.attachment);
       return;
     }
     this.receiver = receiver;
@@ -249,33 +249,33 @@ export class Session implements ServerFrameVisitor {
   }
 
   control(frame: ServerFrame): void {
-    this.hand();
+    this.flushDeliveries();
     const { welcome, goAway } = frame;
-    if (welcome !== undefined) this.welcomed(welcome);
+    if (welcome !== undefined) this.onWelcome(welcome);
     for (const attached of frame.attached) this.attachments.attached(attached);
     this.abort(frame.abort);
     for (const progress of frame.progress) this.options.onProgress(progress);
-    for (const answer of frame.cancel) this.calls.answered(answer);
-    if (frame.listInFlight) this.outbox.say(encodeFrame({ inFlight: { leases: this.held() } }));
+    for (const answer of frame.cancel) this.cancelCalls.answered(answer);
+    if (frame.listInFlight) this.sendBuffer.add(encodeFrame({ inFlight: { leases: this.inFlightLeases() } }));
     if (goAway !== undefined) this.goAway(goAway);
   }
 
   private receive(bytes: Buffer): void {
-    this.unheard = 0;
+    this.missedHeartbeats = 0;
     try {
       this.reader.read(bytes, this);
-      this.hand();
+      this.flushDeliveries();
       for (const ack of this.refusals.splice(0)) this.publisher.acknowledged(ack);
     } catch (error) {
       const why = new HubError('internal', "can't parse a frame from the broker", { cause: error });
       this.options.logger.error({ err: error }, why.message);
-      return this.lost(why);
+      return this.reconnect(why);
     }
-    if (this.current === 'draining') this.moveIfDone();
+    if (this.currentState === 'draining') this.reconnectIfDrained();
   }
 
   /** Passes the collected deliveries to their receiver. */
-  private hand(): void {
+  private flushDeliveries(): void {
     const { delivered, receiver } = this;
     if (delivered.length === 0) return;
     this.delivered = [];
@@ -296,60 +296,62 @@ export class Session implements ServerFrameVisitor {
   }
 
   /** All held leases, and those whose settlement is not yet acknowledged. */
-  private held(): Uint8Array[] {
+  private inFlightLeases(): Uint8Array[] {
     return [...this.leases.list(), ...this.settler.pending()];
   }
 
   private goAway({ reason, address, deadlineMs, draining }: GoAway): void {
-    const known = this.options.clock.now() < (this.unreachable.get(address) ?? 0);
+    const isAvoided = this.options.clock.now() < (this.avoidedUntil.get(address) ?? 0);
     // Ignore a rebalancing redirect to an unreachable broker.
-    if (known && !draining) return;
-    this.elsewhere = known ? '' : address;
+    if (isAvoided && !draining) return;
+    this.redirectAddress = isAvoided ? '' : address;
     const why = new HubError('unavailable', `the broker asks to reconnect: ${reason}`);
     // Leases move with the session, so it can reconnect at once. But if a draining broker names no other broker, settle
     // as much as possible first.
-    if (!draining || address !== '') return this.lost(why);
-    this.publisher.hold();
-    this.enter('draining', why);
+    if (!draining || address !== '') return this.reconnect(why);
+    this.publisher.pause();
+    this.setState('draining', why);
     this.drainTimer?.cancel();
-    this.drainTimer = this.options.clock.after(deadlineMs * DRAIN_SHARE, () => this.lost(why));
-    this.moveIfDone();
+    this.drainTimer = this.options.clock.after(deadlineMs * DRAIN_SHARE, () => this.reconnect(why));
+    this.reconnectIfDrained();
   }
 
-  private moveIfDone(): void {
+  private reconnectIfDrained(): void {
     if (this.leases.count > 0 || !this.settler.idle) return;
-    this.lost(new HubError('unavailable', 'the broker is draining, and no tasks are in flight'));
+    this.reconnect(new HubError('unavailable', 'the broker is draining, and no tasks are in flight'));
   }
 
   // ── Connections ──────────────────────────────────────────────────────────
 
   private dial(): void {
     const { address, client, dialMs, clock } = this.options;
-    const own = address.split(',');
-    const target = this.elsewhere === '' ? own[this.failures % own.length]! : this.elsewhere;
+    const addresses = address.split(',');
+    const target =
+      this.redirectAddress === '' ? addresses[this.failures % addresses.length]! : this.redirectAddress;
     this.target = target;
     // Lengthen the timeout after failures. A broker that is slow because all its clients reconnect at once would become
     // slower still if they all timed out and started over.
-    const patience = this.opening === undefined ? Math.min(Math.max(this.failures, 1), PATIENCE) : 1;
-    const waitMs = dialMs * patience;
+    const timeoutFactor =
+      this.opening === undefined ? Math.min(Math.max(this.failures, 1), MAX_DIAL_TIMEOUT_FACTOR) : 1;
+    const waitMs = dialMs * timeoutFactor;
     this.timer = clock.after(waitMs, () => {
-      this.lost(new HubError('unavailable', 'the broker did not answer in time'));
+      this.reconnect(new HubError('unavailable', 'the broker did not answer in time'));
     });
     let link: Link;
     try {
       link = this.transport.open(target, {
         frame: (bytes) => this.receive(bytes),
-        drained: () => this.outbox.drained(),
-        closed: (error) => this.lost(error),
+        drained: () => this.sendBuffer.drained(),
+        closed: (error) => this.reconnect(error),
       });
     } catch (cause) {
       const message = `can't dial ${target}: ${toHubError(cause).message}`;
       // On the first connection, the options are wrong. Later, a certificate rotation may be in progress.
-      if (this.opening !== undefined) return this.over(new HubError('invalid', message, { cause }));
-      return this.lost(new HubError('unavailable', message, { cause }));
+      if (this.opening !== undefined) return this.terminate(new HubError('invalid', message, { cause }));
+      return this.reconnect(new HubError('unavailable', message, { cause }));
     }
     this.link = link;
-    const inFlight = this.held();
+    const inFlight = this.inFlightLeases();
     const hello = {
       sessionId: this.id,
       incarnation: ++this.incarnation,
@@ -357,34 +359,34 @@ export class Session implements ServerFrameVisitor {
       inFlight,
       attachmentsComplete: true,
     };
-    link.write(Buffer.concat([encodeFrame({ hello }), this.attachments.introduction()]));
+    link.write(Buffer.concat([encodeFrame({ hello }), this.attachments.helloPart()]));
   }
 
-  private welcomed(welcome: Welcome): void {
+  private onWelcome(welcome: Welcome): void {
     const { link, options } = this;
     if (link === undefined || this.welcome !== undefined) return;
     this.welcome = welcome;
     this.failures = 0;
-    this.told.clear();
-    this.unheard = 0;
+    this.loggedFailures.clear();
+    this.missedHeartbeats = 0;
     this.timer?.cancel();
     const { resumed, sessionId, limits } = welcome;
     if (!resumed) this.drop(this.leases.takeAll(), 'the session has expired at the broker');
     this.proxyCuts.connected(welcome.broker, resumed);
     this.id = sessionId;
-    this.level = welcome.level;
+    this.featureLevel = welcome.level;
     this.publisher.taskBytes = limits?.taskBytes || Infinity;
     this.settler.taskBytes = this.publisher.taskBytes;
-    this.notes.taskBytes = this.publisher.taskBytes;
+    this.leaseUpdates.taskBytes = this.publisher.taskBytes;
     this.publisher.batchTasks = limits?.batchTasks || DEFAULT_BATCH;
     this.settler.limit = Math.min(DEFAULT_BATCH, this.publisher.batchTasks);
-    this.outbox.open(link, limits);
-    this.attachments.welcomed();
-    this.settler.welcomed();
-    this.publisher.welcomed();
-    this.calls.welcomed();
-    this.beat();
-    this.enter('connected', undefined);
+    this.sendBuffer.open(link, limits);
+    this.attachments.onConnected();
+    this.settler.onConnected();
+    this.publisher.onConnected();
+    this.cancelCalls.onConnected();
+    this.scheduleHeartbeat();
+    this.setState('connected', undefined);
     this.opening?.resolve();
     this.opening = undefined;
     for (const { resolve } of this.waitingForLink.splice(0)) resolve(link);
@@ -392,47 +394,48 @@ export class Session implements ServerFrameVisitor {
   }
 
   /** Drops the connection, and schedules the next attempt. */
-  private lost(why: HubError): void {
-    if (this.current === 'closed') return;
-    const astray = this.welcome === undefined && this.target === this.elsewhere;
-    this.proxyCuts.disconnected(why, this.outbox.sentBytes);
+  private reconnect(why: HubError): void {
+    if (this.currentState === 'closed') return;
+    const isFailedRedirect = this.welcome === undefined && this.target === this.redirectAddress;
+    this.proxyCuts.disconnected(why, this.sendBuffer.sentBytes);
     this.disconnect();
-    if (this.farewell !== undefined) return this.farewell();
+    if (this.onGoodbyeDone !== undefined) return this.onGoodbyeDone();
     // Another client has this session id: a clone of this machine or, after a broker restart, another principal.
     const isTaken = this.id !== '' && (why.code === 'aborted' || why.field === 'hello.session_id');
     // A refusal at a redirect address is not fatal: it may not come from a broker, and the configured address decides.
-    if (!isTaken && FATAL.has(why.code) && !astray) return this.banned(why);
+    if (!isTaken && FATAL_CODES.has(why.code) && !isFailedRedirect) return this.failPermanently(why);
     if (isTaken) {
       this.id = '';
-      this.options.onTaken();
+      this.options.onTakenOver();
     }
     const { clock, random, logger } = this.options;
     const now = clock.now();
-    if (astray) {
-      this.unreachable.set(this.elsewhere, now + UNREACHABLE_MS);
-      this.elsewhere = '';
+    if (isFailedRedirect) {
+      this.avoidedUntil.set(this.redirectAddress, now + UNREACHABLE_MS);
+      this.redirectAddress = '';
     } else this.failures++;
     let wait = Math.max(why.retryAfterMs ?? 0, backoff(this.failures, RECONNECT, random.float()));
     if (this.opening !== undefined) {
-      if (now >= this.opening.giveUpAt) return this.over(unreachable(this.options.address, why));
-      wait = Math.min(wait, this.opening.giveUpAt - now);
+      if (now >= this.opening.deadline) return this.terminate(unreachable(this.options.address, why));
+      wait = Math.min(wait, this.opening.deadline - now);
     }
-    const said = explained(this.target, why);
+    const explanation = explained(this.target, why);
     // A single reconnect, as after a redirect, is normal. Warn about repeated failures, once per message.
-    const isNews = this.failures > 1 && this.opening === undefined && !this.told.has(said.message);
-    if (isNews) this.told.add(said.message);
-    const level = isNews ? 'warn' : 'debug';
-    logger[level]({ code: why.code, wait: Math.round(wait) }, `reconnecting: ${said.message}`);
-    this.enter(this.opening === undefined ? 'reconnecting' : 'connecting', said);
+    const shouldWarn =
+      this.failures > 1 && this.opening === undefined && !this.loggedFailures.has(explanation.message);
+    if (shouldWarn) this.loggedFailures.add(explanation.message);
+    const featureLevel = shouldWarn ? 'warn' : 'debug';
+    logger[featureLevel]({ code: why.code, wait: Math.round(wait) }, `reconnecting: ${explanation.message}`);
+    this.setState(this.opening === undefined ? 'reconnecting' : 'connecting', explanation);
     this.timer = clock.after(wait, () => this.dial());
   }
 
   /** Ends the session after an error that a retry can't fix. */
-  private banned(why: HubError): void {
+  private failPermanently(why: HubError): void {
     const { logger } = this.options;
     if (this.opening === undefined)
       logger.error({ code: why.code }, `disconnected permanently: ${why.message}`);
-    this.over(why);
+    this.terminate(why);
   }
 
   private disconnect(): void {
@@ -444,33 +447,33 @@ export class Session implements ServerFrameVisitor {
     // These remain from a frame that failed to parse, and no receiver has seen them.
     for (const delivery of this.delivered.splice(0)) this.leases.remove(delivery);
     this.refusals = [];
-    this.outbox.close();
+    this.sendBuffer.close();
     this.attachments.disconnected();
   }
 
-  private over(why: HubError): void {
-    if (this.current === 'closed') return;
+  private terminate(why: HubError): void {
+    if (this.currentState === 'closed') return;
     this.disconnect();
-    this.outbox.ended = why;
-    this.enter('closed', why);
+    this.sendBuffer.ended = why;
+    this.setState('closed', why);
     this.drop(this.leases.takeAll(), why.message);
-    this.publisher.over(why);
-    this.settler.over();
-    this.calls.over(why);
-    this.attachments.over(why);
-    this.pacer.over();
+    this.publisher.onSessionEnd(why);
+    this.settler.onSessionEnd();
+    this.cancelCalls.onSessionEnd(why);
+    this.attachments.onSessionEnd(why);
+    this.pacer.onSessionEnd();
     this.opening?.reject(why);
     this.opening = undefined;
     for (const { reject } of this.waitingForLink.splice(0)) reject(why);
   }
 
-  private enter(state: SessionState, why: HubError | undefined): void {
-    if (state === this.current) return;
-    this.current = state;
+  private setState(state: SessionState, why: HubError | undefined): void {
+    if (state === this.currentState) return;
+    this.currentState = state;
     this.options.onStateChange(state, why);
   }
 
-  private async usable(timeoutMs: number): Promise<Link> {
+  private async currentLink(timeoutMs: number): Promise<Link> {
     let link: Link;
     // One frame can deliver a task whose handler makes a call, and also end the connection.
     do link = await this.connected(timeoutMs);
@@ -484,7 +487,7 @@ export class Session implements ServerFrameVisitor {
     const { ended } = this;
     if (ended !== undefined) return Promise.reject(ended);
     return new Promise((resolve, reject) => {
-      const waiting: Waiting = {
+      const waiting: LinkWaiter = {
         resolve: (link) => {
           timer.cancel();
           resolve(link);
@@ -505,26 +508,31 @@ export class Session implements ServerFrameVisitor {
   // ── Outgoing frames ──────────────────────────────────────────────────────────
 
   /** Heartbeats come after settlements, so that both sides count the same leases. */
-  private speak(): void {
-    this.settler.speak();
-    this.publisher.speak();
-    this.notes.speak();
-    if (!this.pulseDue) return;
-    this.pulseDue = false;
-    this.outbox.say(encodeFrame({ heartbeat: { inFlight: this.leases.count, hash: this.leases.hash() } }));
+  private collectOutgoing(): void {
+    this.settler.flush();
+    this.publisher.flush();
+    this.leaseUpdates.flush();
+    if (!this.isHeartbeatDue) return;
+    this.isHeartbeatDue = false;
+    this.sendBuffer.add(
+      encodeFrame({ heartbeat: { inFlight: this.leases.count, hash: this.leases.hash() } }),
+    );
   }
 
-  private beat(): void {
-    const every = this.welcome?.heartbeatMs || DEFAULT_HEARTBEAT_MS;
-    this.timer = this.options.clock.after(every, () => {
-      if (++this.unheard > MISSED) {
-        return this.lost(
-          new HubError('unavailable', `no heartbeat from the broker for ${MISSED * every} ms`),
+  private scheduleHeartbeat(): void {
+    const intervalMs = this.welcome?.heartbeatMs || DEFAULT_HEARTBEAT_MS;
+    this.timer = this.options.clock.after(intervalMs, () => {
+      if (++this.missedHeartbeats > MAX_MISSED_HEARTBEATS) {
+        return this.reconnect(
+          new HubError(
+            'unavailable',
+            `no heartbeat from the broker for ${MAX_MISSED_HEARTBEATS * intervalMs} ms`,
+          ),
         );
       }
-      this.pulseDue = true;
-      this.outbox.wake();
-      this.beat();
+      this.isHeartbeatDue = true;
+      this.sendBuffer.scheduleFlush();
+      this.scheduleHeartbeat();
     });
   }
 }

@@ -1,15 +1,15 @@
 import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Timer } from '../std/clock.ts';
-import { clipped, HubError } from '../std/errors.ts';
-import type { Answer } from '../wire/native/client-batch.ts';
+import { truncateMessage, HubError } from '../std/errors.ts';
+import type { TaskOutput } from '../wire/native/client-batch.ts';
 import { SettleWriter } from '../wire/native/client-batch.ts';
 import type { ClientFrameVisitor, Ranges } from '../wire/native/client-frame.ts';
 import { ClientFrameReader, SettlementScan } from '../wire/native/client-frame.ts';
 import type { SettleAck } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../wire/native/status.ts';
-import { span } from './checks.ts';
+import { clampMs } from './checks.ts';
 import type { Delivery, Leases } from './delivery.ts';
-import { mayPass } from './failures.ts';
+import { isTemporary } from './failures.ts';
 import type { Failure } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import type { LeaseUpdates } from './lease-updates.ts';
@@ -25,7 +25,7 @@ interface Retry {
 }
 
 /** A caller that waits for the acknowledgement of all batches up to one. */
-interface Waiting {
+interface AckWaiter {
   upTo: number;
   readonly resolve: () => void;
 }
@@ -35,9 +35,9 @@ interface Waiting {
  * has acknowledged it, and sent again on each new connection.
  */
 export class Settler {
-  private readonly outbox: SendBuffer;
+  private readonly sendBuffer: SendBuffer;
   private readonly leases: Leases;
-  private readonly notes: LeaseUpdates;
+  private readonly leaseUpdates: LeaseUpdates;
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly writer = new SettleWriter();
@@ -45,7 +45,7 @@ export class Settler {
   private batch = 0;
   private opened = false;
   private readonly retries = new Set<Retry>();
-  private waiting: Waiting[] = [];
+  private waiting: AckWaiter[] = [];
   /** Aborted deliveries whose stop is not yet reported. */
   private readonly stops: Delivery[] = [];
   /** The most settlements in one batch. */
@@ -53,10 +53,16 @@ export class Settler {
   /** The largest result, in bytes. */
   taskBytes = Infinity;
 
-  constructor(outbox: SendBuffer, leases: Leases, notes: LeaseUpdates, clock: Clock, logger: Logger) {
-    this.outbox = outbox;
+  constructor(
+    sendBuffer: SendBuffer,
+    leases: Leases,
+    leaseUpdates: LeaseUpdates,
+    clock: Clock,
+    logger: Logger,
+  ) {
+    this.sendBuffer = sendBuffer;
     this.leases = leases;
-    this.notes = notes;
+    this.leaseUpdates = leaseUpdates;
     this.clock = clock;
     this.logger = logger;
   }
@@ -72,8 +78,8 @@ export class Settler {
    *
    * @throws HubError `invalid` if the answer is too large for the broker.
    */
-  completed(delivery: Delivery, answer?: Answer): void {
-    if (delivery.lease < 0 || delivery.settled || this.outbox.ended !== undefined) return;
+  completed(delivery: Delivery, answer?: TaskOutput): void {
+    if (delivery.lease < 0 || delivery.settled || this.sendBuffer.ended !== undefined) return;
     if (answer !== undefined && answer.payload.length > this.taskBytes) {
       throw new HubError(
         'invalid',
@@ -90,7 +96,14 @@ export class Settler {
   failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs = 0, stack = ''): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.failed(delivery.frame, delivery.lease, clipped(error), canRetry, span(retryAfterMs), stack);
+    this.writer.failed(
+      delivery.frame,
+      delivery.lease,
+      truncateMessage(error),
+      canRetry,
+      clampMs(retryAfterMs),
+      stack,
+    );
     this.added(delivery);
   }
 
@@ -101,7 +114,7 @@ export class Settler {
   released(delivery: Delivery, afterMs = 0): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.released(delivery.frame, delivery.lease, span(afterMs));
+    this.writer.released(delivery.frame, delivery.lease, clampMs(afterMs));
     this.added(delivery);
   }
 
@@ -116,28 +129,28 @@ export class Settler {
    * for other tasks. Best effort: the broker frees the slot after 10 s anyway.
    */
   stopped(delivery: Delivery): void {
-    if (!delivery.awaitsStop || this.outbox.ended !== undefined) return;
+    if (!delivery.awaitsStop || this.sendBuffer.ended !== undefined) return;
     delivery.awaitsStop = false;
     this.stops.push(delivery);
-    this.outbox.wake();
+    this.sendBuffer.scheduleFlush();
   }
 
   /** Sends the settlements that were collected in this tick. */
-  speak(): void {
+  flush(): void {
     if (this.opened) {
       this.opened = false;
       const part = this.writer.take();
       this.unacknowledged.set(this.batch, part);
-      this.notes.speakProgress();
-      this.outbox.say(part);
+      this.leaseUpdates.flushProgress();
+      this.sendBuffer.add(part);
     }
-    if (this.outbox.connected) this.speakStops();
+    if (this.sendBuffer.connected) this.flushStops();
   }
 
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
-  welcomed(): void {
-    for (const part of this.unacknowledged.values()) this.outbox.say(part);
-    if (this.opened) this.outbox.wake();
+  onConnected(): void {
+    for (const part of this.unacknowledged.values()) this.sendBuffer.add(part);
+    if (this.opened) this.sendBuffer.scheduleFlush();
   }
 
   acknowledged(ack: SettleAck): void {
@@ -147,10 +160,10 @@ export class Settler {
     this.unacknowledged.delete(batch);
     for (const refusal of ack.refused) {
       const error = errorOfRefusal(refusal);
-      if (mayPass(error)) this.again(part, refusal.index, error.retryAfterMs ?? RETRY_MS);
+      if (isTemporary(error)) this.scheduleRetry(part, refusal.index, error.retryAfterMs ?? RETRY_MS);
       // The result with its headers exceeds a limit, so a retry can't help. The broker still waits for a settlement, so
       // fail the task.
-      else if (error.code === 'exhausted') this.failedAfterAll(part, refusal.index, error.message);
+      else if (error.code === 'exhausted') this.failOversized(part, refusal.index, error.message);
       else this.logger.debug({ code: error.code, reason: error.message }, 'a settlement came too late');
     }
     this.settleWaiting();
@@ -158,7 +171,7 @@ export class Settler {
 
   /** Leases whose settlement is not yet acknowledged. */
   pending(): Uint8Array[] {
-    this.speak();
+    this.flush();
     const leases: Uint8Array[] = [];
     const scan = new SettlementScan();
     const add = (bytes: Uint8Array, ranges: Ranges, index: number): void => {
@@ -184,7 +197,7 @@ export class Settler {
   }
 
   /** Called when the session has ended: drops all settlements. */
-  over(): void {
+  onSessionEnd(): void {
     this.unacknowledged.clear();
     this.stops.length = 0;
     if (this.opened) this.writer.take();
@@ -195,12 +208,12 @@ export class Settler {
   }
 
   /** These batches are not kept: the broker's refusals are ignored, and the leases stay out of {@link pending}. */
-  private speakStops(): void {
+  private flushStops(): void {
     const { stops, writer } = this;
     while (stops.length > 0) {
       writer.open(++this.batch);
       for (const { frame, lease } of stops.splice(0, this.limit)) writer.released(frame, lease, 0);
-      this.outbox.say(writer.take());
+      this.sendBuffer.add(writer.take());
     }
   }
 
@@ -208,7 +221,7 @@ export class Settler {
     if (this.opened) return;
     this.opened = true;
     this.writer.open(++this.batch);
-    this.outbox.wake();
+    this.sendBuffer.scheduleFlush();
   }
 
   /** Opens a batch for a refused settlement, and makes the waiters wait for that batch, too. */
@@ -223,33 +236,33 @@ export class Settler {
     delivery.settled = true;
     // A late completion frees the slot, too.
     delivery.awaitsStop = false;
-    this.sendLarge();
+    this.flushIfFull();
   }
 
-  private sendLarge(): void {
-    if (this.writer.count >= this.limit || this.writer.bytes >= this.outbox.batchBytes) this.speak();
+  private flushIfFull(): void {
+    if (this.writer.count >= this.limit || this.writer.bytes >= this.sendBuffer.batchBytes) this.flush();
   }
 
-  private again(part: Buffer, index: number, afterMs: number): void {
+  private scheduleRetry(part: Buffer, index: number, afterMs: number): void {
     const timer = this.clock.after(afterMs, () => {
       this.retries.delete(retry);
       readBatch(part, (bytes, ranges) => {
         this.reopen();
-        this.writer.again(bytes, ranges.start(index), ranges.end(index));
-        this.sendLarge();
+        this.writer.addSerialized(bytes, ranges.start(index), ranges.end(index));
+        this.flushIfFull();
       });
     });
     const retry: Retry = { part, index, timer };
     this.retries.add(retry);
   }
 
-  private failedAfterAll(part: Buffer, index: number, error: string): void {
+  private failOversized(part: Buffer, index: number, error: string): void {
     const scan = new SettlementScan();
     readBatch(part, (bytes, ranges) => {
       scan.read(bytes, ranges.start(index), ranges.end(index));
       this.reopen();
       this.writer.failed(bytes, scan.leaseStart, error, false, 0);
-      this.sendLarge();
+      this.flushIfFull();
     });
   }
 

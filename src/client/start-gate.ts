@@ -18,7 +18,7 @@ export class StartGate {
   private readonly pacer: Pacer;
   private readonly clock: Clock;
   private readonly retry: () => void;
-  /** {@link Pacer.blockedTurns} when a probe last ended in time. */
+  /** {@link Pacer.blockedTicks} when a probe last ended in time. */
   private passedAt: number | undefined;
 
   /** @param retry called when a handler that was not admitted may be able to start */
@@ -39,7 +39,7 @@ export class StartGate {
    */
   suspended(): () => void {
     this.pacer.suspended();
-    return this.isProbing || this.passedAt === this.pacer.blockedTurns ? this.finished : this.probe();
+    return this.isProbing || this.passedAt === this.pacer.blockedTicks ? this.finished : this.probe();
   }
 
   private readonly finished = (): void => {
@@ -56,7 +56,7 @@ export class StartGate {
         hasEnded = true;
         timer.cancel();
         this.isProbing = false;
-        if (clock.elapsed() - start < PROBE_MS + SLICE_MS) this.passedAt = pacer.blockedTurns;
+        if (clock.elapsed() - start < PROBE_MS + SLICE_MS) this.passedAt = pacer.blockedTicks;
       }
       this.finished();
     };

@@ -1,7 +1,7 @@
 import type { Clock } from '../std/clock.ts';
 
 /** The most time that is counted between two readings. */
-const MOST_MS = 1_000;
+const MAX_STEP_MS = 1_000;
 
 /**
  * Measures elapsed time, ignoring clock changes and system sleep. It falls behind unless it is read at least once a
@@ -20,7 +20,7 @@ export class Stopwatch {
   /** Milliseconds since the start. */
   read(): number {
     const now = this.clock.now();
-    this.passed += Math.min(MOST_MS, Math.max(0, now - this.readAt));
+    this.passed += Math.min(MAX_STEP_MS, Math.max(0, now - this.readAt));
     this.readAt = now;
     return this.passed;
   }

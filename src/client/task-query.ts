@@ -6,7 +6,7 @@ import type {
 } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState as WireState, WaitCause } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
-import { bad, name, names } from './checks.ts';
+import { invalidField, name, optionNames } from './checks.ts';
 import type { Priority, Repetition } from './messages.ts';
 import { PRIORITIES, ReceivedTask, TaskProgress, TaskResult } from './messages.ts';
 
@@ -101,7 +101,7 @@ export interface TaskQuery {
 }
 
 /** The names in a {@link TaskQuery}. */
-export const QUERY = names<TaskQuery>({
+export const QUERY = optionNames<TaskQuery>({
   mailbox: true,
   states: true,
   type: true,
@@ -178,10 +178,10 @@ export class TaskInfo {
  * Yields all tasks that match the query, loading each page when the one before has been read. `missing` is called
  * with the pools whose tasks can't be listed.
  */
-export async function* browse(
-  ask: (request: MessageInitShape<typeof ListTasksRequestSchema>) => Promise<ListTasksResponse>,
+export async function* listAllTasks(
+  fetchPage: (request: MessageInitShape<typeof ListTasksRequestSchema>) => Promise<ListTasksResponse>,
   query: TaskQuery,
-  missing: (pools: readonly string[]) => void,
+  onMissingPools: (pools: readonly string[]) => void,
 ): AsyncGenerator<TaskInfo, undefined, undefined> {
   const { mailbox = '', states = [], type = '', requester = '', pageSize = 0, includeTask = false } = query;
   const wanted = {
@@ -194,8 +194,8 @@ export async function* browse(
   };
   let pageToken = '';
   do {
-    const page = await ask({ ...wanted, pageToken });
-    if (page.missingPools.length > 0) missing(page.missingPools);
+    const page = await fetchPage({ ...wanted, pageToken });
+    if (page.missingPools.length > 0) onMissingPools(page.missingPools);
     for (const view of page.tasks) yield new TaskInfo(view);
     pageToken = page.nextPageToken;
   } while (pageToken !== '');
@@ -204,7 +204,7 @@ export async function* browse(
 /** Also catches a string that was passed instead of a list, and spread into letters. @throws HubError `invalid`. */
 function stateNumber(state: keyof typeof STATES): WireState {
   if (!Object.hasOwn(STATES, state))
-    throw bad('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
+    throw invalidField('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
   return STATES[state];
 }
 

@@ -1,6 +1,6 @@
 import type { TaskCause, TaskInfo } from './task-query.ts';
 
-const WAITS: Readonly<Record<TaskCause, string>> = {
+const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   unknown: '',
   turn: 'waiting in the queue',
   delay: 'delayed by its publisher',
@@ -17,15 +17,15 @@ const WAITS: Readonly<Record<TaskCause, string>> = {
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */
-const REASON = 200;
+const MAX_REASON_CHARS = 200;
 
 /** A short description of why a task waits or was dead-lettered; empty if it is running. */
-export function whyOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: TaskInfo): string {
+export function reasonOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: TaskInfo): string {
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
-  if (waitsFor) return WAITS[waitsFor];
+  if (waitsFor) return WAIT_REASONS[waitsFor];
   const reason = [deadReason, deadError].filter(Boolean).join(': ');
-  return reason.length > REASON ? `${reason.slice(0, REASON)}…` : reason;
+  return reason.length > MAX_REASON_CHARS ? `${reason.slice(0, MAX_REASON_CHARS)}…` : reason;
 }
 
 /** Filters out the results that wait in reply mailboxes, which a list of tasks should not show. */

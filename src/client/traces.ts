@@ -1,7 +1,7 @@
 import type * as OpenTelemetryApi from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
 import { messageOf } from '../std/errors.ts';
-import type { Answer } from '../wire/native/client-batch.ts';
+import type { TaskOutput } from '../wire/native/client-batch.ts';
 import type { TraceContext } from '../wire/native/trace-context.ts';
 import {
   SpanNames,
@@ -31,8 +31,8 @@ export async function clientTraces(tracer: Tracer | false | undefined): Promise<
 
 function registered({ trace, ProxyTracerProvider }: OpenTelemetry): Tracer | undefined {
   const provider = trace.getTracerProvider();
-  const nobody = new ProxyTracerProvider().getDelegate();
-  if (provider instanceof ProxyTracerProvider && provider.getDelegate() === nobody) return undefined;
+  const noopProvider = new ProxyTracerProvider().getDelegate();
+  if (provider instanceof ProxyTracerProvider && provider.getDelegate() === noopProvider) return undefined;
   return trace.getTracer('agenthub');
 }
 
@@ -54,12 +54,12 @@ export class ClientTraces {
   }
 
   /**
-   * Publishes a task with the span context in its headers. @param under parent of the span; default: the active span
+   * Publishes a task with the span context in its headers. @param parent parent of the span; default: the active span
    */
-  publish<T>(task: OutgoingTask, send: (task: OutgoingTask) => Promise<T>, under?: Context): Promise<T> {
+  publish<T>(task: OutgoingTask, send: (task: OutgoingTask) => Promise<T>, parent?: Context): Promise<T> {
     const { SpanKind } = this.api;
-    const attributes = about('publish', 'send', task.id, task.to, task.type);
-    const span = this.begin(this.names.of('publish', task.type), SpanKind.PRODUCER, attributes, under);
+    const attributes = messagingAttributes('publish', 'send', task.id, task.to, task.type);
+    const span = this.begin(this.names.of('publish', task.type), SpanKind.PRODUCER, attributes, parent);
     return this.ended(span, send(withContext(task, span)));
   }
 
@@ -81,13 +81,13 @@ export class ClientTraces {
   }
 
   /** Traces a request. `send` publishes under the context that it is given. */
-  request(task: OutgoingTask, ask: (under: Context) => Promise<TaskResult>): Promise<TaskResult> {
+  request(task: OutgoingTask, send: (parent: Context) => Promise<TaskResult>): Promise<TaskResult> {
     const { SpanKind, context, trace } = this.api;
-    const attributes = about('request', undefined, task.id, task.to, task.type);
+    const attributes = messagingAttributes('request', undefined, task.id, task.to, task.type);
     const span = this.begin(this.names.of('request', task.type), SpanKind.CLIENT, attributes);
-    const answered = ask(trace.setSpan(context.active(), span)).then((result) => {
-      const worked = this.spanOf(result.headers);
-      if (worked !== undefined) span.addLink({ context: worked });
+    const answered = send(trace.setSpan(context.active(), span)).then((result) => {
+      const processSpan = this.spanOf(result.headers);
+      if (processSpan !== undefined) span.addLink({ context: processSpan });
       span.setAttribute('agenthub.executor', result.executor);
       return result;
     });
@@ -97,24 +97,24 @@ export class ClientTraces {
   /** Starts the span of a task that a worker begins. */
   process(task: ReceivedTask, attempt: number): Processing {
     const { SpanKind, ROOT_CONTEXT, trace } = this.api;
-    const made = this.spanOf(task.headers);
+    const publishSpan = this.spanOf(task.headers);
     const span = this.tracer.startSpan(
       this.names.of('process', task.type),
       {
         kind: SpanKind.CONSUMER,
         attributes: {
-          ...about('process', 'process', task.id, task.mailbox, task.type),
+          ...messagingAttributes('process', 'process', task.id, task.mailbox, task.type),
           'agenthub.attempt': attempt,
         },
-        links: made === undefined ? [] : [{ context: made }],
+        links: publishSpan === undefined ? [] : [{ context: publishSpan }],
       },
-      made === undefined ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, made),
+      publishSpan === undefined ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, publishSpan),
     );
     return new Processing(this.api, span);
   }
 
-  private begin(name: string, kind: number, attributes: Attributes, under?: Context): Span {
-    return this.tracer.startSpan(name, { kind, attributes }, under ?? this.api.context.active());
+  private begin(name: string, kind: number, attributes: Attributes, parent?: Context): Span {
+    return this.tracer.startSpan(name, { kind, attributes }, parent ?? this.api.context.active());
   }
 
   private async ended<T>(span: Span, outcome: Promise<T>): Promise<T> {
@@ -130,9 +130,9 @@ export class ClientTraces {
 
   private spanOf(headers: Readonly<Record<string, string>>): SpanContext | undefined {
     const { createTraceState, TraceFlags } = this.api;
-    const named = traceContextOf(headers[TRACEPARENT] ?? '', headers[TRACESTATE]);
-    if (named === undefined) return undefined;
-    const { traceId, spanId, sampled, state } = named;
+    const parsed = traceContextOf(headers[TRACEPARENT] ?? '', headers[TRACESTATE]);
+    if (parsed === undefined) return undefined;
+    const { traceId, spanId, sampled, state } = parsed;
     return {
       traceId,
       spanId,
@@ -160,13 +160,13 @@ export class Processing {
   }
 
   /** Adds the span context to the headers of an answer. */
-  answer(answer: Answer | undefined): Answer {
+  answer(answer: TaskOutput | undefined): TaskOutput {
     const { payload, contentType, headers } = answer ?? {
       payload: EMPTY,
       contentType: '',
       headers: undefined,
     };
-    return { payload, contentType, headers: { ...headers, ...traceHeaders(namedBy(this.span)) } };
+    return { payload, contentType, headers: { ...headers, ...traceHeaders(contextOf(this.span)) } };
   }
 
   failed(error: unknown): void {
@@ -187,16 +187,22 @@ function failed({ SpanStatusCode }: OpenTelemetry, span: Span, error: unknown): 
 }
 
 function withContext(task: OutgoingTask, span: Span): OutgoingTask {
-  return { ...task, headers: { ...task.headers, ...traceHeaders(namedBy(span)) } };
+  return { ...task, headers: { ...task.headers, ...traceHeaders(contextOf(span)) } };
 }
 
-function namedBy(span: Span): TraceContext {
+function contextOf(span: Span): TraceContext {
   const { traceId, spanId, traceFlags, traceState } = span.spanContext();
   return { traceId, spanId, sampled: (traceFlags & 1) === 1, state: traceState?.serialize() ?? '' };
 }
 
 /** Attributes as in https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/ */
-function about(name: string, kind: string | undefined, id: string, to: string, type: string): Attributes {
+function messagingAttributes(
+  name: string,
+  kind: string | undefined,
+  id: string,
+  to: string,
+  type: string,
+): Attributes {
   return {
     'messaging.system': 'agenthub',
     'messaging.operation.name': name,

@@ -1,7 +1,7 @@
 import { HubError } from '../std/errors.ts';
 
 /** Patterns of grpc-js connection errors, and their explanations. */
-const MEANINGS: readonly (readonly [sign: RegExp, meaning: string])[] = [
+const EXPLANATIONS: readonly (readonly [sign: RegExp, meaning: string])[] = [
   [/ECONNREFUSED/, 'connection refused; `agenthub serve` starts one'],
   [/Name resolution failed/, 'DNS lookup failed'],
   [
@@ -36,15 +36,15 @@ export function unreachable(address: string, why: HubError): HubError {
   // The error is about an option, not about the broker.
   if (field !== undefined) return why;
   if (limit !== undefined || retryAfterMs !== undefined) {
-    const said = message.replace(/^this broker /, `the broker at ${address} `);
-    return new HubError(code, said, { limit, retryAfterMs, cause: why });
+    const text = message.replace(/^this broker /, `the broker at ${address} `);
+    return new HubError(code, text, { limit, retryAfterMs, cause: why });
   }
-  const [, meaning] = MEANINGS.find(([sign]) => sign.test(message)) ?? [];
+  const [, meaning] = EXPLANATIONS.find(([sign]) => sign.test(message)) ?? [];
   // For TLS errors, for example, the innermost message is the useful one.
   const inner = /Last error: (?:Error(?: \[\w+\])?: )?(.*?)[.:\s]*Resolution note: /s.exec(message)?.[1];
-  const said =
+  const text =
     meaning ?? inner ?? `${message}; is a broker running at that address? \`agenthub serve\` starts one`;
-  return new HubError('unavailable', `no broker at ${address}: ${said}`, { cause: why });
+  return new HubError('unavailable', `no broker at ${address}: ${text}`, { cause: why });
 }
 
 /** Explains why a connection was lost. Errors that grpc-js gives for an unreachable `address` are translated. */

@@ -5,16 +5,16 @@ import type { TaskEvent as WireEvent } from '../wire/gen/agenthub/v1/broker_pb.t
 import { Broker, WatchTasksRequestSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskState } from './task-query.ts';
 import { receivedTask, stateOf } from './task-query.ts';
-import { mayPass } from './failures.ts';
+import { isTemporary } from './failures.ts';
 import { guarded } from './guarded.ts';
 import type { Logger } from './logger.ts';
 import type { ReceivedTask } from './messages.ts';
 import type { Session } from './session.ts';
 
 /** The polling interval, in milliseconds. */
-const PAUSE_MS = 250;
+const POLL_MS = 250;
 /** The polling interval after an error that is not temporary, such as a denial by a policy. */
-const BARRED_MS = 5_000;
+const DENIED_RETRY_MS = 5_000;
 
 /** A state change of a task. */
 export class TaskEvent {
@@ -68,13 +68,13 @@ export class Watcher {
   readonly closed: Promise<void>;
   private readonly session: Session;
   private readonly options: WatcherOptions;
-  private readonly saw: (event: TaskEvent) => void;
+  private readonly onEvent: (event: TaskEvent) => void;
   private position = '';
   private timer: Timer | undefined;
   private readonly end = Promise.withResolvers<void>();
   private isClosed = false;
   /** The error message of the last call; empty if it succeeded. */
-  private trouble = '';
+  private lastError = '';
 
   constructor(
     session: Session,
@@ -85,7 +85,7 @@ export class Watcher {
     this.session = session;
     this.mailbox = mailbox;
     this.options = options;
-    this.saw = guarded(options.logger, `the watcher of ${mailbox}`, handler);
+    this.onEvent = guarded(options.logger, `the watcher of ${mailbox}`, handler);
     this.closed = this.end.promise;
     // Programs that ignore `closed` must not end with an unhandled rejection.
     this.closed.catch(() => {});
@@ -94,14 +94,14 @@ export class Watcher {
   /** Starts watching. Rejects with the broker's refusal. */
   async open(): Promise<void> {
     try {
-      await this.look();
+      await this.poll();
     } catch (error) {
       const { code } = toHubError(error);
       if (code !== 'unimplemented') throw error;
       const message = `${this.mailbox} can't be watched: a broker is too old; update it`;
       throw new HubError(code, message, { cause: error });
     }
-    this.lookAgain();
+    this.schedulePoll();
   }
 
   /** Stops watching. */
@@ -111,39 +111,39 @@ export class Watcher {
     this.end.resolve();
   }
 
-  private lookAgain(afterMs = PAUSE_MS): void {
+  private schedulePoll(afterMs = POLL_MS): void {
     const { ended } = this.session;
     if (ended !== undefined) this.end.reject(ended);
     if (ended !== undefined || this.isClosed) return;
     this.timer = this.options.clock.after(afterMs, () => {
-      this.look().then(
+      this.poll().then(
         () => {
-          this.trouble = '';
-          this.lookAgain();
+          this.lastError = '';
+          this.schedulePoll();
         },
         (error: unknown) => this.failed(toHubError(error)),
       );
     });
   }
 
-  private async look(): Promise<void> {
+  private async poll(): Promise<void> {
     const { types, callMs, logger } = this.options;
     const { mailbox, position: after } = this;
     const request = create(WatchTasksRequestSchema, { mailbox, types: [...types], after });
     const { events, next, incomplete } = await this.session.call(Broker.method.watchTasks, request, callMs);
     this.position = next;
     if (incomplete) logger.warn({ mailbox }, `some task events of ${mailbox} were missed`);
-    for (const event of events) if (!this.isClosed) this.saw(new TaskEvent(event));
+    for (const event of events) if (!this.isClosed) this.onEvent(new TaskEvent(event));
   }
 
   private failed(why: HubError): void {
-    const { mailbox, trouble, session } = this;
-    this.trouble = why.message;
-    if (why.message !== trouble && session.ended === undefined)
+    const { mailbox, lastError, session } = this;
+    this.lastError = why.message;
+    if (why.message !== lastError && session.ended === undefined)
       this.options.logger.warn(
         { mailbox, code: why.code },
         `${mailbox} can't be watched now: ${why.message}`,
       );
-    this.lookAgain(mayPass(why) ? PAUSE_MS : BARRED_MS);
+    this.schedulePoll(isTemporary(why) ? POLL_MS : DENIED_RETRY_MS);
   }
 }

@@ -3,7 +3,7 @@ import { HubError } from '../std/errors.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
-import { count, names } from './checks.ts';
+import { count, optionNames } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
 import { isThenable } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
@@ -65,7 +65,7 @@ export interface WorkOptions {
 }
 
 /** The names in {@link WorkOptions}. */
-export const WORK = names<WorkOptions>({ concurrency: true, window: true, types: true, agent: true });
+export const WORK = optionNames<WorkOptions>({ concurrency: true, window: true, types: true, agent: true });
 
 /** A running worker. */
 export interface Worker {
@@ -99,7 +99,7 @@ interface Sizes {
 }
 
 /** How long an aborted handler may take to end before the next task starts in its place. */
-const HEED_MS = 10_000;
+const ABORT_GRACE_MS = 10_000;
 /** The time limit of a task while it is deferred. It gets its own limit when it starts. */
 const DEFERRED_MS = 24 * 3_600_000;
 
@@ -108,10 +108,10 @@ export function sizesOf({ concurrency, window }: WorkOptions): Sizes {
   if (concurrency !== Infinity) count(concurrency, 'concurrency', 1);
   if (window !== Infinity) count(window, 'window');
   if (window === 0) return { window, concurrency: concurrency ?? Infinity, prefetch: false };
-  const most = concurrency ?? window ?? CONCURRENCY;
-  const wanted = window ?? most;
-  if (wanted === Infinity) return { concurrency: most, window: 0, prefetch: false };
-  return { concurrency: most, window: wanted, prefetch: window === undefined };
+  const maxRunning = concurrency ?? window ?? CONCURRENCY;
+  const wanted = window ?? maxRunning;
+  if (wanted === Infinity) return { concurrency: maxRunning, window: 0, prefetch: false };
+  return { concurrency: maxRunning, window: wanted, prefetch: window === undefined };
 }
 
 /** Options of a {@link TaskWorker}. */
@@ -126,7 +126,7 @@ export interface TaskWorkerOptions {
 
 /** Runs a handler for each delivered task. */
 export class TaskWorker implements Worker, Receiver {
-  readonly returns = true;
+  readonly retriesWhenDenied = true;
   readonly mailbox: string;
   readonly closed: Promise<void>;
   private readonly session: Session;
@@ -142,7 +142,7 @@ export class TaskWorker implements Worker, Receiver {
   /** Queued tasks that wait for an aborted handler or a probe. That wait must not use up their time limits. */
   private readonly deferred = new WeakSet<Delivery>();
   /** Number of tasks started so far. */
-  private begun = 0;
+  private startedCount = 0;
   /** Number of aborted handlers that still have their slots. */
   private abortedJobs = 0;
   /** Set while prefetched tasks wait. */
@@ -191,21 +191,21 @@ export class TaskWorker implements Worker, Receiver {
     this.pump();
     const waitsForAborted = this.abortedJobs > 0 && this.jobs.size >= this.concurrency;
     if (waitsForAborted || this.gate.isProbing) this.deferQueued();
-    if (this.prefetch?.isAhead === true) this.watch(this.prefetch);
+    if (this.prefetch?.isAhead === true) this.watchForStall(this.prefetch);
   }
 
   aborted(delivery: Delivery, reason: string): void {
     const job = this.jobs.get(delivery);
     if (job !== undefined) {
       job.abort(new HubError('cancelled', reason));
-      if (job.patience !== undefined) return;
-      job.patience = this.clock.after(HEED_MS, () => this.abandon(delivery, reason));
+      if (job.abortTimer !== undefined) return;
+      job.abortTimer = this.clock.after(ABORT_GRACE_MS, () => this.abandon(delivery, reason));
       this.abortedJobs++;
       this.deferQueued();
       return;
     }
-    const place = this.queue.indexOf(delivery);
-    if (place >= 0) this.queue.splice(place, 1);
+    const index = this.queue.indexOf(delivery);
+    if (index >= 0) this.queue.splice(index, 1);
     this.session.settler.stopped(delivery);
   }
 
@@ -239,7 +239,7 @@ export class TaskWorker implements Worker, Receiver {
   private abortAll(why: HubError): void {
     for (const job of this.jobs.values()) {
       job.abort(why);
-      job.patience?.cancel();
+      job.abortTimer?.cancel();
     }
   }
 
@@ -257,17 +257,17 @@ export class TaskWorker implements Worker, Receiver {
     for (const delivery of this.queue) {
       if (this.deferred.has(delivery)) continue;
       this.deferred.add(delivery);
-      this.session.notes.extend(delivery, DEFERRED_MS);
+      this.session.leaseUpdates.extend(delivery, DEFERRED_MS);
     }
   }
 
   /** Requeues prefetched tasks when the handlers become slow. */
-  private watch(prefetch: Prefetch): void {
+  private watchForStall(prefetch: Prefetch): void {
     if (this.queue.length === 0 || this.stall !== undefined) return;
-    const { begun } = this;
+    const { startedCount } = this;
     this.stall = this.clock.after(STALLED_MS, () => {
       this.stall = undefined;
-      if (this.begun !== begun) return this.watch(prefetch);
+      if (this.startedCount !== startedCount) return this.watchForStall(prefetch);
       prefetch.reset();
       this.resize(prefetch.window);
       for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
@@ -280,8 +280,8 @@ export class TaskWorker implements Worker, Receiver {
   }
 
   private begin(delivery: Delivery): void {
-    this.begun++;
-    if (this.deferred.delete(delivery)) this.session.notes.extend(delivery, 0);
+    this.startedCount++;
+    if (this.deferred.delete(delivery)) this.session.leaseUpdates.extend(delivery, 0);
     const job = new Job(this.session, delivery);
     this.jobs.set(delivery, job);
     let value: unknown;
@@ -302,7 +302,7 @@ export class TaskWorker implements Worker, Receiver {
     value.then(
       (result) => {
         // An aborted handler may return partial output, which must not become the result.
-        if (job.hasGivenUp) this.failed(delivery, job.signal.reason);
+        if (job.sawAbort) this.failed(delivery, job.signal.reason);
         else this.completed(delivery, result);
         finished();
       },
@@ -315,9 +315,9 @@ export class TaskWorker implements Worker, Receiver {
 
   private completed(delivery: Delivery, value: unknown): void {
     try {
-      const said = answerOf(value);
+      const answer = answerOf(value);
       const processing = this.jobs.get(delivery)?.processing;
-      this.session.settler.completed(delivery, processing === undefined ? said : processing.answer(said));
+      this.session.settler.completed(delivery, processing === undefined ? answer : processing.answer(answer));
     } catch (error) {
       return this.failed(delivery, error);
     }
@@ -327,13 +327,13 @@ export class TaskWorker implements Worker, Receiver {
   private failed(delivery: Delivery, error: unknown): void {
     const job = this.jobs.get(delivery);
     job?.processing?.failed(error);
-    const facts = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
+    const fields = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
     const failure = failureOf(error);
-    if (failure.kind === 'later') this.logger.debug(facts, 'a task is requeued with a delay');
+    if (failure.kind === 'later') this.logger.debug(fields, 'a task is requeued with a delay');
     else {
       // An aborted handler is expected to throw.
       this.logger[delivery.held ? 'warn' : 'debug'](
-        facts,
+        fields,
         failure.kind === 'attempt'
           ? 'a task failed; it is retried if it has attempts left'
           : 'a task failed permanently',
@@ -357,8 +357,8 @@ export class TaskWorker implements Worker, Receiver {
 
   private done(delivery: Delivery): void {
     const job = this.jobs.get(delivery);
-    if (job?.patience !== undefined) this.abortedJobs--;
-    job?.patience?.cancel();
+    if (job?.abortTimer !== undefined) this.abortedJobs--;
+    job?.abortTimer?.cancel();
     job?.processing?.end();
     this.jobs.delete(delivery);
     if (this.prefetch?.finishedOne(this.session.maxWindow) === true) this.resize(this.prefetch.window);
@@ -375,7 +375,7 @@ class Job implements TaskContext {
   /** The span, if the task is traced. */
   processing: Processing | undefined;
   /** Frees the slot if the handler does not return after an abort. */
-  patience: Timer | undefined;
+  abortTimer: Timer | undefined;
   private readonly session: Session;
   private readonly delivery: Delivery;
   private reason: HubError | undefined;
@@ -401,21 +401,21 @@ class Job implements TaskContext {
   get progress(): TaskContext['progress'] {
     const { delivery, session } = this;
     return (percent, message = '', data) => {
-      if (delivery.held) session.notes.progress(delivery, percent, message, data);
+      if (delivery.held) session.leaseUpdates.progress(delivery, percent, message, data);
     };
   }
 
   get extend(): TaskContext['extend'] {
     const { delivery, session } = this;
     return (ms) => {
-      if (delivery.held) session.notes.extend(delivery, ms);
+      if (delivery.held) session.leaseUpdates.extend(delivery, ms);
     };
   }
 
   /**
    * Whether the task was aborted and the handler has read the signal. A handler that never read it ran to completion.
    */
-  get hasGivenUp(): boolean {
+  get sawAbort(): boolean {
     return this.controller?.signal.aborted === true;
   }
 

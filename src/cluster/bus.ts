@@ -1,5 +1,5 @@
 /** A subscription of a {@link Bus}. */
-export interface Heard {
+export interface BusSubscription {
   /** Ends the subscription. */
   stop(): void;
 }
@@ -14,7 +14,7 @@ export interface Bus {
   /** Sends a message to all subscribers. There is no confirmation, and without a connection the message is dropped. */
   publish(subject: string, bytes: Uint8Array): void;
   /** Receives all messages to exactly this subject, including those of this broker. The receiver owns the bytes. */
-  subscribe(subject: string, heard: (bytes: Buffer) => void): Heard;
+  subscribe(subject: string, onMessage: (bytes: Buffer) => void): BusSubscription;
   /** Calls the watcher whenever the connection is lost or restored. */
   watch(watcher: (connected: boolean) => void): void;
 }

@@ -10,9 +10,9 @@ export class ChangeNotifier {
   private layout = false;
   private members = false;
   private readonly claims = new Set<number>();
-  private readonly wants = new Map<number, string>();
-  private over: HubError | undefined;
-  private planned = false;
+  private readonly handoverRequests = new Map<number, string>();
+  private levelError: HubError | undefined;
+  private scheduled = false;
 
   constructor(clock: Clock) {
     this.clock = clock;
@@ -22,65 +22,65 @@ export class ChangeNotifier {
    * Sets or removes the listener, and drops pending notifications, except for {@link levelExceeded}, which occurs only
    * once and may precede the listener.
    */
-  tell(listener: ClusterListener | undefined): void {
+  setListener(listener: ClusterListener | undefined): void {
     this.listener = listener;
     this.assignment = this.members = this.layout = false;
     this.claims.clear();
-    this.wants.clear();
-    if (this.over) this.plan();
+    this.handoverRequests.clear();
+    if (this.levelError) this.schedule();
   }
 
   assignmentChanged(): void {
     this.assignment = true;
-    this.plan();
+    this.schedule();
   }
 
   layoutChanged(): void {
     this.layout = true;
-    this.plan();
+    this.schedule();
   }
 
   membersChanged(): void {
     this.members = true;
-    this.plan();
+    this.schedule();
   }
 
   claimChanged(shard: number): void {
     this.claims.add(shard);
-    this.plan();
+    this.schedule();
   }
 
-  wanted(shard: number, by: string): void {
-    this.wants.set(shard, by);
-    this.plan();
+  handoverRequested(shard: number, by: string): void {
+    this.handoverRequests.set(shard, by);
+    this.schedule();
   }
 
-  private plan(): void {
-    if (this.planned || !this.listener) return;
-    this.planned = true;
+  private schedule(): void {
+    if (this.scheduled || !this.listener) return;
+    this.scheduled = true;
     this.clock.soon(() => {
-      this.planned = false;
-      this.give();
+      this.scheduled = false;
+      this.notify();
     });
   }
 
-  outgrown(error: HubError): void {
-    this.over = error;
-    this.plan();
+  levelExceeded(error: HubError): void {
+    this.levelError = error;
+    this.schedule();
   }
 
-  private give(): void {
-    const { members, assignment, layout, over } = this;
+  private notify(): void {
+    const { members, assignment, layout, levelError } = this;
     const claims = [...this.claims];
-    const wants = [...this.wants];
-    this.over = undefined;
-    this.tell(this.listener);
+    const handoverRequests = [...this.handoverRequests];
+    this.levelError = undefined;
+    this.setListener(this.listener);
     // Each call may stop the cluster, which removes the listener.
-    if (over) this.listener?.outgrown(over);
+    if (levelError) this.listener?.levelExceeded(levelError);
     if (members) this.listener?.membersChanged();
     if (layout) this.listener?.layoutChanged();
     if (assignment) this.listener?.assignmentChanged();
     for (const shard of claims) this.listener?.claimChanged(shard);
-    for (const [shard, by] of wants) this.listener?.wanted(shard, by);
+    for (const [shard, by] of handoverRequests) this.listener?.handoverRequested(shard, by);
   }
 }

@@ -36,11 +36,11 @@ export interface LoadReport {
   /** The same for namespaces other than the default one; undefined if there are none. */
   readonly recipientsOf?: readonly (readonly [shard: number, namespace: string, count: number])[] | undefined;
   /** The usage of each namespace, at most a thousand; undefined if there is only the default one. */
-  readonly namespaces?: readonly NamespaceVitals[] | undefined;
+  readonly namespaces?: readonly NamespaceLoad[] | undefined;
 }
 
 /** The usage of a namespace at one broker; '' is the default namespace. */
-export type NamespaceVitals = readonly [
+export type NamespaceLoad = readonly [
   namespace: string,
   sessions: number,
   agents: number,
@@ -75,12 +75,12 @@ export interface ClusterListener {
    * A shard that this broker serves is assigned to another broker, which is ready to take over. The listener must write
    * its pending transitions, stop serving, and {@link Cluster.release} the shard.
    */
-  wanted(shard: number, by: string): void;
+  handoverRequested(shard: number, by: string): void;
   /**
    * While this broker was unreachable, the others raised the cluster's feature level above its own. The log may hold
    * records that this broker can't read, so it must release all shards and exit with this error.
    */
-  outgrown(error: HubError): void;
+  levelExceeded(error: HubError): void;
 }
 
 /**
@@ -105,9 +105,9 @@ export interface Cluster {
    * received them, too. `Infinity` if the last one is overdue, as after the process was suspended; `-Infinity` if there
    * are no other brokers.
    */
-  heardSince(): number;
+  reachableSince(): number;
   /** The latest report of a live broker; `undefined` if there is none yet. */
-  vitals(broker: string): LoadReport | undefined;
+  loadReport(broker: string): LoadReport | undefined;
   /** The pools and the placement rules, as far as this broker knows; `undefined`: one pool and no rules. */
   layout(): Layout | undefined;
   /**

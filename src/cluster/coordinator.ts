@@ -7,7 +7,7 @@ import { memberKey } from './metadata-cache.ts';
 import type { Store } from './store.ts';
 
 /** Options of a {@link Coordinator}. */
-export interface ProposerOptions {
+export interface CoordinatorOptions {
   readonly self: string;
   readonly store: Store;
   readonly documents: MetadataCache;
@@ -21,27 +21,27 @@ export interface ProposerOptions {
  * brokers both believe that they are the oldest, compare-and-set lets only one of them write.
  */
 export class Coordinator {
-  private readonly options: ProposerOptions;
+  private readonly options: CoordinatorOptions;
   private readonly removing = new Set<string>();
   private proposing = false;
   private raising = false;
   private stopped = false;
 
-  constructor(options: ProposerOptions) {
+  constructor(options: CoordinatorOptions) {
     this.options = options;
   }
 
   /** Makes the updates that are due. Call it after every change, and periodically. */
-  consider(): void {
+  reconcile(): void {
     const { self, documents, isLive } = this.options;
     if (this.stopped || !documents.ready) return;
     const members = [...documents.members.values()].map(({ member }) => member);
     // A broker below the cluster's feature level is about to exit.
-    const able = members.filter(({ id, level }) => isLive(id) && level >= documents.level);
-    const live = able.sort(longestFirst);
+    const eligible = members.filter(({ id, level }) => isLive(id) && level >= documents.level);
+    const live = eligible.sort(oldestFirst);
     if (live[0]?.id !== self) return;
     for (const { id } of members) if (!isLive(id)) this.remove(id);
-    this.raise(members);
+    this.raiseFeatureLevel(members);
     documents.restore();
     if (this.proposing) return;
     const { assignment, revision, unreadable } = documents;
@@ -60,25 +60,25 @@ export class Coordinator {
       if (!error) {
         this.proposing = false;
         logger.info({ revision: documents.revision }, 'shards are assigned');
-        return this.consider();
+        return this.reconcile();
       }
       logger.debug({ error: error.message }, 'the assignment was not written');
-      documents.refresh((unread) => {
+      documents.refresh((readError) => {
         this.proposing = false;
         // After a conflict, start over from the other writer's assignment. Other errors wait for the next periodic
         // call.
-        if (!unread && error.code === 'conflict') this.consider();
+        if (!readError && error.code === 'conflict') this.reconcile();
       });
     });
   }
 
   /** Records the feature level that all brokers support, which permits records that older versions can't read. */
-  private raise(members: readonly Member[]): void {
+  private raiseFeatureLevel(members: readonly Member[]): void {
     const { documents, logger, isLive } = this.options;
     const level = Math.min(...members.map((member) => member.level));
     if (this.raising || level <= documents.level || !members.every(({ id }) => isLive(id))) return;
     this.raising = true;
-    documents.raise(level, (error) => {
+    documents.raiseFeatureLevel(level, (error) => {
       this.raising = false;
       const reached = { clusterLevel: level };
       if (error)
@@ -100,6 +100,6 @@ export class Coordinator {
   }
 }
 
-function longestFirst(a: Member, b: Member): number {
+function oldestFirst(a: Member, b: Member): number {
   return a.joinedAt - b.joinedAt || (a.id < b.id ? -1 : 1);
 }

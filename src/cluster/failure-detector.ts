@@ -4,23 +4,23 @@ import type { Clock, Timer } from '../std/clock.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import type { Heartbeat } from '../wire/documents/cluster-documents.ts';
-import { readPulse, writePulse } from '../wire/documents/cluster-documents.ts';
-import type { Bus, Heard } from './bus.ts';
+import { readHeartbeat, writeHeartbeat } from '../wire/documents/cluster-documents.ts';
+import type { Bus, BusSubscription } from './bus.ts';
 import type { Claim, LoadReport } from './cluster.ts';
 
 /** The {@link Bus} subject of all heartbeats. */
-const PULSE = 'pulse';
+const HEARTBEAT_SUBJECT = 'pulse';
 /** Checks for silent brokers per heartbeat interval. */
-const LOOKS = 4;
+const CHECKS_PER_HEARTBEAT = 4;
 /** How many of its own heartbeats a broker may miss before it stops declaring others dead. */
-const OWN_MISSED = 2;
+const MAX_OWN_MISSED = 2;
 /** How many own heartbeats are remembered until they are received back. */
-const SENT = 64;
+const MAX_UNCONFIRMED = 64;
 /** How long dead brokers are remembered, so that a late heartbeat does not revive them. */
 const FORGET_MS = 600_000;
 
 /** Options of {@link FailureDetector}. */
-export interface PulsesOptions {
+export interface FailureDetectorOptions {
   readonly self: string;
   readonly bus: Bus;
   readonly clock: Clock;
@@ -30,23 +30,23 @@ export interface PulsesOptions {
   /** Silence after which a broker counts as dead, in milliseconds. */
   readonly deadAfterMs: number;
   /** What this broker reports in each heartbeat. */
-  readonly vitals: () => LoadReport;
+  readonly loadReport: () => LoadReport;
   /** Called when the shard has another best claim, or none. */
   readonly claimChanged: (shard: number) => void;
   /** Called when a broker has become live or dead. */
-  readonly lifeChanged: (broker: string) => void;
+  readonly livenessChanged: (broker: string) => void;
   /** Called when this broker receives its own heartbeats again, and so may declare others dead. */
-  readonly hearingAgain: () => void;
+  readonly reachableAgain: () => void;
 }
 
 interface Peer {
   readonly id: string;
   live: boolean;
-  heardAt: number;
+  lastHeartbeatAt: number;
   /** The number of the last heartbeat; 0: none yet. */
   n: number;
   claims: ReadonlyMap<number, Epoch>;
-  vitals: LoadReport | undefined;
+  loadReport: LoadReport | undefined;
 }
 
 /**
@@ -56,38 +56,45 @@ interface Peer {
  * suspended. When it receives them again, the timeouts of all other brokers restart.
  */
 export class FailureDetector {
-  private readonly options: PulsesOptions;
+  private readonly options: FailureDetectorOptions;
   private readonly peers = new Map<string, Peer>();
   private readonly own = new Map<number, Epoch>();
   /** The best claim by shard. */
   private readonly best = new Map<number, Claim>();
-  private subscription: Heard | undefined;
+  private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
-  private ownHeardAt = -Infinity;
+  private ownHeartbeatAt = -Infinity;
   /** The send times of own heartbeats that have not been received back yet, by number. */
   private readonly sent = new Map<number, number>();
   /** The send time of the last own heartbeat that was received back, and since when none has been late. */
   private confirmedAt = -Infinity;
   private unbrokenSince = Infinity;
   private n = 0;
-  private telling = false;
+  private announcing = false;
   private stopped = false;
 
-  constructor(options: PulsesOptions) {
+  constructor(options: FailureDetectorOptions) {
     this.options = options;
     const { self } = options;
-    this.peers.set(self, { id: self, live: true, heardAt: 0, n: 0, claims: this.own, vitals: undefined });
+    this.peers.set(self, {
+      id: self,
+      live: true,
+      lastHeartbeatAt: 0,
+      n: 0,
+      claims: this.own,
+      loadReport: undefined,
+    });
   }
 
   start(): void {
     const { bus } = this.options;
-    this.subscription = bus.subscribe(PULSE, (bytes) => this.hear(bytes));
+    this.subscription = bus.subscribe(HEARTBEAT_SUBJECT, (bytes) => this.onHeartbeat(bytes));
     bus.watch((connected) => {
       if (this.stopped) return;
-      if (connected) this.tell();
-      else this.ownHeardAt = this.confirmedAt = -Infinity;
+      if (connected) this.announce();
+      else this.ownHeartbeatAt = this.confirmedAt = -Infinity;
     });
-    this.beat(0);
+    this.tick(0);
   }
 
   /** Announces that this broker leaves, and stops sending heartbeats. */
@@ -101,12 +108,12 @@ export class FailureDetector {
   }
 
   /** Whether this broker receives its own heartbeats, and so may declare others dead. */
-  get hearing(): boolean {
-    return this.inTime(this.options.clock.now() - this.ownHeardAt);
+  get isReachable(): boolean {
+    return this.inTime(this.options.clock.now() - this.ownHeartbeatAt);
   }
 
   /** See `Cluster.reachableSince`. */
-  get heardSince(): number {
+  get reachableSince(): number {
     return this.inTime(this.options.clock.now() - this.confirmedAt) ? this.unbrokenSince : Infinity;
   }
 
@@ -114,9 +121,9 @@ export class FailureDetector {
     return this.peers.get(broker)?.live === true;
   }
 
-  vitals(broker: string): LoadReport | undefined {
+  loadReport(broker: string): LoadReport | undefined {
     const peer = this.peers.get(broker);
-    return peer?.live === true ? peer.vitals : undefined;
+    return peer?.live === true ? peer.loadReport : undefined;
   }
 
   claim(shard: number): Claim | undefined {
@@ -129,7 +136,7 @@ export class FailureDetector {
   }
 
   /** Whether the claims of all live brokers are known. */
-  get complete(): boolean {
+  get hasAllClaims(): boolean {
     for (const { id, live, n } of this.peers.values()) {
       if (live && n === 0 && id !== this.options.self) return false;
     }
@@ -143,72 +150,82 @@ export class FailureDetector {
 
   serve(shard: number, epoch: Epoch): void {
     this.own.set(shard, epoch);
-    this.rank(shard);
-    this.tell();
+    this.updateBestClaim(shard);
+    this.announce();
   }
 
   release(shard: number): void {
     if (!this.own.delete(shard)) return;
-    this.rank(shard);
-    this.tell();
+    this.updateBestClaim(shard);
+    this.announce();
   }
 
   /** Adds a broker that is listed in the store. It counts as live until its first heartbeat is overdue. */
   expect(broker: string): void {
     if (this.peers.has(broker)) return;
-    const heardAt = this.options.clock.now();
-    this.peers.set(broker, { id: broker, live: true, heardAt, n: 0, claims: new Map(), vitals: undefined });
-    this.options.lifeChanged(broker);
+    const lastHeartbeatAt = this.options.clock.now();
+    this.peers.set(broker, {
+      id: broker,
+      live: true,
+      lastHeartbeatAt,
+      n: 0,
+      claims: new Map(),
+      loadReport: undefined,
+    });
+    this.options.livenessChanged(broker);
   }
 
   /** Sends an extra heartbeat at the end of this event-loop iteration. */
-  tell(): void {
-    if (this.telling || this.stopped) return;
-    this.telling = true;
+  announce(): void {
+    if (this.announcing || this.stopped) return;
+    this.announcing = true;
     this.options.clock.soon(() => {
-      this.telling = false;
+      this.announcing = false;
       if (!this.stopped && this.subscription) this.publish(false);
     });
   }
 
-  private beat(look: number): void {
+  private tick(check: number): void {
     const { clock, pulseMs } = this.options;
-    if (look % LOOKS === 0) this.publish(false);
-    this.judge(clock.now());
-    this.timer = clock.after(pulseMs / LOOKS, () => this.beat(look + 1));
+    if (check % CHECKS_PER_HEARTBEAT === 0) this.publish(false);
+    this.detectFailures(clock.now());
+    this.timer = clock.after(pulseMs / CHECKS_PER_HEARTBEAT, () => this.tick(check + 1));
   }
 
   private publish(leaving: boolean): void {
-    const { bus, self, clock, vitals } = this.options;
+    const { bus, self, clock, loadReport } = this.options;
     const claims = [...this.own].map(([shard, { revision, counter }]) => [shard, revision, counter] as const);
     this.sent.set(++this.n, clock.now());
-    this.sent.delete(this.n - SENT);
-    bus.publish(PULSE, writePulse({ id: self, n: this.n, leaving, claims, vitals: vitals() }));
+    this.sent.delete(this.n - MAX_UNCONFIRMED);
+    bus.publish(
+      HEARTBEAT_SUBJECT,
+      writeHeartbeat({ id: self, n: this.n, leaving, claims, vitals: loadReport() }),
+    );
   }
 
-  private hear(bytes: Buffer): void {
+  private onHeartbeat(bytes: Buffer): void {
     const { self, clock, logger } = this.options;
     if (this.stopped) return;
-    let pulse: Heartbeat;
+    let heartbeat: Heartbeat;
     try {
-      pulse = readPulse(bytes);
+      heartbeat = readHeartbeat(bytes);
     } catch (error) {
       logger.debug({ error: toHubError(error).message }, 'ignored a malformed heartbeat');
       return;
     }
     const now = clock.now();
-    if (pulse.id === self) this.hearSelf(pulse, now);
-    else this.hearOther(pulse, now);
+    if (heartbeat.id === self) this.onOwnHeartbeat(heartbeat, now);
+    else this.onPeerHeartbeat(heartbeat, now);
   }
 
-  private hearSelf({ n, vitals }: Heartbeat, now: number): void {
+  private onOwnHeartbeat({ n, vitals: loadReport }: Heartbeat, now: number): void {
     this.confirm(n, now);
-    this.peers.get(this.options.self)!.vitals = vitals;
-    const deaf = !this.inTime(now - this.ownHeardAt);
-    this.ownHeardAt = now;
-    if (!deaf) return;
-    for (const peer of this.peers.values()) if (peer.live) peer.heardAt = now;
-    this.options.hearingAgain();
+    this.peers.get(this.options.self)!.loadReport = loadReport;
+    const wasUnreachable = !this.inTime(now - this.ownHeartbeatAt);
+    this.ownHeartbeatAt = now;
+    if (!wasUnreachable) return;
+    for (const peer of this.peers.values()) if (peer.live) peer.lastHeartbeatAt = now;
+    this.options.reachableAgain();
   }
 
   /** An own heartbeat that is received back proves that this broker was reachable when it was sent, not now. */
@@ -220,32 +237,32 @@ export class FailureDetector {
     this.confirmedAt = at;
   }
 
-  private hearOther({ id, n, leaving, claims, vitals }: Heartbeat, now: number): void {
+  private onPeerHeartbeat({ id, n, leaving, claims, vitals: loadReport }: Heartbeat, now: number): void {
     let peer = this.peers.get(id);
     if (peer === undefined) {
-      peer = { id, live: false, heardAt: now, n: 0, claims: new Map(), vitals: undefined };
+      peer = { id, live: false, lastHeartbeatAt: now, n: 0, claims: new Map(), loadReport: undefined };
       this.peers.set(id, peer);
     }
     if (n <= peer.n) return;
     // Reply to a new member at once, so that it learns the claims quickly.
-    if (peer.n === 0) this.tell();
+    if (peer.n === 0) this.announce();
     peer.n = n;
-    peer.heardAt = now;
-    peer.vitals = vitals;
-    if (leaving) return this.lose(peer);
-    const came = !peer.live;
+    peer.lastHeartbeatAt = now;
+    peer.loadReport = loadReport;
+    if (leaving) return this.markDead(peer);
+    const revived = !peer.live;
     peer.live = true;
     this.setClaims(peer, new Map(claims.map(([shard, revision, counter]) => [shard, { revision, counter }])));
-    if (came) this.options.lifeChanged(id);
+    if (revived) this.options.livenessChanged(id);
   }
 
-  private judge(now: number): void {
+  private detectFailures(now: number): void {
     const { self, deadAfterMs, logger } = this.options;
-    if (!this.hearing) return;
+    if (!this.isReachable) return;
     for (const peer of this.peers.values()) {
-      const silence = now - peer.heardAt;
+      const silence = now - peer.lastHeartbeatAt;
       // The system clock was set back.
-      if (silence < 0) peer.heardAt = now;
+      if (silence < 0) peer.lastHeartbeatAt = now;
       if (peer.id === self) continue;
       if (!peer.live) {
         if (silence > FORGET_MS) this.peers.delete(peer.id);
@@ -254,30 +271,31 @@ export class FailureDetector {
           { broker: peer.id, silentMs: Math.round(silence) },
           'a broker has stopped sending heartbeats',
         );
-        this.lose(peer);
+        this.markDead(peer);
       }
     }
   }
 
-  private lose(peer: Peer): void {
+  private markDead(peer: Peer): void {
     if (!peer.live) return;
     peer.live = false;
     this.setClaims(peer, new Map());
-    this.options.lifeChanged(peer.id);
+    this.options.livenessChanged(peer.id);
   }
 
   private setClaims(peer: Peer, claims: ReadonlyMap<number, Epoch>): void {
     const former = peer.claims;
     peer.claims = claims;
-    for (const shard of former.keys()) if (!claims.has(shard)) this.rank(shard);
+    for (const shard of former.keys()) if (!claims.has(shard)) this.updateBestClaim(shard);
     for (const [shard, epoch] of claims) {
       const before = former.get(shard);
-      if (before?.revision !== epoch.revision || before.counter !== epoch.counter) this.rank(shard);
+      if (before?.revision !== epoch.revision || before.counter !== epoch.counter)
+        this.updateBestClaim(shard);
     }
   }
 
   /** Updates the best claim of a shard. */
-  private rank(shard: number): void {
+  private updateBestClaim(shard: number): void {
     let best: Claim | undefined;
     for (const { id, claims } of this.peers.values()) {
       const epoch = claims.get(shard);
@@ -294,6 +312,6 @@ export class FailureDetector {
   }
 
   private inTime(silence: number): boolean {
-    return silence >= 0 && silence <= OWN_MISSED * this.options.pulseMs;
+    return silence >= 0 && silence <= MAX_OWN_MISSED * this.options.pulseMs;
   }
 }

@@ -1,14 +1,14 @@
 import type { Clock, Timer } from '../std/clock.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import type { Want } from '../wire/documents/cluster-documents.ts';
-import { readWant, writeWant } from '../wire/documents/cluster-documents.ts';
-import type { Bus, Heard } from './bus.ts';
+import type { HandoverRequest } from '../wire/documents/cluster-documents.ts';
+import { readHandoverRequest, writeHandoverRequest } from '../wire/documents/cluster-documents.ts';
+import type { Bus, BusSubscription } from './bus.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 import type { FailureDetector } from './failure-detector.ts';
 
 /** The interval between hand-over requests to a shard's owner, and between reads of the assignment, in milliseconds. */
-const ASK_MS = 250;
+const RETRY_MS = 250;
 
 /** Options of a {@link Handover}. */
 export interface HandoverOptions {
@@ -17,8 +17,8 @@ export interface HandoverOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly documents: MetadataCache;
-  readonly pulses: FailureDetector;
-  readonly wanted: (shard: number, by: string) => void;
+  readonly detector: FailureDetector;
+  readonly handoverRequested: (shard: number, by: string) => void;
 }
 
 interface Acquisition {
@@ -37,8 +37,8 @@ export class Handover {
   private readonly options: HandoverOptions;
   private readonly acquisitions = new Set<Acquisition>();
   /** Local shards whose hand-over was reported to the listener, each with its next owner. */
-  private readonly told = new Map<number, string>();
-  private subscription: Heard | undefined;
+  private readonly notified = new Map<number, string>();
+  private subscription: BusSubscription | undefined;
 
   constructor(options: HandoverOptions) {
     this.options = options;
@@ -46,7 +46,7 @@ export class Handover {
 
   start(): void {
     const { bus, self } = this.options;
-    this.subscription = bus.subscribe(subject(self), (bytes) => this.asked(bytes));
+    this.subscription = bus.subscribe(subject(self), (bytes) => this.onRequest(bytes));
   }
 
   stop(): void {
@@ -64,7 +64,7 @@ export class Handover {
   /** Called when the assignment has changed. */
   assignmentChanged(): void {
     const { owners } = this.options.documents.assignment;
-    for (const [shard, by] of this.told) if (owners[shard] !== by) this.told.delete(shard);
+    for (const [shard, by] of this.notified) if (owners[shard] !== by) this.notified.delete(shard);
     this.changed();
   }
 
@@ -77,26 +77,29 @@ export class Handover {
 
   /** Called when this broker starts or stops serving the shard. */
   reset(shard: number): void {
-    this.told.delete(shard);
+    this.notified.delete(shard);
   }
 
   private step(acquisition: Acquisition): void {
-    const { self, bus, documents, pulses } = this.options;
+    const { self, bus, documents, detector } = this.options;
     const { shard } = acquisition;
     if (acquisition.reading) return;
     this.stepLater(acquisition);
     if (documents.assignment.owners[shard] !== self) return;
-    const holder = this.holder(shard);
-    if (holder !== undefined) {
-      bus.publish(subject(holder), writeWant({ shard, by: self, revision: documents.revision }));
-    } else if (pulses.complete) {
+    const currentOwner = this.currentOwner(shard);
+    if (currentOwner !== undefined) {
+      bus.publish(
+        subject(currentOwner),
+        writeHandoverRequest({ shard, by: self, revision: documents.revision }),
+      );
+    } else if (detector.hasAllClaims) {
       this.read(acquisition);
     }
   }
 
   private stepLater(acquisition: Acquisition): void {
     acquisition.timer?.cancel();
-    acquisition.timer = this.options.clock.after(ASK_MS, () => this.step(acquisition));
+    acquisition.timer = this.options.clock.after(RETRY_MS, () => this.step(acquisition));
   }
 
   private read(acquisition: Acquisition): void {
@@ -109,15 +112,15 @@ export class Handover {
       const { assignment, revision } = documents;
       const mine = !error && revision > 0 && assignment.owners[shard] === self;
       // Another broker may have taken it in the meantime.
-      if (!mine || this.holder(shard) !== undefined) return this.stepLater(acquisition);
+      if (!mine || this.currentOwner(shard) !== undefined) return this.stepLater(acquisition);
       this.end(acquisition);
       granted(revision);
     });
   }
 
   /** The broker that serves the shard, if it is another one. */
-  private holder(shard: number): string | undefined {
-    const broker = this.options.pulses.claim(shard)?.broker;
+  private currentOwner(shard: number): string | undefined {
+    const broker = this.options.detector.claim(shard)?.broker;
     return broker === this.options.self ? undefined : broker;
   }
 
@@ -126,28 +129,28 @@ export class Handover {
     this.acquisitions.delete(acquisition);
   }
 
-  private asked(bytes: Buffer): void {
+  private onRequest(bytes: Buffer): void {
     const { logger, documents } = this.options;
-    let want: Want;
+    let want: HandoverRequest;
     try {
-      want = readWant(bytes);
+      want = readHandoverRequest(bytes);
     } catch (error) {
       logger.debug({ error: toHubError(error).message }, 'ignored a malformed hand-over request');
       return;
     }
-    if (want.revision <= documents.revision) return this.consider(want);
+    if (want.revision <= documents.revision) return this.handleRequest(want);
     documents.refresh((error) => {
-      if (!error) this.consider(want);
+      if (!error) this.handleRequest(want);
     });
   }
 
-  private consider({ shard, by }: Want): void {
-    const { self, documents, pulses, wanted } = this.options;
+  private handleRequest({ shard, by }: HandoverRequest): void {
+    const { self, documents, detector, handoverRequested } = this.options;
     // The requester has missed the heartbeat that announced the release, so send another.
-    if (!pulses.serves(shard)) return pulses.tell();
-    if (by === self || documents.assignment.owners[shard] !== by || this.told.get(shard) === by) return;
-    this.told.set(shard, by);
-    wanted(shard, by);
+    if (!detector.serves(shard)) return detector.announce();
+    if (by === self || documents.assignment.owners[shard] !== by || this.notified.get(shard) === by) return;
+    this.notified.set(shard, by);
+    handoverRequested(shard, by);
   }
 }
 

@@ -1,14 +1,14 @@
 import type { Clock } from '../std/clock.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
-import type { LinkHead, LinkName, LinkRole } from '../wire/peer/link-frame.ts';
+import type { LinkHead, LinkId, LinkRole } from '../wire/peer/link-frame.ts';
 import { LinkKind, setLinkCounts, writeLinkHead } from '../wire/peer/link-frame.ts';
 
 /** The interval of a link's periodic checks, in milliseconds. Links measure time in these ticks. */
-export const TURN_MS = 250;
+export const TICK_MS = 250;
 /** Ticks without an acknowledgement after which outstanding data causes a ping, and between two pings. */
-const PING_TURNS = 2;
+const PING_TICKS = 2;
 /** Ticks of silence after which each side pings the other. */
-const IDLE_TURNS: Readonly<Record<LinkRole, number>> = { edge: 4, owner: 12 };
+const IDLE_TICKS: Readonly<Record<LinkRole, number>> = { edge: 4, owner: 12 };
 /** Unanswered pings in a row after which a link is closed. */
 const MAX_PINGS = 3;
 /** How long an acknowledgement waits to be piggybacked on a frame, in milliseconds, and how many bytes end the wait. */
@@ -52,12 +52,12 @@ export interface LinkListener {
   closed(link: Link): void;
 }
 
-/** Options of a {@link Channel}. */
-export interface ChannelOptions {
+/** Options of a {@link LinkEndpoint}. */
+export interface LinkEndpointOptions {
   readonly self: string;
   readonly peer: string;
   readonly role: LinkRole;
-  readonly name: LinkName;
+  readonly name: LinkId;
   readonly clock: Clock;
   /** The maximum number of unacknowledged bytes before {@link Link.ready} turns false. */
   readonly creditBytes: number;
@@ -68,16 +68,16 @@ export interface ChannelOptions {
 }
 
 /** Implements one end of a link. {@link Links} calls `tick` periodically. */
-export class Channel implements Link {
+export class LinkEndpoint implements Link {
   readonly peer: string;
   /** Role of this broker on the link. */
   readonly role: LinkRole;
-  readonly name: LinkName;
+  readonly name: LinkId;
   readonly writer = new ByteWriter(4 * 1024);
   state: 'opening' | 'open' | 'closed' = 'opening';
   /** Ticks since the link was created. */
   age = 0;
-  private readonly options: ChannelOptions;
+  private readonly options: LinkEndpointOptions;
   private readonly headBytes: number;
   private scheduled = false;
 
@@ -96,14 +96,14 @@ export class Channel implements Link {
   private ackBytes = 0;
   private ackTimer = false;
 
-  private heardAt = 0;
+  private receivedAt = 0;
   /** The tick of the last acknowledgement, or of the first unacknowledged frame if that was later. */
   private progressAt = 0;
   private pingedAt = 0;
   /** Pings since the last message from the other end. */
   private pings = 0;
 
-  constructor(options: ChannelOptions) {
+  constructor(options: LinkEndpointOptions) {
     this.options = options;
     this.peer = options.peer;
     this.role = options.role;
@@ -134,15 +134,15 @@ export class Channel implements Link {
 
   close(): void {
     const opened = this.state === 'open';
-    this.shut();
+    this.closeSilently();
     if (opened) this.options.clock.soon(() => this.options.listener.closed(this));
   }
 
   /** Closes the link like {@link close}, without notifying the listener. */
-  shut(): void {
+  closeSilently(): void {
     if (this.state === 'closed') return;
     this.flush();
-    this.say(LinkKind.close);
+    this.sendControl(LinkKind.close);
     this.state = 'closed';
     this.options.ended(undefined);
   }
@@ -151,12 +151,12 @@ export class Channel implements Link {
   open(): void {
     if (this.state !== 'opening') return;
     this.state = 'open';
-    this.heardAt = this.age;
+    this.receivedAt = this.age;
     this.guard(() => this.options.listener.opened(this));
   }
 
   /** Sends a message without data, which also acknowledges. */
-  say(kind: LinkKind): void {
+  sendControl(kind: LinkKind): void {
     const writer = new ByteWriter(64);
     const { role, name, options } = this;
     writeLinkHead(writer, kind, role, name, options.self);
@@ -164,18 +164,18 @@ export class Channel implements Link {
   }
 
   /** Handles a message of this link. */
-  hear(head: LinkHead, message: Buffer): void {
+  receive(head: LinkHead, message: Buffer): void {
     const { kind, frame, ack, body } = head;
     if (this.state === 'closed') return;
     if (kind === LinkKind.close) return this.end('the other broker closed it');
     this.open();
     if (!this.alive) return;
-    this.heardAt = this.age;
+    this.receivedAt = this.age;
     this.pings = 0;
     this.acknowledged(ack);
     if (kind !== LinkKind.data) {
       if (frame > this.received) return this.fail(`frames ${this.received + 1} to ${frame} were lost`);
-      if (kind === LinkKind.ping) this.say(LinkKind.ack);
+      if (kind === LinkKind.ping) this.sendControl(LinkKind.ack);
     } else if (frame > this.received + 1) {
       return this.fail(`frames ${this.received + 1} to ${frame - 1} were lost`);
     } else {
@@ -184,30 +184,30 @@ export class Channel implements Link {
         this.ackBytes += message.length;
         this.guard(() => this.options.listener.received(this, message, body, message.length));
       }
-      this.oweAck();
+      this.scheduleAck();
     }
-    this.tellDrained();
+    this.notifyDrained();
   }
 
   /** Requests an acknowledgement, to detect lost frames sooner. */
   ping(): void {
-    if (this.state === 'opening' && this.role === 'edge') this.say(LinkKind.open);
+    if (this.state === 'opening' && this.role === 'edge') this.sendControl(LinkKind.open);
     if (this.state !== 'open') return;
     this.pings++;
     this.pingedAt = this.age;
-    this.say(LinkKind.ping);
+    this.sendControl(LinkKind.ping);
   }
 
   /** Called every {@link TICK_MS}. */
-  turn(): void {
+  tick(): void {
     this.age++;
-    if (this.age - this.pingedAt < PING_TURNS) return;
+    if (this.age - this.pingedAt < PING_TICKS) return;
     if (this.state === 'opening') {
       this.pingedAt = this.age;
       return this.ping();
     }
-    const stuck = this.unacknowledged > 0 && this.age - this.progressAt >= PING_TURNS;
-    const idle = this.age - this.heardAt >= IDLE_TURNS[this.role];
+    const stuck = this.unacknowledged > 0 && this.age - this.progressAt >= PING_TICKS;
+    const idle = this.age - this.receivedAt >= IDLE_TICKS[this.role];
     if (!stuck && !idle && this.pings === 0) return;
     if (this.pings >= MAX_PINGS) this.fail('the other broker does not respond');
     else this.ping();
@@ -224,7 +224,7 @@ export class Channel implements Link {
 
   private fail(problem: string): void {
     if (this.state === 'closed') return;
-    this.say(LinkKind.close);
+    this.sendControl(LinkKind.close);
     this.end(problem);
   }
 
@@ -267,21 +267,21 @@ export class Channel implements Link {
   }
 
   /** Waits until half of the credit is free. Otherwise the sender would continue one frame at a time. */
-  private tellDrained(): void {
+  private notifyDrained(): void {
     if (!this.full || this.unacknowledged > this.options.creditBytes / 2 || this.state !== 'open') return;
     this.full = false;
     this.guard(() => this.options.listener.drained(this));
   }
 
-  private oweAck(): void {
+  private scheduleAck(): void {
     if (this.state !== 'open') return;
     this.ackOwed = true;
-    if (this.ackBytes >= ACK_BYTES) return this.say(LinkKind.ack);
+    if (this.ackBytes >= ACK_BYTES) return this.sendControl(LinkKind.ack);
     if (this.ackTimer) return;
     this.ackTimer = true;
     this.options.clock.after(ACK_MS, () => {
       this.ackTimer = false;
-      if (this.ackOwed && this.state === 'open') this.say(LinkKind.ack);
+      if (this.ackOwed && this.state === 'open') this.sendControl(LinkKind.ack);
     });
   }
 

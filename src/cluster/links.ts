@@ -2,17 +2,17 @@ import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
-import type { LinkName, LinkRole } from '../wire/peer/link-frame.ts';
+import type { LinkId, LinkRole } from '../wire/peer/link-frame.ts';
 import { LinkHead, LinkKind, writeLinkHead } from '../wire/peer/link-frame.ts';
-import type { Bus, Heard } from './bus.ts';
+import type { Bus, BusSubscription } from './bus.ts';
 import type { LinkListener } from './link.ts';
-import { Channel, TURN_MS } from './link.ts';
+import { LinkEndpoint, TICK_MS } from './link.ts';
 
 const CREDIT_BYTES = 8 * 1024 * 1024;
 /** Back-off before a closed link is replaced. */
 const REOPEN = { initialMs: 50, maxMs: 2_000 };
 /** Ticks after which a link counts as stable, and the back-off is reset. */
-const GOOD_TURNS = 8;
+const STABLE_TICKS = 8;
 
 /** Options of {@link Links}. */
 export interface LinksOptions {
@@ -27,8 +27,8 @@ export interface LinksOptions {
 }
 
 /** A broker to which this one, as the gateway, maintains a link. */
-interface Wanted {
-  channel: Channel | undefined;
+interface OutboundLink {
+  channel: LinkEndpoint | undefined;
   /** Consecutive links that closed before they were stable. */
   failures: number;
   reopening: Timer | undefined;
@@ -46,11 +46,11 @@ export class Links {
   private readonly listeners: Readonly<Record<LinkRole, LinkListener>>;
   private readonly start: number;
   private opened = 0;
-  private readonly wanted = new Map<string, Wanted>();
+  private readonly outbound = new Map<string, OutboundLink>();
   /** Links on which this broker is the owner, by gateway broker. */
-  private readonly accepted = new Map<string, Channel>();
+  private readonly accepted = new Map<string, LinkEndpoint>();
   private readonly head = new LinkHead();
-  private readonly heard: Heard;
+  private readonly subscription: BusSubscription;
   private timer: Timer;
   private stopped = false;
 
@@ -60,11 +60,11 @@ export class Links {
     this.options = options;
     this.listeners = listeners;
     this.start = random.uint32();
-    this.heard = bus.subscribe(subjectOf(self), (message) => this.hear(message));
+    this.subscription = bus.subscribe(subjectOf(self), (message) => this.onMessage(message));
     bus.watch((connected) => {
       if (connected && !this.stopped) this.reconnected();
     });
-    this.timer = clock.after(TURN_MS, () => this.turn());
+    this.timer = clock.after(TICK_MS, () => this.tick());
   }
 
   /** Number of open links, in both roles. */
@@ -73,15 +73,15 @@ export class Links {
   }
 
   /** Opens a link on which this broker is the gateway, and replaces it whenever it closes. */
-  want(peer: string): void {
-    if (this.stopped || this.wanted.has(peer)) return;
-    const wanted: Wanted = { channel: undefined, failures: 0, reopening: undefined };
-    this.wanted.set(peer, wanted);
-    this.openTo(peer, wanted);
+  connect(peer: string): void {
+    if (this.stopped || this.outbound.has(peer)) return;
+    const outbound: OutboundLink = { channel: undefined, failures: 0, reopening: undefined };
+    this.outbound.set(peer, outbound);
+    this.openTo(peer, outbound);
   }
 
   /** Closes the link that {@link connect} has opened. */
-  unwant(peer: string): void {
+  disconnect(peer: string): void {
     this.forget(peer)?.close();
   }
 
@@ -90,32 +90,32 @@ export class Links {
     if (this.stopped) return;
     this.stopped = true;
     this.timer.cancel();
-    this.heard.stop();
-    for (const peer of [...this.wanted.keys()]) this.forget(peer)?.shut();
-    for (const channel of [...this.accepted.values()]) channel.shut();
+    this.subscription.stop();
+    for (const peer of [...this.outbound.keys()]) this.forget(peer)?.closeSilently();
+    for (const channel of [...this.accepted.values()]) channel.closeSilently();
   }
 
   // Gateway role: links that this broker opens
 
-  private openTo(peer: string, wanted: Wanted): void {
-    wanted.reopening = undefined;
+  private openTo(peer: string, outbound: OutboundLink): void {
+    outbound.reopening = undefined;
     const name = { start: this.start, number: ++this.opened };
-    const channel = this.make(peer, 'edge', name, () => {
-      wanted.channel = undefined;
-      if (this.wanted.get(peer) !== wanted) return;
-      wanted.failures = channel.age >= GOOD_TURNS ? 1 : wanted.failures + 1;
-      const wait = backoff(wanted.failures, REOPEN, this.options.random.float());
-      wanted.reopening = this.options.clock.after(wait, () => this.openTo(peer, wanted));
+    const channel = this.createEndpoint(peer, 'edge', name, () => {
+      outbound.channel = undefined;
+      if (this.outbound.get(peer) !== outbound) return;
+      outbound.failures = channel.age >= STABLE_TICKS ? 1 : outbound.failures + 1;
+      const wait = backoff(outbound.failures, REOPEN, this.options.random.float());
+      outbound.reopening = this.options.clock.after(wait, () => this.openTo(peer, outbound));
     });
-    wanted.channel = channel;
-    channel.say(LinkKind.open);
+    outbound.channel = channel;
+    channel.sendControl(LinkKind.open);
   }
 
-  private forget(peer: string): Channel | undefined {
-    const wanted = this.wanted.get(peer);
-    this.wanted.delete(peer);
-    wanted?.reopening?.cancel();
-    return wanted?.channel;
+  private forget(peer: string): LinkEndpoint | undefined {
+    const outbound = this.outbound.get(peer);
+    this.outbound.delete(peer);
+    outbound?.reopening?.cancel();
+    return outbound?.channel;
   }
 
   // Owner role: links that other brokers open
@@ -125,24 +125,24 @@ export class Links {
     const known = this.accepted.get(sender);
     if (known?.name.start === start && known.name.number >= number) {
       // The message is a duplicate, or late.
-      if (known.name.number === number) known.say(LinkKind.opened);
+      if (known.name.number === number) known.sendControl(LinkKind.opened);
       return;
     }
     known?.end('the other broker opened a new link');
-    const channel = this.make(sender, 'owner', { start, number }, () => {
+    const channel = this.createEndpoint(sender, 'owner', { start, number }, () => {
       if (this.accepted.get(sender) === channel) this.accepted.delete(sender);
     });
     this.accepted.set(sender, channel);
-    channel.say(LinkKind.opened);
+    channel.sendControl(LinkKind.opened);
     channel.open();
   }
 
   // Both roles
 
-  private make(peer: string, role: LinkRole, name: LinkName, ended: () => void): Channel {
+  private createEndpoint(peer: string, role: LinkRole, name: LinkId, ended: () => void): LinkEndpoint {
     const { self, clock, bus, logger, creditBytes = CREDIT_BYTES } = this.options;
     const subject = subjectOf(peer);
-    return new Channel({
+    return new LinkEndpoint({
       self,
       peer,
       role,
@@ -159,7 +159,7 @@ export class Links {
     });
   }
 
-  private hear(message: Buffer): void {
+  private onMessage(message: Buffer): void {
     const { head } = this;
     try {
       head.read(message);
@@ -169,9 +169,9 @@ export class Links {
     }
     const { sender, kind } = head;
     if (head.role === 'edge' && kind === LinkKind.open) return this.accept(head);
-    const channel = head.role === 'edge' ? this.accepted.get(sender) : this.wanted.get(sender)?.channel;
+    const channel = head.role === 'edge' ? this.accepted.get(sender) : this.outbound.get(sender)?.channel;
     if (channel?.name.start === head.start && channel.name.number === head.number)
-      channel.hear(head, message);
+      channel.receive(head, message);
     else if (kind !== LinkKind.close) this.refuse(head);
   }
 
@@ -182,9 +182,9 @@ export class Links {
     this.options.bus.publish(subjectOf(head.sender), writer.take());
   }
 
-  private turn(): void {
-    this.timer = this.options.clock.after(TURN_MS, () => this.turn());
-    for (const channel of this.channels()) channel.turn();
+  private tick(): void {
+    this.timer = this.options.clock.after(TICK_MS, () => this.tick());
+    for (const channel of this.channels()) channel.tick();
   }
 
   /** Frames that were sent while disconnected are lost. A ping detects that at once. */
@@ -192,9 +192,9 @@ export class Links {
     for (const channel of this.channels()) channel.ping();
   }
 
-  private channels(): Channel[] {
+  private channels(): LinkEndpoint[] {
     const channels = [...this.accepted.values()];
-    for (const { channel } of this.wanted.values()) if (channel) channels.push(channel);
+    for (const { channel } of this.outbound.values()) if (channel) channels.push(channel);
     return channels;
   }
 }

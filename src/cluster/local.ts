@@ -29,11 +29,11 @@ export class LocalCluster implements Cluster {
     return broker === this.self;
   }
 
-  heardSince(): number {
+  reachableSince(): number {
     return -Infinity;
   }
 
-  vitals(): undefined {
+  loadReport(): undefined {
     return undefined;
   }
 

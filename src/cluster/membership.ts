@@ -33,7 +33,7 @@ export interface MembershipOptions {
   /** Shards of that pool, if this is its first broker. Default: as many as the default pool has. */
   readonly poolShards?: number;
   /** What this broker reports in each heartbeat. */
-  readonly vitals: () => LoadReport;
+  readonly loadReport: () => LoadReport;
   /** The heartbeat interval, in milliseconds. Default: 500. */
   readonly pulseMs?: number;
   /** Silence after which a broker counts as dead, in milliseconds; at least three heartbeats. Default: 1750. */
@@ -44,7 +44,7 @@ const ID = /^[-_a-zA-Z0-9]+(\.[-_a-zA-Z0-9]+)*$/;
 /** How long leaving may wait for the store, in milliseconds. */
 const LEAVE_MS = 1500;
 /** How often to log what the broker waits for, in milliseconds. */
-const COMPLAIN_MS = 5000;
+const WARN_INTERVAL_MS = 5000;
 
 /** A cluster of many brokers, over a {@link Bus} and a {@link Store}. */
 export class Membership implements Cluster {
@@ -52,13 +52,13 @@ export class Membership implements Cluster {
   private readonly options: MembershipOptions;
   private readonly clock: Clock;
   private readonly pulseMs: number;
-  private readonly pulses: FailureDetector;
+  private readonly detector: FailureDetector;
   private readonly documents: MetadataCache;
   private readonly registration: Registration;
-  private readonly proposer: Coordinator;
+  private readonly coordinator: Coordinator;
   private readonly handover: Handover;
   private readonly pins: Pins;
-  private readonly notices: ChangeNotifier;
+  private readonly notifier: ChangeNotifier;
   private readonly joinedAt: number;
   private readonly pool: string;
   private adding = false;
@@ -70,11 +70,11 @@ export class Membership implements Cluster {
   private assignedTo: readonly (Assigned | undefined)[] = [];
   private sorted: readonly Member[] | undefined;
   private timer: Timer | undefined;
-  private complainedAt: number;
+  private warnedAt: number;
 
   /** @throws HubError `invalid` if the id can't be part of a subject, or `deadAfterMs` is too short. */
   constructor(options: MembershipOptions) {
-    const { bus, store, clock, random, logger, member, shards, vitals } = options;
+    const { bus, store, clock, random, logger, member, shards, loadReport } = options;
     const { pulseMs = 500, deadAfterMs = 1750, pool = DEFAULT_POOL } = options;
     if (!ID.test(member.id)) {
       throw new HubError(
@@ -94,36 +94,36 @@ export class Membership implements Cluster {
     this.clock = clock;
     this.pulseMs = pulseMs;
     this.joinedAt = Math.round(clock.now());
-    this.complainedAt = this.joinedAt;
-    this.notices = new ChangeNotifier(clock);
-    this.pulses = new FailureDetector({
+    this.warnedAt = this.joinedAt;
+    this.notifier = new ChangeNotifier(clock);
+    this.detector = new FailureDetector({
       self: this.self,
       bus,
       clock,
       logger,
       pulseMs,
       deadAfterMs,
-      vitals,
+      loadReport,
       claimChanged: (shard) => {
-        this.notices.claimChanged(shard);
+        this.notifier.claimChanged(shard);
         this.handover.changed(shard);
       },
-      lifeChanged: () => this.membersChanged(),
-      hearingAgain: () => this.look(),
+      livenessChanged: () => this.membersChanged(),
+      reachableAgain: () => this.advance(),
     });
     this.documents = new MetadataCache(store, logger, shards, {
       memberChanged: (broker, stored) => {
-        if (broker === this.self) this.registration.seen(stored);
-        else if (stored) this.pulses.expect(broker);
+        if (broker === this.self) this.registration.observed(stored);
+        else if (stored) this.detector.expect(broker);
         this.membersChanged();
       },
       assignmentChanged: () => this.assignmentChanged(),
       layoutChanged: () => {
-        this.notices.layoutChanged();
-        this.look();
+        this.notifier.layoutChanged();
+        this.advance();
       },
       levelChanged: () => this.checkLevel(),
-      ready: () => this.look(),
+      ready: () => this.advance(),
     });
     this.registration = new Registration({
       key: memberKey(this.self),
@@ -131,20 +131,20 @@ export class Membership implements Cluster {
       clock,
       random,
       logger,
-      registered: () => this.look(),
+      registered: () => this.advance(),
       refused: (error) => this.refused(error),
     });
-    const { self, documents, pulses } = this;
-    const isLive = (broker: string): boolean => pulses.isLive(broker);
-    this.proposer = new Coordinator({ self, store, documents, logger, isLive });
+    const { self, documents, detector } = this;
+    const isLive = (broker: string): boolean => detector.isLive(broker);
+    this.coordinator = new Coordinator({ self, store, documents, logger, isLive });
     this.handover = new Handover({
       self,
       bus,
       clock,
       logger,
       documents,
-      pulses,
-      wanted: (shard, by) => this.notices.wanted(shard, by),
+      detector,
+      handoverRequested: (shard, by) => this.notifier.handoverRequested(shard, by),
     });
     this.pins = new Pins({ documents, members: () => this.members() });
   }
@@ -156,22 +156,22 @@ export class Membership implements Cluster {
   members(): readonly Member[] {
     this.sorted ??= [...this.documents.members.values()]
       .map(({ member }) => member)
-      .filter(({ id }) => id !== this.self && this.pulses.isLive(id))
+      .filter(({ id }) => id !== this.self && this.detector.isLive(id))
       .concat(this.member())
       .sort((a, b) => (a.id < b.id ? -1 : 1));
     return this.sorted;
   }
 
   isLive(broker: string): boolean {
-    return this.pulses.isLive(broker);
+    return this.detector.isLive(broker);
   }
 
-  heardSince(): number {
-    return this.pulses.heardSince;
+  reachableSince(): number {
+    return this.detector.reachableSince;
   }
 
-  vitals(broker: string): LoadReport | undefined {
-    return this.pulses.vitals(broker);
+  loadReport(broker: string): LoadReport | undefined {
+    return this.detector.loadReport(broker);
   }
 
   layout(): Layout {
@@ -180,11 +180,11 @@ export class Membership implements Cluster {
 
   place(rules: PlacementRules, done: (error: HubError | undefined) => void): void {
     const { version } = this.documents.layout.rules;
-    const late = (cause?: HubError): HubError =>
+    const staleError = (cause?: HubError): HubError =>
       new HubError('aborted', 'the placement rules were changed meanwhile; read them again', { cause });
-    if (rules.version !== version) return void this.clock.soon(() => done(late()));
+    if (rules.version !== version) return void this.clock.soon(() => done(staleError()));
     this.documents.place({ ...rules, version: version + 1 }, (error) =>
-      done(error?.code === 'conflict' ? late(error) : error),
+      done(error?.code === 'conflict' ? staleError(error) : error),
     );
   }
 
@@ -197,7 +197,7 @@ export class Membership implements Cluster {
   }
 
   claim(shard: number): Claim | undefined {
-    return this.pulses.claim(shard);
+    return this.detector.claim(shard);
   }
 
   acquire(shard: number, granted: (revision: number) => void): { cancel(): void } {
@@ -206,12 +206,12 @@ export class Membership implements Cluster {
 
   serve(shard: number, epoch: Epoch): void {
     this.handover.reset(shard);
-    this.pulses.serve(shard, epoch);
+    this.detector.serve(shard, epoch);
   }
 
   release(shard: number): void {
     this.handover.reset(shard);
-    this.pulses.release(shard);
+    this.detector.release(shard);
   }
 
   drain(draining: boolean): void {
@@ -219,7 +219,7 @@ export class Membership implements Cluster {
     this.draining = draining;
     if (this.phase === 'new' || this.phase === 'stopped') return;
     this.membersChanged();
-    this.registration.want(writeMember(this.member()));
+    this.registration.set(writeMember(this.member()));
   }
 
   /**
@@ -245,9 +245,9 @@ export class Membership implements Cluster {
     this.joined = joined;
     this.documents.start();
     this.handover.start();
-    this.pulses.start();
-    this.registration.want(writeMember(this.member()));
-    this.beat();
+    this.detector.start();
+    this.registration.set(writeMember(this.member()));
+    this.scheduleTick();
   }
 
   stop(left: () => void): void {
@@ -256,24 +256,24 @@ export class Membership implements Cluster {
     const waiting = this.joined;
     this.phase = 'stopped';
     this.joined = undefined;
-    this.notices.tell(undefined);
+    this.notifier.setListener(undefined);
     this.timer?.cancel();
-    this.proposer.stop();
+    this.coordinator.stop();
     this.handover.stop();
-    this.pulses.stop();
+    this.detector.stop();
     this.documents.stop();
-    let over = false;
+    let finished = false;
     const leave = (): void => {
-      if (over) return;
-      over = true;
-      bound.cancel();
+      if (finished) return;
+      finished = true;
+      timeout.cancel();
       this.registration.stop();
       this.clock.soon(() => {
         waiting?.(new HubError('cancelled', 'the broker stopped before it joined the cluster'));
         left();
       });
     };
-    const bound = this.clock.after(LEAVE_MS, leave);
+    const timeout = this.clock.after(LEAVE_MS, leave);
     if (started) this.registration.leave(leave);
     else leave();
   }
@@ -283,27 +283,27 @@ export class Membership implements Cluster {
     return { id, address, joinedAt: this.joinedAt, version, level, draining: this.draining, pool: this.pool };
   }
 
-  private beat(): void {
+  private scheduleTick(): void {
     this.timer = this.clock.after(this.pulseMs, () => {
       this.registration.check(this.documents.members.get(this.self)?.revision);
-      this.look();
-      this.complain();
-      this.beat();
+      this.advance();
+      this.warnIfWaiting();
+      this.scheduleTick();
     });
   }
 
   /** Advances joining and coordination. Called after every change, and once per heartbeat interval. */
-  private look(): void {
+  private advance(): void {
     if (this.phase !== 'joining' && this.phase !== 'joined') return;
     if (this.documents.ready && !this.hasPool) this.addPool();
-    if (this.pulses.hearing) this.proposer.consider();
-    if (this.phase === 'joining' && this.missing() === undefined) this.join();
+    if (this.detector.isReachable) this.coordinator.reconcile();
+    if (this.phase === 'joining' && this.waitingFor() === undefined) this.join();
   }
 
   private membersChanged(): void {
     this.sorted = undefined;
-    this.notices.membersChanged();
-    this.look();
+    this.notifier.membersChanged();
+    this.advance();
   }
 
   private assignmentChanged(): void {
@@ -313,18 +313,18 @@ export class Membership implements Cluster {
     const former = this.owners;
     this.owners = owners;
     if (owners.length !== former.length || owners.some((owner, shard) => owner !== former[shard])) {
-      this.notices.assignmentChanged();
+      this.notifier.assignmentChanged();
     }
     this.handover.assignmentChanged();
-    this.look();
+    this.advance();
   }
 
   /** What this broker still waits for; undefined: nothing. */
-  private missing(): string | undefined {
+  private waitingFor(): string | undefined {
     const { bus } = this.options;
     if (!this.documents.ready) return 'the store';
     if (!this.registration.current) return 'the store to register this broker';
-    if (!this.pulses.hearing) return bus.connected ? 'its own heartbeat' : 'a connection to the bus';
+    if (!this.detector.isReachable) return bus.connected ? 'its own heartbeat' : 'a connection to the bus';
     if (!this.hasPool) return `the store to register the pool ${this.pool}`;
     return this.documents.revision === 0 ? 'an assignment of shards' : undefined;
   }
@@ -340,7 +340,7 @@ export class Membership implements Cluster {
     const { poolShards = this.options.shards } = this.options;
     this.documents.addPool(this.pool, poolShards, (error) => {
       this.adding = false;
-      if (!error) return this.look();
+      if (!error) return this.advance();
       this.options.logger.debug({ error: error.message }, 'the pool is not registered yet');
       if (error.code === 'exhausted') this.refused(error);
     });
@@ -352,10 +352,10 @@ export class Membership implements Cluster {
       const { joined, listener } = this;
       if (this.phase !== 'joined' || !listener) return;
       this.joined = undefined;
-      this.notices.tell(listener);
-      this.notices.membersChanged();
-      this.notices.assignmentChanged();
-      for (const shard of this.pulses.claimed()) this.notices.claimChanged(shard);
+      this.notifier.setListener(listener);
+      this.notifier.membersChanged();
+      this.notifier.assignmentChanged();
+      for (const shard of this.detector.claimed()) this.notifier.claimChanged(shard);
       joined?.(undefined);
     });
   }
@@ -383,15 +383,15 @@ export class Membership implements Cluster {
         'version that is not older than those that were in the cluster',
     );
     if (this.phase === 'joining') this.refused(error);
-    else this.notices.outgrown(error);
+    else this.notifier.levelExceeded(error);
   }
 
-  private complain(): void {
-    const missing = this.missing();
+  private warnIfWaiting(): void {
+    const waitingFor = this.waitingFor();
     const now = this.clock.now();
-    if (missing === undefined) this.complainedAt = now;
-    if (Math.abs(now - this.complainedAt) < COMPLAIN_MS) return;
-    this.complainedAt = now;
-    this.options.logger.warn({ missing }, `the cluster is waiting for ${missing}`);
+    if (waitingFor === undefined) this.warnedAt = now;
+    if (Math.abs(now - this.warnedAt) < WARN_INTERVAL_MS) return;
+    this.warnedAt = now;
+    this.options.logger.warn({ missing: waitingFor }, `the cluster is waiting for ${waitingFor}`);
   }
 }

@@ -14,9 +14,9 @@ import {
   writePlacement,
   writePools,
 } from '../wire/documents/cluster-documents.ts';
-import type { Heard } from './bus.ts';
+import type { BusSubscription } from './bus.ts';
 import type { Member } from './cluster.ts';
-import type { Store, Stored } from './store.ts';
+import type { Store, StoredDocument } from './store.ts';
 
 const ASSIGNMENT = 'assignment';
 /** The key of the list of pools. */
@@ -32,9 +32,9 @@ export function memberKey(broker: string): string {
 }
 
 /** Receives changes of {@link MetadataCache}. */
-export interface DocumentsListener {
+export interface MetadataListener {
   /** The document of a broker was added, changed or removed. */
-  memberChanged(broker: string, stored: Stored | undefined): void;
+  memberChanged(broker: string, stored: StoredDocument | undefined): void;
   assignmentChanged(): void;
   layoutChanged(): void;
   levelChanged(): void;
@@ -62,8 +62,8 @@ export class MetadataCache {
   private levelRevision = 0;
   private readonly store: Store;
   private readonly logger: Logger;
-  private readonly listener: DocumentsListener;
-  private watching: Heard | undefined;
+  private readonly listener: MetadataListener;
+  private watching: BusSubscription | undefined;
   /** A revision that was read or written here, and that the watch has not reached yet. */
   private ahead = 0;
   private reading = false;
@@ -71,7 +71,7 @@ export class MetadataCache {
   private waiting: ((error: HubError | undefined) => void)[] = [];
 
   /** @param shards of the default pool */
-  constructor(store: Store, logger: Logger, shards: number, listener: DocumentsListener) {
+  constructor(store: Store, logger: Logger, shards: number, listener: MetadataListener) {
     this.layout = plainLayout(shards);
     this.store = store;
     this.logger = logger;
@@ -103,7 +103,7 @@ export class MetadataCache {
     this.store.put(ASSIGNMENT, writeAssignment(assignment), this.revision, (error, revision) => {
       if (!error && revision > this.revision) {
         this.ahead = revision;
-        this.learn(assignment, revision);
+        this.setAssignment(assignment, revision);
       }
       done(error);
     });
@@ -123,7 +123,7 @@ export class MetadataCache {
   /** Replaces the placement rules. Fails with `conflict` if the cached ones are out of date. */
   place(rules: PlacementRules, done: (error: HubError | undefined) => void): void {
     this.store.put(PLACEMENT, writePlacement(rules), this.revisions[PLACEMENT], (error, revision) => {
-      if (!error) this.learnRules(rules, revision);
+      if (!error) this.setRules(rules, revision);
       done(error);
     });
   }
@@ -142,34 +142,34 @@ export class MetadataCache {
   }
 
   /** Records that all brokers support this feature level. This can't be undone. */
-  raise(level: number, done: (error: HubError | undefined) => void): void {
+  raiseFeatureLevel(level: number, done: (error: HubError | undefined) => void): void {
     this.store.put(LEVEL, String(level), this.levelRevision, (error) => done(error));
   }
 
   private putPools(pools: Pools, done: (error: HubError | undefined) => void): void {
     this.store.put(POOLS, writePools(pools), this.revisions[POOLS], (error, revision) => {
-      if (!error) this.learnPools(pools, revision);
+      if (!error) this.setPools(pools, revision);
       done(error);
     });
   }
 
   private read(): void {
-    const asked = this.waiting;
+    const callers = this.waiting;
     this.waiting = [];
     this.reading = true;
     const before = this.revision;
-    const answer = (error: HubError | undefined): void => {
+    const complete = (error: HubError | undefined): void => {
       this.reading = false;
-      for (const done of asked) done(error);
+      for (const done of callers) done(error);
       if (this.waiting.length > 0 && !this.reading) this.read();
     };
     this.store.get(ASSIGNMENT, (error, stored) => {
-      if (!error && (stored?.revision ?? 0) < before) return this.doubt(stored, answer);
+      if (!error && (stored?.revision ?? 0) < before) return this.resolveStaleRead(stored, complete);
       if (stored && stored.revision > this.revision) {
         this.ahead = stored.revision;
-        this.take(stored);
+        this.applyStored(stored);
       }
-      answer(error);
+      complete(error);
     });
   }
 
@@ -178,23 +178,26 @@ export class MetadataCache {
    * or a former leader has responded. Writing the same value again distinguishes the two, because only the real leader
    * accepts the write.
    */
-  private doubt(stored: Stored | undefined, answer: (error: HubError | undefined) => void): void {
+  private resolveStaleRead(
+    stored: StoredDocument | undefined,
+    complete: (error: HubError | undefined) => void,
+  ): void {
     const value = stored?.value ?? writeAssignment(this.assignment);
     this.store.put(ASSIGNMENT, value, stored?.revision ?? 0, (error, revision) => {
-      if (error) return answer(outdated(error));
+      if (error) return complete(outdated(error));
       this.ahead = revision;
-      this.take({ value, revision });
-      answer(undefined);
+      this.applyStored({ value, revision });
+      complete(undefined);
     });
   }
 
-  private changed(key: string, stored: Stored | undefined): void {
+  private changed(key: string, stored: StoredDocument | undefined): void {
     if (key === ASSIGNMENT) {
-      if (!stored) return this.lost();
+      if (!stored) return this.assignmentRemoved();
       // The watch is in order, but may be behind what was read or written here.
       if (stored.revision < this.ahead) return;
       this.ahead = 0;
-      if (stored.revision !== this.revision) this.take(stored);
+      if (stored.revision !== this.revision) this.applyStored(stored);
     } else if (key === POOLS || key === PLACEMENT) {
       this.layoutChanged(key, stored);
     } else if (key === LEVEL) {
@@ -206,7 +209,7 @@ export class MetadataCache {
     }
   }
 
-  private layoutChanged(key: LayoutKey, stored: Stored | undefined): void {
+  private layoutChanged(key: LayoutKey, stored: StoredDocument | undefined): void {
     const revision = stored?.revision ?? 0;
     if (!stored) {
       this.logger.error({ key }, 'a cluster document was removed; its cached value stays in effect');
@@ -221,8 +224,8 @@ export class MetadataCache {
     if (!stored) return;
     this.missing.delete(key);
     try {
-      if (key === POOLS) this.learnPools(readPools(stored.value), revision);
-      else this.learnRules(readPlacement(stored.value), revision);
+      if (key === POOLS) this.setPools(readPools(stored.value), revision);
+      else this.setRules(readPlacement(stored.value), revision);
     } catch (error) {
       const { message } = toHubError(error);
       this.logger.error(
@@ -233,7 +236,7 @@ export class MetadataCache {
     }
   }
 
-  private learnPools(pools: Pools, revision: number): void {
+  private setPools(pools: Pools, revision: number): void {
     if (revision <= this.revisions[POOLS]) return;
     this.revisions[POOLS] = revision;
     if (samePools(pools, this.layout.pools)) return;
@@ -241,14 +244,14 @@ export class MetadataCache {
     this.listener.layoutChanged();
   }
 
-  private learnRules(rules: PlacementRules, revision: number): void {
+  private setRules(rules: PlacementRules, revision: number): void {
     if (revision <= this.revisions[PLACEMENT]) return;
     this.revisions[PLACEMENT] = revision;
     this.layout = { ...this.layout, rules };
     this.listener.layoutChanged();
   }
 
-  private memberChanged(broker: string, stored: Stored | undefined): void {
+  private memberChanged(broker: string, stored: StoredDocument | undefined): void {
     if (stored && stored.revision === this.members.get(broker)?.revision) return;
     try {
       if (stored) {
@@ -262,27 +265,27 @@ export class MetadataCache {
     this.listener.memberChanged(broker, stored);
   }
 
-  private take({ value, revision }: Stored): void {
+  private applyStored({ value, revision }: StoredDocument): void {
     try {
-      this.learn(readAssignment(value), revision);
+      this.setAssignment(readAssignment(value), revision);
     } catch (error) {
       this.logger.error(
         { error: toHubError(error).message },
         'the assignment is unreadable, and will be recreated',
       );
-      this.learn(this.assignment, revision);
+      this.setAssignment(this.assignment, revision);
       this.unreadable = true;
     }
   }
 
-  private lost(): void {
+  private assignmentRemoved(): void {
     if (this.revision === 0) return;
     this.logger.warn({}, 'the assignment was removed, and will be recreated');
     this.ahead = 0;
-    this.learn(this.assignment, 0);
+    this.setAssignment(this.assignment, 0);
   }
 
-  private learn(assignment: Assignment, revision: number): void {
+  private setAssignment(assignment: Assignment, revision: number): void {
     this.unreadable = false;
     this.assignment = assignment;
     this.revision = revision;

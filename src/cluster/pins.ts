@@ -58,8 +58,8 @@ export class Pins {
   /** Applies `next` to the assignment and writes the result. Starts over after a concurrent write. */
   private change(next: (now: Assignment) => Assignment | undefined, attempts: number, done: Done): void {
     const { documents } = this.options;
-    documents.refresh((unread) => {
-      if (unread) return done(unread);
+    documents.refresh((readError) => {
+      if (readError) return done(readError);
       let assignment: Assignment | undefined;
       try {
         assignment = next(documents.assignment);

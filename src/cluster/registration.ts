@@ -3,7 +3,7 @@ import type { Clock, Random, Timer } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { retryable } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import type { Store, Stored } from './store.ts';
+import type { Store, StoredDocument } from './store.ts';
 
 /** Back-off between attempts to write. */
 const RETRY = { initialMs: 100, maxMs: 5000 };
@@ -11,11 +11,11 @@ const RETRY = { initialMs: 100, maxMs: 5000 };
  * Back-off before registering again after another broker has removed the document. Two brokers that are partitioned
  * from each other must not keep the store busy.
  */
-const RETURN = { initialMs: 50, maxMs: 30_000, factor: 4 };
+const REREGISTER = { initialMs: 50, maxMs: 30_000, factor: 4 };
 /** How long the watch may take to confirm a write before the document is read again, in milliseconds. */
 const CONFIRM_MS = 3000;
 /** Time without a removal after which the back-off is reset, in milliseconds. */
-const CALM_MS = 120_000;
+const BACKOFF_RESET_MS = 120_000;
 
 /** Options of a {@link Registration}. */
 export interface RegistrationOptions {
@@ -36,9 +36,9 @@ export interface RegistrationOptions {
 export class Registration {
   private readonly options: RegistrationOptions;
   private wanted: string | undefined;
-  private known: Stored | undefined;
+  private known: StoredDocument | undefined;
   /** Whether the store may hold something other than `known`. */
-  private doubt = false;
+  private stale = false;
   private busy = false;
   private stopped = false;
   private failures = 0;
@@ -55,30 +55,30 @@ export class Registration {
 
   /** Whether the store holds the wanted document, as far as is known. */
   get current(): boolean {
-    return !this.doubt && this.wanted !== undefined && this.known?.value === this.wanted;
+    return !this.stale && this.wanted !== undefined && this.known?.value === this.wanted;
   }
 
   /** Sets the document that the store should hold. */
-  want(value: string): void {
+  set(value: string): void {
     this.wanted = value;
     this.step();
   }
 
   /** Called when the watch reports the document or its removal. */
-  seen(stored: Stored | undefined): void {
+  observed(stored: StoredDocument | undefined): void {
     const { clock, random } = this.options;
     if (stored) {
       if (stored.revision <= (this.known?.revision ?? 0)) return;
       if (stored.value === this.wanted) this.known = stored;
-      else this.doubt = true;
+      else this.stale = true;
       return this.step();
     }
     if (!this.known) return;
-    this.doubt = true;
+    this.stale = true;
     const now = clock.now();
-    this.removals = now - this.removedAt > CALM_MS ? 1 : this.removals + 1;
+    this.removals = now - this.removedAt > BACKOFF_RESET_MS ? 1 : this.removals + 1;
     this.removedAt = now;
-    this.stepAfter(backoff(this.removals, RETURN, random.float()));
+    this.stepAfter(backoff(this.removals, REREGISTER, random.float()));
   }
 
   /**
@@ -93,7 +93,7 @@ export class Registration {
       this.confirmedAt = now;
     } else if (Math.abs(now - this.confirmedAt) > CONFIRM_MS) {
       this.confirmedAt = now;
-      this.doubt = true;
+      this.stale = true;
       this.step();
     }
   }
@@ -117,32 +117,32 @@ export class Registration {
     const { key, store } = this.options;
     const { wanted, known } = this;
     if (this.busy || this.timer || this.stopped) return;
-    if (this.doubt) {
+    if (this.stale) {
       this.busy = true;
-      this.doubt = false;
+      this.stale = false;
       store.get(key, (error, stored) => {
         if (!error) this.known = stored;
-        this.answered(error);
+        this.completed(error);
       });
     } else if (wanted === undefined) {
       if (!known) return this.left?.();
       this.busy = true;
       store.remove(key, known.revision, (error) => {
         if (!error) this.known = undefined;
-        this.answered(error);
+        this.completed(error);
       });
     } else if (known?.value !== wanted) {
       this.busy = true;
       store.put(key, wanted, known?.revision ?? 0, (error, revision) => {
         if (!error) this.known = { value: wanted, revision };
-        this.answered(error);
+        this.completed(error);
       });
     } else {
       this.options.registered();
     }
   }
 
-  private answered(error: HubError | undefined): void {
+  private completed(error: HubError | undefined): void {
     const { random, logger } = this.options;
     this.busy = false;
     if (this.stopped) return;
@@ -151,7 +151,7 @@ export class Registration {
       return this.step();
     }
     // The write may have succeeded, or another broker has changed the document: read it again.
-    this.doubt = true;
+    this.stale = true;
     this.failures++;
     logger.debug({ error: error.message }, 'this broker is not registered yet');
     if (!retryable(error) && error.code !== 'conflict') this.options.refused(error);

@@ -1,8 +1,8 @@
 import type { HubError } from '../std/errors.ts';
-import type { Heard } from './bus.ts';
+import type { BusSubscription } from './bus.ts';
 
 /** A value in a {@link Store}. */
-export interface Stored {
+export interface StoredDocument {
   readonly value: string;
   /** Increases with every change in the whole store. */
   readonly revision: number;
@@ -16,7 +16,7 @@ export interface Stored {
  */
 export interface Store {
   /** Reads the current value, or `undefined`. */
-  get(key: string, done: (error: HubError | undefined, stored: Stored | undefined) => void): void;
+  get(key: string, done: (error: HubError | undefined, stored: StoredDocument | undefined) => void): void;
   /** Writes if the key still has this revision; 0: if it does not exist. */
   put(
     key: string,
@@ -30,5 +30,8 @@ export interface Store {
    * Reports all values, then calls `ready` once, then reports every change in order (`undefined`: removed). After an
    * interruption, the watch catches up. A value may be reported twice.
    */
-  watch(changed: (key: string, stored: Stored | undefined) => void, ready: () => void): Heard;
+  watch(
+    changed: (key: string, stored: StoredDocument | undefined) => void,
+    ready: () => void,
+  ): BusSubscription;
 }

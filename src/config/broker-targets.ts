@@ -1,6 +1,6 @@
 import { parseBrokerAddresses } from '../std/broker-address.ts';
 import type { LoadedConfig } from './load.ts';
-import { spelled } from './load.ts';
+import { sourceName } from './load.ts';
 
 /**
  * The gRPC targets of the brokers that a client connects to: `host:port`, `[ipv6]:port`, or a target with a resolver
@@ -9,5 +9,9 @@ import { spelled } from './load.ts';
  * @throws HubError `invalid`, naming the flag, variable or key with the wrong address.
  */
 export function brokerTargets({ config: { client }, sources }: LoadedConfig): readonly string[] {
-  return parseBrokerAddresses(client.host, spelled('client.host', sources['client.host'] ?? ''), client.port);
+  return parseBrokerAddresses(
+    client.host,
+    sourceName('client.host', sources['client.host'] ?? ''),
+    client.port,
+  );
 }

@@ -67,10 +67,10 @@ export function loadConfig(inputs: ConfigInputs): LoadedConfig {
   const isNeeded = (key: string): boolean => only?.some((part) => `${key}.`.startsWith(`${part}.`)) ?? true;
   const needed = [FILE_ENV, ...keys.flatMap(({ key, env: names }) => (isNeeded(key) ? names : []))];
   const warnings = env.unknownNames.flatMap((name) => {
-    const near = closest(name, needed);
-    const error = unknown('variable', name, near);
+    const suggestion = closest(name, needed);
+    const error = unknown('variable', name, suggestion);
     if (only === undefined) throw error;
-    return near === undefined ? [] : error.message;
+    return suggestion === undefined ? [] : error.message;
   });
   const path = inputs.file ?? flags.file ?? env.file;
   const file = path === undefined ? new Map<string, Setting>() : fromFile(keys, path);
@@ -107,15 +107,20 @@ function check(
   }
   const result = schema.safeParse(nested);
   if (result.success) return result.data;
-  const faults = result.error.issues.map(({ path, message }) => {
+  const problems = result.error.issues.map(({ path, message }) => {
     const key = path.join('.');
     const setting = settings.get(key);
     if (setting === undefined) return { field: key, text: `${key} ${message}` };
     const secret = keys.some((known) => known.key === key && known.kind.secret);
     const value = quoted(setting.input, secret);
-    return { field: spelled(key, setting.source), text: `${key}: ${value} (${setting.source}) ${message}` };
+    return {
+      field: sourceName(key, setting.source),
+      text: `${key}: ${value} (${setting.source}) ${message}`,
+    };
   });
-  throw new HubError('invalid', faults.map(({ text }) => text).join('\n'), { field: faults[0]?.field ?? '' });
+  throw new HubError('invalid', problems.map(({ text }) => text).join('\n'), {
+    field: problems[0]?.field ?? '',
+  });
 }
 
 /** A refused value, for an error message. The content of a map is left out, because it may include a password. */
@@ -139,8 +144,8 @@ function fromFlags(keys: readonly ConfigKey[], flags: Readonly<Record<string, un
     } else if (key !== undefined) settings.set(key, { input, source: `flag --${name}` });
     else if (name === FILE_FLAG && typeof input === 'string') file = input;
     else {
-      const near = closest(name, byFlag.keys());
-      throw unknown('flag', `--${name}`, near === undefined ? near : `--${near}`);
+      const suggestion = closest(name, byFlag.keys());
+      throw unknown('flag', `--${name}`, suggestion === undefined ? suggestion : `--${suggestion}`);
     }
   }
   return { settings, file };
@@ -242,17 +247,17 @@ function malformed(key: string, source: string, problem: string): HubError {
   return new HubError('invalid', message, { field: key });
 }
 
-function unknown(what: string, name: string, near: string | undefined, where = ''): HubError {
+function unknown(what: string, name: string, suggestion: string | undefined, where = ''): HubError {
   const advice =
     what === 'variable'
       ? 'unset it, then see all settings with: agenthub config show'
       : 'see all with: agenthub config show';
-  const hint = near === undefined ? advice : `did you mean ${near}?`;
+  const hint = suggestion === undefined ? advice : `did you mean ${suggestion}?`;
   return new HubError('invalid', `unknown ${what} ${name}${where}; ${hint}`, { field: name });
 }
 
 /** The name of a key as the user gave it: a variable, a flag, or the key itself. */
-export function spelled(key: string, source: string): string {
+export function sourceName(key: string, source: string): string {
   return source.startsWith('file ') ? key : (source.split(' ')[1] ?? key);
 }
 

@@ -576,22 +576,22 @@ export function configSchema(memoryBytes: number, cores = 1) {
       check.addIssue({ code: 'custom', path: ['tls', 'clientCaFile'], message });
     })
     .superRefine(({ workers, data, grpc, cluster }, check) => {
-      const wrong = (path: [string, string] | [string], message: string): void =>
+      const addIssue = (path: [string, string] | [string], message: string): void =>
         check.addIssue({ code: 'custom', path, message });
       if (workers === 1) return;
       if (data.log !== 'jetstream') {
-        wrong(
+        addIssue(
           ['workers'],
           `must be 1 with data.log ${data.log}: several workers are brokers of one cluster, which share a log in NATS; ` +
             'set data.log to jetstream, and nats.servers',
         );
       } else if (cluster.address !== undefined && grpc.port === 0) {
-        wrong(
+        addIssue(
           ['grpc', 'port'],
           `can't be 0 with workers and cluster.address: the processes listen on the following ports`,
         );
       } else if (cluster.address !== undefined && portOf(cluster.address) === undefined) {
-        wrong(['cluster', 'address'], 'must end with a port: the processes listen on the following ports');
+        addIssue(['cluster', 'address'], 'must end with a port: the processes listen on the following ports');
       }
     })
     .superRefine((config, check) => {

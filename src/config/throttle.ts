@@ -5,25 +5,25 @@ import { formatDuration, parseDuration } from './units.ts';
 /** A throttle for each mailbox that matches, written as `type:gpt-*=5` or `type:crawl=60/1m`. */
 export interface ThrottleSetting {
   readonly mailboxes: string;
-  readonly most: number;
-  /** Length of the period in milliseconds. 0: `most` limits how many tasks run at a time. */
+  readonly max: number;
+  /** Length of the period in milliseconds. 0: `max` limits how many tasks run at a time. */
   readonly perMs: number;
 }
 
 /** Bounded because the time of each start within a period is stored. */
-const MOST_STARTS = 100_000;
-const MOST_RUNNING = 1_000_000;
+const MAX_STARTS = 100_000;
+const MAX_RUNNING = 1_000_000;
 const DAY = 86_400_000;
 
 /** Parses a throttle; undefined if `text` is not one. */
 export function parseThrottle(text: string): ThrottleSetting | undefined {
   const [, mailboxes, digits, period] = /^(\S+?)\s*=\s*(\d{1,9})(?:\s*\/\s*(.+))?$/.exec(text.trim()) ?? [];
   if (mailboxes === undefined) return undefined;
-  const most = Number(digits);
-  if (period === undefined) return most <= MOST_RUNNING ? { mailboxes, most, perMs: 0 } : undefined;
+  const max = Number(digits);
+  if (period === undefined) return max <= MAX_RUNNING ? { mailboxes, max, perMs: 0 } : undefined;
   const perMs = parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0;
-  const fits = most >= 1 && most <= MOST_STARTS && perMs >= 1 && perMs <= DAY;
-  return fits ? { mailboxes, most, perMs } : undefined;
+  const fits = max >= 1 && max <= MAX_STARTS && perMs >= 1 && perMs <= DAY;
+  return fits ? { mailboxes, max, perMs } : undefined;
 }
 
 /** Several throttles: a list, or one comma-separated string. */
@@ -39,8 +39,7 @@ export const throttles: Kind<readonly ThrottleSetting[]> = {
   format: (list) =>
     list
       .map(
-        ({ mailboxes, most, perMs }) =>
-          `${mailboxes}=${most}${perMs === 0 ? '' : `/${formatDuration(perMs)}`}`,
+        ({ mailboxes, max, perMs }) => `${mailboxes}=${max}${perMs === 0 ? '' : `/${formatDuration(perMs)}`}`,
       )
       .join(', '),
 };

@@ -6,9 +6,9 @@ import type { Logger } from '../std/logger.ts';
 import { textIn } from '../std/text.ts';
 
 /** How often to check a file, in milliseconds. Kubernetes itself takes up to a minute to update one. */
-const LOOK_MS = 1000;
+const POLL_MS = 1000;
 /** How soon to check again after a change, in milliseconds. The file may be partly written. */
-const AGAIN_MS = 50;
+const RECHECK_MS = 50;
 
 /** The dependencies of a {@link WatchedFile} that don't depend on the file's format. */
 export interface WatchContext {
@@ -19,7 +19,7 @@ export interface WatchContext {
 }
 
 /** Options of a {@link WatchedFile}. */
-export interface LiveFileOptions<T> extends WatchContext {
+export interface WatchedFileOptions<T> extends WatchContext {
   readonly path: string;
   /** The name of the file in messages, such as `auth.tokensFile: the file a`. */
   readonly what: string;
@@ -37,23 +37,23 @@ export interface LiveFileOptions<T> extends WatchContext {
 export class WatchedFile<T> {
   /** The value that is in use. */
   value: T;
-  private readonly options: LiveFileOptions<T>;
+  private readonly options: WatchedFileOptions<T>;
   private text: string;
   /** The content at the last poll. It is applied once two consecutive polls agree. */
-  private seen: string;
+  private lastRead: string;
   private timer: Timer | undefined;
   private closed = false;
   /** How many times in a row the file could not be read. */
-  private missed = 0;
+  private readFailures = 0;
 
   /**
    * Reads the file, and starts polling it for changes.
    *
    * @throws HubError `invalid` if the file can't be read or is invalid.
    */
-  constructor(options: LiveFileOptions<T>) {
+  constructor(options: WatchedFileOptions<T>) {
     this.options = options;
-    this.text = this.seen = readText(options.path, options.what);
+    this.text = this.lastRead = readText(options.path, options.what);
     this.value = options.read(this.text);
     if (isEmpty(this.text)) options.logger.warn({ path: options.path }, `${options.what} is empty`);
     this.schedule();
@@ -67,18 +67,18 @@ export class WatchedFile<T> {
 
   private schedule(): void {
     if (this.closed) return;
-    const wait = this.seen === this.text ? LOOK_MS : AGAIN_MS;
-    this.timer = this.options.clock.after(wait, () => void this.look().then(() => this.schedule()));
+    const wait = this.lastRead === this.text ? POLL_MS : RECHECK_MS;
+    this.timer = this.options.clock.after(wait, () => void this.poll().then(() => this.schedule()));
   }
 
-  private async look(): Promise<void> {
+  private async poll(): Promise<void> {
     const { path, what, read, logger, onReload } = this.options;
     let text: string;
     try {
       text = textIn(await readFile(path));
     } catch (error) {
       // A single failure may only mean that the file is being replaced.
-      if (++this.missed === 2) {
+      if (++this.readFailures === 2) {
         const { message } = toHubError(error);
         logger.warn(
           { path, error: message },
@@ -87,10 +87,10 @@ export class WatchedFile<T> {
       }
       return;
     }
-    this.missed = 0;
-    const isWhole = text === this.seen;
-    this.seen = text;
-    if (this.closed || !isWhole || text === this.text) return;
+    this.readFailures = 0;
+    const isStable = text === this.lastRead;
+    this.lastRead = text;
+    if (this.closed || !isStable || text === this.text) return;
     this.text = text;
     try {
       if (isEmpty(text))

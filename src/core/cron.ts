@@ -8,9 +8,9 @@ export interface Repeat {
   readonly timeZone: string;
 }
 
-const MAX_CRON = 256;
+const MAX_CRON_LENGTH = 256;
 /** An expression with no occurrence within this many years is a mistake, such as 30 February. */
-const YEARS = 10;
+const SEARCH_YEARS = 10;
 
 /**
  * The occurrences of a {@link Repeat}, in Unix milliseconds. A time that is skipped when daylight saving time begins
@@ -26,12 +26,12 @@ export class CronSchedule {
 
   /** The first occurrence after `time`, or `Infinity`. */
   next(time: number): number {
-    return this.cron.nextRun(moment(time))?.getTime() ?? Infinity;
+    return this.cron.nextRun(toDate(time))?.getTime() ?? Infinity;
   }
 
   /** The last occurrence at or before `time`, or 0. */
   last(time: number): number {
-    return this.cron.previousRuns(1, moment(Math.floor(time) + 1))[0]?.getTime() ?? 0;
+    return this.cron.previousRuns(1, toDate(Math.floor(time) + 1))[0]?.getTime() ?? 0;
   }
 }
 
@@ -48,10 +48,10 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
     throw invalid(`${field}.time_zone`, `must be an IANA time zone, such as Europe/Berlin`);
   }
   const at = `${field}.cron`;
-  if (cron.length > MAX_CRON || !FORM.test(cron)) throw invalid(at, HOW);
+  if (cron.length > MAX_CRON_LENGTH || !CRON_PATTERN.test(cron)) throw invalid(at, FORMAT_HINT);
   let next: Date | null;
   try {
-    next = parse({ cron: soon(cron, moment(now).getUTCFullYear()), timeZone }).nextRun(moment(now));
+    next = parse({ cron: withYearRange(cron, toDate(now).getUTCFullYear()), timeZone }).nextRun(toDate(now));
   } catch (cause) {
     throw invalid(at, (cause as Error).message.replace(/^Cron\w*: /, ''));
   }
@@ -61,7 +61,7 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
 
 /** The id of the run that is due at this time, in Unix milliseconds. */
 export function runId(schedule: string, due: number): string {
-  return `${schedule}@${moment(due).toISOString().slice(0, 19)}Z`;
+  return `${schedule}@${toDate(due).toISOString().slice(0, 19)}Z`;
 }
 
 /** The schedule id in a run id. Any other id is returned unchanged. */
@@ -70,18 +70,18 @@ export function scheduleOf(id: string): string {
 }
 
 /** Excludes what croner accepts beyond cron: one-off dates, and `?`, which it replaces with the time of parsing. */
-const FORM = /^\s*(@\w+|[^\s?]+(\s+[^\s?]+){4,5})\s*$/;
-const HOW = 'must have five fields (minute, hour, day, month, weekday), or six with seconds first';
+const CRON_PATTERN = /^\s*(@\w+|[^\s?]+(\s+[^\s?]+){4,5})\s*$/;
+const FORMAT_HINT = 'must have five fields (minute, hour, day, month, weekday), or six with seconds first';
 
 /**
  * Restricts the expression to the years around `year`. Otherwise croner would search up to the year 10000 for an
  * expression that never matches, which takes 50 ms.
  */
-function soon(cron: string, year: number): string {
+function withYearRange(cron: string, year: number): string {
   const fields = cron.trim().split(/\s+/);
   if (fields.length === 1) return cron;
   if (fields.length === 5) fields.unshift('0');
-  return [...fields, `${year - 1}-${year + YEARS}`].join(' ');
+  return [...fields, `${year - 1}-${year + SEARCH_YEARS}`].join(' ');
 }
 
 function parse({ cron, timeZone }: Repeat): Cron {
@@ -92,7 +92,7 @@ function invalid(field: string, what: string): HubError {
   return new HubError('invalid', `${field}: ${what}`, { field });
 }
 
-function moment(ms: number): Date {
+function toDate(ms: number): Date {
   // eslint-disable-next-line no-restricted-globals -- a conversion, which does not read the clock
   return new Date(ms);
 }

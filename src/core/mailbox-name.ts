@@ -93,15 +93,15 @@ export function regionOf(agent: string): string {
  * `dead:type:ocr` → `type:ocr`.
  */
 export function routingKey(mailbox: string): string {
-  const start = homeStart(mailbox);
-  return start === 0 ? mailbox : mailbox.slice(start, homeEnd(mailbox, start));
+  const start = routingKeyStart(mailbox);
+  return start === 0 ? mailbox : mailbox.slice(start, routingKeyEnd(mailbox, start));
 }
 
 /** The shard that holds a mailbox, from 0 to `shards - 1`: FNV-1a-32 of its {@link routingKey}, modulo `shards`. */
 export function shardOf(mailbox: string, shards: number): number {
-  const start = homeStart(mailbox);
+  const start = routingKeyStart(mailbox);
   // `| 0` yields a small integer. V8 would otherwise box the remainder of a large number on the heap.
-  return (fnv1aText(mailbox, start, homeEnd(mailbox, start)) % shards) | 0;
+  return (fnv1aText(mailbox, start, routingKeyEnd(mailbox, start)) % shards) | 0;
 }
 
 /** {@link shardOf} for a mailbox id in UTF-8 at `bytes[start, end)`. */
@@ -205,13 +205,13 @@ function nameBytes(text: string): number {
   return bytes;
 }
 
-function homeStart(mailbox: string): number {
+function routingKeyStart(mailbox: string): number {
   let start = 0;
   while (mailbox.startsWith(DEAD, start)) start += DEAD.length;
   return mailbox.startsWith(REPLY, start) ? start + REPLY.length : start;
 }
 
-function homeEnd(mailbox: string, start: number): number {
+function routingKeyEnd(mailbox: string, start: number): number {
   const isReply = start >= REPLY.length && mailbox.startsWith(REPLY, start - REPLY.length);
   // A capability name may contain `#`, as in `c#`.
   if (!isReply || mailbox.startsWith(TYPE, start)) return mailbox.length;

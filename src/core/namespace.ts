@@ -23,7 +23,7 @@ export const NAMESPACE_MARK = '\u001f';
 export const DEFAULT_NAMESPACE = '';
 
 /** The default namespace as users write it. */
-export const DEFAULT_NAMESPACE_WORD = 'default';
+export const DEFAULT_NAMESPACE_NAME = 'default';
 
 const NAMESPACE = /^[a-z0-9]([-a-z0-9_.]{0,61}[a-z0-9])?$/;
 
@@ -36,7 +36,7 @@ export const NAMESPACE_ADVICE =
  * other name of a Kubernetes namespace is valid.
  */
 export function isNamespace(text: string): boolean {
-  return NAMESPACE.test(text) && text !== DEFAULT_NAMESPACE_WORD && text !== 'other';
+  return NAMESPACE.test(text) && text !== DEFAULT_NAMESPACE_NAME && text !== 'other';
 }
 
 /** Adds the namespace to the name of a mailbox or an agent. `name` must be unqualified. */
@@ -65,7 +65,7 @@ export function isIn(namespace: string, name: string): boolean {
 }
 
 /** The broadcast mailbox of the namespace that `name` belongs to. */
-export function broadcastBeside(name: string): string {
+export function broadcastMailboxFor(name: string): string {
   return name.includes(NAMESPACE_MARK) ? qualified(namespaceOf(name), BROADCAST) : BROADCAST;
 }
 

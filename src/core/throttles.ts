@@ -1,19 +1,19 @@
 import { Glob } from '../std/glob.ts';
 import { bareName } from './namespace.ts';
-import { laneOf } from './placement/rules.ts';
+import { parsePartition } from './placement/rules.ts';
 
 /** A concurrency limit or rate limit on each matching mailbox. */
 export interface Throttle {
   /** A glob over mailboxes: `type:gpt-*`, `billing`. */
   readonly mailboxes: string;
   /** How many tasks may run at a time (0 pauses the mailbox), or how many may start per period. */
-  readonly most: number;
+  readonly max: number;
   /** The period in milliseconds, or 0 to limit how many tasks run at a time. */
   readonly perMs: number;
 }
 
 /** The combined limits of one mailbox. */
-export interface Pace {
+export interface MailboxLimits {
   /** How many tasks may run at a time. */
   readonly running: number;
   /** How many tasks may start per period. */
@@ -35,14 +35,14 @@ export class Throttles {
    * The limits of a mailbox, or `undefined` if it has none. Replies are never throttled. Mailboxes with the same name
    * in different namespaces, and the partitions of a capability, each have the full limit.
    */
-  of(mailbox: string): Pace | undefined {
+  of(mailbox: string): MailboxLimits | undefined {
     const bare = bareName(mailbox);
     if (this.empty || bare.startsWith('reply:')) return undefined;
-    const name = laneOf(bare)?.base ?? bare;
+    const name = parsePartition(bare)?.base ?? bare;
     const found = this.throttles.filter(({ glob }) => glob.matches(name)).map(({ throttle }) => throttle);
     if (found.length === 0) return undefined;
     return {
-      running: Math.min(...found.map(({ most, perMs }) => (perMs === 0 ? most : Infinity))),
+      running: Math.min(...found.map(({ max, perMs }) => (perMs === 0 ? max : Infinity))),
       starts: found.filter(({ perMs }) => perMs > 0),
     };
   }
@@ -52,21 +52,21 @@ export class Throttles {
  * A sliding-window rate limiter: at most `max` starts in any `perMs` milliseconds. Times must come from a monotonic
  * clock.
  */
-export class Starts {
-  private readonly most: number;
+export class RateLimiter {
+  private readonly max: number;
   private readonly perMs: number;
   /** Oldest first. Those before `from` have expired. */
   private times: number[] = [];
   private from = 0;
 
-  constructor({ most, perMs }: Omit<Throttle, 'mailboxes'>) {
-    this.most = most;
+  constructor({ max, perMs }: Omit<Throttle, 'mailboxes'>) {
+    this.max = max;
     this.perMs = perMs;
   }
 
   /** Milliseconds until the next start is allowed; 0 if it is allowed now. */
   wait(now: number): number {
-    return this.recent(now) < this.most ? 0 : this.times[this.from]! + this.perMs - now;
+    return this.recent(now) < this.max ? 0 : this.times[this.from]! + this.perMs - now;
   }
 
   /** The number of starts that still count. */

@@ -10,7 +10,7 @@ export const MAX_RECORD_BYTES = 8 * 1024 * 1024;
  *
  * The check runs when the append is made, so a record that is not yet on disk already fences a former owner.
  */
-export function refusal(append: Append, lastOwner: number, maxRecordBytes: number): HubError | undefined {
+export function checkAppend(append: Append, lastOwner: number, maxRecordBytes: number): HubError | undefined {
   const { bytes, expectedOwner, subject } = append;
   if (bytes.length > maxRecordBytes) {
     return new HubError(
@@ -33,12 +33,12 @@ export function refusal(append: Append, lastOwner: number, maxRecordBytes: numbe
 }
 
 /** The error for an append that would exceed the store's limit. */
-export function full(message: string, limit: string): HubError {
+export function logFullError(message: string, limit: string): HubError {
   return new HubError('exhausted', message, { limit, retryAfterMs: 1000 });
 }
 
 /** The error for an append after {@link Log.close}. */
-export function closed(): HubError {
+export function logClosedError(): HubError {
   return new HubError('unavailable', 'the log is closed: the broker is stopping; retry with another one', {
     retryAfterMs: 1000,
   });

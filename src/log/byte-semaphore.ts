@@ -1,7 +1,7 @@
 /** Limits how many bytes are being processed at the same time. */
 export class ByteSemaphore {
   private free: number;
-  private waiting: { readonly bytes: number; readonly enter: () => void }[] = [];
+  private waiting: { readonly bytes: number; readonly resolve: () => void }[] = [];
 
   constructor(bytes: number) {
     this.free = bytes;
@@ -11,22 +11,22 @@ export class ByteSemaphore {
    * Resolves once `bytes` are available, with a function that releases them. A small request may overtake a larger one
    * that does not fit yet.
    */
-  async take(bytes: number): Promise<() => void> {
-    if (bytes > this.free) await new Promise<void>((enter) => this.waiting.push({ bytes, enter }));
+  async acquire(bytes: number): Promise<() => void> {
+    if (bytes > this.free) await new Promise<void>((resolve) => this.waiting.push({ bytes, resolve }));
     else this.free -= bytes;
-    let taken = true;
+    let held = true;
     return () => {
-      if (taken) this.give(bytes);
-      taken = false;
+      if (held) this.release(bytes);
+      held = false;
     };
   }
 
-  private give(bytes: number): void {
+  private release(bytes: number): void {
     this.free += bytes;
     this.waiting = this.waiting.filter((next) => {
       if (next.bytes > this.free) return true;
       this.free -= next.bytes;
-      next.enter();
+      next.resolve();
       return false;
     });
   }

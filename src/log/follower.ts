@@ -1,8 +1,8 @@
 import type { HubError } from '../std/errors.ts';
-import type { LogReader, Reading, Subject } from './log.ts';
+import type { LogReader, ReadHandle, Subject } from './log.ts';
 
 /** The position of one reader in a shard. The log that created the follower advances it. */
-export class Follower implements Reading {
+export class Follower implements ReadHandle {
   /** The sequence number of the next record to deliver. */
   next: number;
   /** Whether the reader has caught up, so that it gets records as they are committed. */
@@ -21,13 +21,13 @@ export class Follower implements Reading {
     this.#onStop = onStop;
   }
 
-  give(sequence: number, subject: Subject, bytes: Uint8Array): void {
+  deliver(sequence: number, subject: Subject, bytes: Uint8Array): void {
     this.next = sequence + 1;
-    this.#reader.record(sequence, subject, bytes);
+    this.#reader.onRecord(sequence, subject, bytes);
   }
 
   /** Calls `caughtUp` once, when the reader has received every record that existed when reading began. */
-  settle(): void {
+  notifyIfCaughtUp(): void {
     if (this.#caughtUp || this.stopped || this.next < this.#target) return;
     this.#caughtUp = true;
     this.#reader.caughtUp();

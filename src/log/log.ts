@@ -40,7 +40,7 @@ export interface Append {
 /** Receives the records of a shard in the order of their sequence numbers, each exactly once. */
 export interface LogReader {
   /** Receives a record, and takes ownership of `bytes`. Must not throw. */
-  record(sequence: number, subject: Subject, bytes: Uint8Array): void;
+  onRecord(sequence: number, subject: Subject, bytes: Uint8Array): void;
   /** Called once, after every record that was durable when reading began has been delivered. */
   caughtUp(): void;
   /** Called when reading ends with an error, such as an unreadable record. */
@@ -48,7 +48,7 @@ export interface LogReader {
 }
 
 /** A {@link Log.read} in progress. */
-export interface Reading {
+export interface ReadHandle {
   /** Stops reading. The reader is not called again. */
   stop(): void;
 }
@@ -72,7 +72,7 @@ export interface Replication {
 }
 
 /** The usage of a store, in bytes. */
-export interface Fill {
+export interface StoreUsage {
   readonly taken: number;
   /** The size at which the store is full, or `Infinity`. Records with {@link Append.settles} may exceed it. */
   readonly limit: number;
@@ -97,7 +97,7 @@ export interface Log {
    * Opens or creates the logs of another pool, whose shards must follow the existing ones. `done` is called once,
    * asynchronously. A log without this method has a fixed number of shards.
    */
-  grow?(pool: Pool, done: (error: HubError | undefined) => void): void;
+  addPool?(pool: Pool, done: (error: HubError | undefined) => void): void;
   /**
    * The unique id that the log got when it was created. All brokers see the same value. It is secret: it keys the
    * hashes of task ids, so that clients can't construct collisions.
@@ -118,7 +118,7 @@ export interface Log {
    */
   append(shard: number, append: Append, done: (error: HubError | undefined, sequence: number) => void): void;
   /** Delivers all retained records from sequence number `from` on, and then each new one as soon as it is durable. */
-  read(shard: number, from: number, reader: LogReader): Reading;
+  read(shard: number, from: number, reader: LogReader): ReadHandle;
   /**
    * Removes the records below `before`, but never the last owner record. Removal may be deferred or partial, so some of
    * these records may reappear after a restart.
@@ -135,13 +135,13 @@ export interface Log {
   /** The state of the replicas. A log without this method is not replicated. */
   replication?(shard: number): Replication;
   /** How many bytes may still be appended before the store is full, or `Infinity`. */
-  room(): number;
+  freeBytes(): number;
   /** A cheap estimate of the usage of the store that holds the shard. Several shards may share a store. */
-  fill(shard: number): Fill;
+  usage(shard: number): StoreUsage;
   /** Whether all shards share one store. */
   readonly shared: boolean;
   /** The configuration key that limits {@link freeBytes}. Default: `data.maxBytes`. */
-  readonly bound?: string;
+  readonly limitKey?: string;
   /** Finishes pending appends, then releases the store. Further appends fail with `unavailable`. */
   close(): Promise<void>;
 }

@@ -1,7 +1,7 @@
 import type { Clock } from '../std/clock.ts';
-import { closed, full, MAX_RECORD_BYTES, refusal } from './append-errors.ts';
+import { logClosedError, logFullError, MAX_RECORD_BYTES, checkAppend } from './append-errors.ts';
 import { Follower } from './follower.ts';
-import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from './log.ts';
+import type { Append, Extent, StoreUsage, Log, LogReader, ReadHandle, Subject } from './log.ts';
 
 /** Options of {@link MemoryLog}. */
 export interface MemoryLogOptions {
@@ -17,24 +17,24 @@ export interface MemoryLogOptions {
 
 type AppendDone = Parameters<Log['append']>[2];
 
-interface Stored {
+interface StoredRecord {
   readonly subject: Subject;
   readonly bytes: Uint8Array;
 }
 
-interface Accepted extends Stored {
+interface AcceptedRecord extends StoredRecord {
   readonly shard: number;
   readonly sequence: number;
   readonly done: AppendDone;
 }
 
 /** The number of records that are replayed to a reader per event-loop iteration. */
-const SLICE = 256;
+const REPLAY_BATCH = 256;
 
 /** The retained records of a shard. `records[0]` has the sequence number `first`. */
 class Shard {
   first = 1;
-  records: Stored[] = [];
+  records: StoredRecord[] = [];
   bytes = 0;
   /** The last accepted sequence number. Records from `next` on are accepted, but not acknowledged yet. */
   accepted = 0;
@@ -63,7 +63,7 @@ export class MemoryLog implements Log {
   readonly generation: string;
   readonly #maxRecordBytes: number;
   readonly #shards: Shard[];
-  #waiting: Accepted[] = [];
+  #waiting: AcceptedRecord[] = [];
   #bytes = 0;
   #closed = false;
   #whenIdle: (() => void)[] = [];
@@ -81,10 +81,10 @@ export class MemoryLog implements Log {
     const state = this.#shard(shard);
     const { subject, bytes } = append;
     const refused = this.#closed
-      ? closed()
-      : (refusal(append, state.acceptedOwner, this.#maxRecordBytes) ??
-        (append.settles !== true && bytes.length > this.room()
-          ? full('the log is full; finish tasks or raise the limit', 'data.maxBytes')
+      ? logClosedError()
+      : (checkAppend(append, state.acceptedOwner, this.#maxRecordBytes) ??
+        (append.settles !== true && bytes.length > this.freeBytes()
+          ? logFullError('the log is full; finish tasks or raise the limit', 'data.maxBytes')
           : undefined));
     if (refused !== undefined) {
       this.#clock.soon(() => done(refused, 0));
@@ -97,7 +97,7 @@ export class MemoryLog implements Log {
     if (this.#waiting.length === 1) this.#clock.soon(() => this.#commit());
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
     const state = this.#shard(shard);
     const follower = new Follower(reader, from, state.next, () => state.followers.delete(follower));
     state.followers.add(follower);
@@ -109,9 +109,9 @@ export class MemoryLog implements Log {
     const state = this.#shard(shard);
     const limit = Math.min(before, state.next, state.owner === 0 ? Infinity : state.owner);
     if (limit <= state.first) return;
-    const forgotten = state.records.splice(0, limit - state.first);
+    const removed = state.records.splice(0, limit - state.first);
     state.first = limit;
-    for (const { bytes } of forgotten) {
+    for (const { bytes } of removed) {
       state.bytes -= bytes.length;
       this.#bytes -= bytes.length;
     }
@@ -122,11 +122,11 @@ export class MemoryLog implements Log {
     return { first, last: next - 1, bytes };
   }
 
-  room(): number {
+  freeBytes(): number {
     return Math.max(0, this.#maxBytes - this.#bytes);
   }
 
-  fill(): Fill {
+  usage(): StoreUsage {
     return { taken: this.#bytes, limit: this.#maxBytes };
   }
 
@@ -150,27 +150,27 @@ export class MemoryLog implements Log {
       state.bytes += record.bytes.length;
       if (record.subject === 'owner') state.owner = record.sequence;
       record.done(undefined, record.sequence);
-      for (const follower of state.followers) if (follower.live) this.#give(state, follower);
+      for (const follower of state.followers) if (follower.live) this.#deliver(state, follower);
     }
     if (this.#waiting.length === 0) this.#idle();
   }
 
   /** Delivers the next batch of old records to `follower`, and makes it live once it has all of them. */
   #replay(state: Shard, follower: Follower): void {
-    for (let left = SLICE; left > 0 && !follower.stopped && follower.next < state.next; left--) {
-      this.#give(state, follower);
+    for (let left = REPLAY_BATCH; left > 0 && !follower.stopped && follower.next < state.next; left--) {
+      this.#deliver(state, follower);
     }
-    follower.settle();
+    follower.notifyIfCaughtUp();
     if (follower.stopped) return;
     if (follower.next < state.next) this.#clock.soon(() => this.#replay(state, follower));
     else follower.live = true;
   }
 
-  #give(state: Shard, follower: Follower): void {
+  #deliver(state: Shard, follower: Follower): void {
     const sequence = Math.max(follower.next, state.first);
     follower.next = sequence;
     const record = state.records[sequence - state.first];
-    if (record !== undefined) follower.give(sequence, record.subject, record.bytes);
+    if (record !== undefined) follower.deliver(sequence, record.subject, record.bytes);
   }
 
   #idle(): void {

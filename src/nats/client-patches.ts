@@ -40,10 +40,10 @@ interface Internals {
  */
 export async function patchClient(nats: NatsConnection, logger: Logger): Promise<void> {
   const { protocol } = nats as unknown as Internals;
-  const { processMsg: hear } = protocol;
+  const { processMsg: dispatch } = protocol;
   protocol.processMsg = (...message) => {
     try {
-      hear.apply(protocol, message);
+      dispatch.apply(protocol, message);
     } catch (error) {
       logger.error(
         { error },
@@ -62,11 +62,11 @@ export async function patchClient(nats: NatsConnection, logger: Logger): Promise
   servers.update(nats.info);
   servers.updateTLSName();
   let attempt = protocol.transport;
-  const told = new Set<string>();
+  const logged = new Set<string>();
   for await (const { type, data } of nats.status()) {
     const error = data === ErrorCode.ProtocolError ? protocol.lastError?.message : undefined;
-    if (error !== undefined && !told.has(error)) {
-      told.add(error);
+    if (error !== undefined && !logged.has(error)) {
+      logged.add(error);
       logger.warn({ error }, 'NATS reported a protocol error on a connection of this broker');
     }
     if (type === Events.Update) servers.updateTLSName();

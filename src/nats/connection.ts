@@ -3,7 +3,7 @@ import { Events } from 'nats';
 import { redactUrl } from '../std/redact-url.ts';
 import type { Logger } from '../std/logger.ts';
 import { parseNatsUrls } from '../std/nats-url.ts';
-import type { ShownToNats } from './credentials.ts';
+import type { NatsAuthOptions } from './credentials.ts';
 import { NatsCredentials } from './credentials.ts';
 import { fromNatsError } from './errors.ts';
 import { patchClient } from './client-patches.ts';
@@ -14,12 +14,12 @@ import { tlsOptions } from './tls.ts';
 export type NatsRole = 'writing' | 'reading' | 'replaying' | 'bus' | 'documents';
 
 /** Is notified of new connections, to collect their metrics. */
-export interface ConnectionRegister {
+export interface ConnectionRegistry {
   add(role: NatsRole, nats: NatsConnection): void;
 }
 
 /** Where to find NATS, and how to log in. */
-export interface NatsAccess extends ShownToNats, NatsTls {
+export interface NatsAccess extends NatsAuthOptions, NatsTls {
   /**
    * Each is `host:port` or a URL, see {@link parseNatsUrls}. The broker connects to any one of them. One `tls://`
    * requires TLS of all servers, including those that are discovered later.
@@ -30,14 +30,14 @@ export interface NatsAccess extends ShownToNats, NatsTls {
   /** Credentials shared by all connections of a broker. Without them, the fields of this object are read once. */
   readonly credentials?: NatsCredentials | undefined;
   /** Notified of every connection that is made. */
-  readonly figures?: ConnectionRegister | undefined;
+  readonly metrics?: ConnectionRegistry | undefined;
   readonly logger: Logger;
 }
 
 /** Events of a connection. */
 export interface ConnectionEvents {
   lost(): void;
-  back(): void;
+  restored(): void;
   /** The server refused a publish to that subject. */
   denied(subject: string): void;
 }
@@ -64,7 +64,7 @@ export async function connectNats(access: NatsAccess, name: string, role: NatsRo
   try {
     const nats = await credentials.connect(options);
     void patchClient(nats, access.logger);
-    access.figures?.add(role, nats);
+    access.metrics?.add(role, nats);
     return nats;
   } catch (error) {
     throw fromNatsError(error, `connecting to NATS at ${where}`);
@@ -107,7 +107,7 @@ export async function watchConnection(nats: NatsConnection, events: ConnectionEv
       // After refused logins, the client reports each further attempt as a disconnect and a reconnect.
       if (connected === (status.type === Events.Reconnect)) continue;
       connected = !connected;
-      if (connected) events.back();
+      if (connected) events.restored();
       else events.lost();
     } else if (status.type === Events.Error && status.permissionContext?.operation === 'publish') {
       events.denied(status.permissionContext.subject);

@@ -9,7 +9,7 @@ import { natsPublicKey, natsSignature } from '../std/nkeys.ts';
 import { decodeCredentials, readCredentials } from './files.ts';
 
 /** How a broker authenticates to NATS: set one of these methods. Files are reloaded when they change. */
-export interface ShownToNats {
+export interface NatsAuthOptions {
   /** Credentials in these URLs are used for all servers, unless one of the other fields gives some. */
   readonly servers?: readonly string[];
   /** A user credentials file (JWT and seed), as written by `nsc`. */
@@ -25,7 +25,7 @@ export interface ShownToNats {
 }
 
 /** The connection options, without the credentials. */
-type Dial = Readonly<ConnectionOptions>;
+type DialOptions = Readonly<ConnectionOptions>;
 
 /** Parsed credentials. */
 interface Credential {
@@ -33,18 +33,18 @@ interface Credential {
   readonly text: string;
   /** The user's public key or name. Empty for a token, for credentials from a URL, or without credentials. */
   readonly identity: string;
-  readonly show: Authenticator | undefined;
+  readonly authenticator: Authenticator | undefined;
 }
 
 interface Connection {
   readonly nats: NatsConnection;
-  shown: Credential;
+  credential: Credential;
 }
 
 /** Milliseconds between checks of the files, and between attempts to use new credentials. */
-const LOOK_MS = 1000;
+const RELOAD_INTERVAL_MS = 1000;
 /** How long to wait for a connection to reconnect before renewing the next one, in milliseconds. */
-const BACK_MS = 10_000;
+const RECONNECT_TIMEOUT_MS = 10_000;
 
 /**
  * The credentials of a broker for all of its connections to NATS.
@@ -54,40 +54,40 @@ const BACK_MS = 10_000;
  * until then.
  */
 export class NatsCredentials {
-  private readonly shown: ShownToNats;
+  private readonly options: NatsAuthOptions;
   private readonly files: readonly (readonly [field: string, path: string])[];
   private readonly connections: Connection[] = [];
   /** The last credentials that NATS accepted. */
-  private proven: Credential;
+  private accepted: Credential;
   /** The credentials that are in the files now. */
   private latest: Credential;
-  private dial: Dial | undefined;
+  private dial: DialOptions | undefined;
   private clock: Clock | undefined;
   private timer: Timer | undefined;
-  private complaint = '';
+  private lastError = '';
   private closed = false;
 
   /** @throws HubError `invalid` if a file can't be read or does not contain what it should, or a URL is wrong. */
-  constructor(shown: ShownToNats) {
-    this.shown = shown;
+  constructor(options: NatsAuthOptions) {
+    this.options = options;
     const fields = ['credentialsFile', 'nkeyFile', 'tokenFile', 'userFile', 'passwordFile'] as const;
     this.files = fields.flatMap((field) => {
-      const path = shown[field];
+      const path = options[field];
       return path === undefined ? [] : [[field, path] as const];
     });
     this.latest = credentialOf(
-      shown,
+      options,
       this.files.map(([field, path]) => [field, readCredentials(field, path)] as const),
     );
-    this.proven = this.latest;
+    this.accepted = this.latest;
   }
 
   /** Starts checking the files for changes. */
   watch(clock: Clock, logger: Logger): void {
     if (this.files.length === 0 || this.closed) return;
     this.clock = clock;
-    this.timer = clock.after(LOOK_MS, () => {
-      void this.look(logger).finally(() => this.watch(clock, logger));
+    this.timer = clock.after(RELOAD_INTERVAL_MS, () => {
+      void this.reload(logger).finally(() => this.watch(clock, logger));
     });
   }
 
@@ -102,28 +102,28 @@ export class NatsCredentials {
    * name. The operator waits for it before it revokes old credentials.
    */
   get identity(): string | undefined {
-    const identities = new Set(this.connections.map(({ shown }) => shown.identity));
+    const identities = new Set(this.connections.map(({ credential: options }) => options.identity));
     const [identity] = identities;
     return identities.size === 1 && identity !== '' ? identity : undefined;
   }
 
   /** Opens a connection with the current credentials. It is renewed when they change. */
-  async connect(dial: Dial): Promise<NatsConnection> {
+  async connect(dial: DialOptions): Promise<NatsConnection> {
     this.dial = dial;
-    let shown = this.proven;
+    let options = this.accepted;
     let tries = 0;
     const authenticator: Authenticator = (nonce) => {
       // During a rotation, a server may know only the old or only the new credentials.
-      shown = tries++ % 2 === 0 ? this.proven : this.latest;
-      return shown.show?.(nonce);
+      options = tries++ % 2 === 0 ? this.accepted : this.latest;
+      return options.authenticator?.(nonce);
     };
-    const nats = await connect({ ...dial, ...(shown.show && { authenticator }) });
-    const connection = { nats, shown };
+    const nats = await connect({ ...dial, ...(options.authenticator && { authenticator }) });
+    const connection = { nats, credential: options };
     this.connections.push(connection);
     void (async () => {
       for await (const { type } of nats.status()) {
         if (type !== Events.Reconnect) continue;
-        connection.shown = shown;
+        connection.credential = options;
         tries = 0;
       }
     })();
@@ -133,11 +133,11 @@ export class NatsCredentials {
   }
 
   /** Opens a connection that is neither restored nor renewed, and that {@link identity} ignores. */
-  connectOnce(dial: Dial): Promise<NatsConnection> {
-    return connectOnce(dial, this.proven);
+  connectOnce(dial: DialOptions): Promise<NatsConnection> {
+    return connectOnce(dial, this.accepted);
   }
 
-  private async look(logger: Logger): Promise<void> {
+  private async reload(logger: Logger): Promise<void> {
     try {
       const contents = await Promise.all(
         this.files.map(async ([field, path]) => ({ field, path, bytes: await readFile(path) })),
@@ -147,17 +147,17 @@ export class NatsCredentials {
       const texts = contents.map(
         ({ field, path, bytes }) => [field, decodeCredentials(field, path, bytes)] as const,
       );
-      const found = credentialOf(this.shown, texts);
+      const found = credentialOf(this.options, texts);
       if (found.text !== this.latest.text) {
         this.latest = found;
-        this.complaint = '';
+        this.lastError = '';
       }
-      if (this.latest.text === this.proven.text || this.dial === undefined) return;
-      await this.take(this.latest, this.dial, logger);
+      if (this.latest.text === this.accepted.text || this.dial === undefined) return;
+      await this.rotate(this.latest, this.dial, logger);
     } catch (error) {
       const { message } = toHubError(error);
-      if (message === this.complaint) return;
-      this.complaint = message;
+      if (message === this.lastError) return;
+      this.lastError = message;
       logger.error(
         { error: message },
         'the changed NATS credentials are not accepted; the previous ones stay in use, and the new ones ' +
@@ -166,18 +166,18 @@ export class NatsCredentials {
     }
   }
 
-  private async take(found: Credential, dial: Dial, logger: Logger): Promise<void> {
+  private async rotate(found: Credential, dial: DialOptions, logger: Logger): Promise<void> {
     const probe = await connectOnce({ ...dial, name: `${dial.name ?? ''}, new credentials` }, found);
     await probe.close();
     if (this.closed) return;
-    this.proven = found;
+    this.accepted = found;
     for (const { nats } of [...this.connections]) await renew(nats, this.clock);
     logger.info({ user: found.identity }, 'the connections to NATS have new credentials');
   }
 }
 
-function connectOnce(dial: Dial, { show }: Credential): Promise<NatsConnection> {
-  return connect({ ...dial, reconnect: false, ...(show && { authenticator: show }) });
+function connectOnce(dial: DialOptions, { authenticator }: Credential): Promise<NatsConnection> {
+  return connect({ ...dial, reconnect: false, ...(authenticator && { authenticator }) });
 }
 
 /** Reconnects, after flushing what has been published. */
@@ -189,7 +189,7 @@ async function renew(nats: NatsConnection, clock: Clock | undefined): Promise<vo
     for await (const { type } of status) if (type === Events.Reconnect) break;
     resolve();
   })();
-  const late = clock?.after(BACK_MS, resolve);
+  const timeout = clock?.after(RECONNECT_TIMEOUT_MS, resolve);
   try {
     await nats.flush();
     await nats.reconnect();
@@ -197,29 +197,29 @@ async function renew(nats: NatsConnection, clock: Clock | undefined): Promise<vo
   } catch {
     // The connection is lost anyway, and will come back with the new credentials.
   } finally {
-    late?.cancel();
+    timeout?.cancel();
   }
 }
 
 type Texts = readonly (readonly [field: string, text: string])[];
 
-function credentialOf(shown: ShownToNats, texts: Texts): Credential {
-  const said = new Map(texts);
+function credentialOf(shown: NatsAuthOptions, texts: Texts): Credential {
+  const contents = new Map(texts);
   const text = JSON.stringify(texts);
-  const credentials = said.get('credentialsFile');
+  const credentials = contents.get('credentialsFile');
   if (credentials !== undefined) {
     const jwt = /^-+BEGIN NATS USER JWT-+\s+(\S+)\s+-+END/m.exec(credentials)?.[1];
-    if (jwt === undefined) throw wrong('credentialsFile', 'user credentials, as nsc writes them,');
+    if (jwt === undefined) throw invalidContent('credentialsFile', 'user credentials, as nsc writes them,');
     return { text, ...keyOf('credentialsFile', credentials, { jwt }) };
   }
-  const nkey = said.get('nkeyFile');
+  const nkey = contents.get('nkeyFile');
   if (nkey !== undefined) return { text, ...keyOf('nkeyFile', nkey) };
-  const token = said.get('tokenFile')?.trim() ?? shown.token;
-  if (token !== undefined) return { text, identity: '', show: tokenAuthenticator(token) };
-  const user = said.get('userFile')?.trim() ?? shown.user;
-  if (user === undefined) return { text, identity: '', show: urlAuthenticator(shown.servers ?? []) };
-  const password = said.get('passwordFile') ?? shown.password ?? '';
-  return { text, identity: user, show: usernamePasswordAuthenticator(user, password) };
+  const token = contents.get('tokenFile')?.trim() ?? shown.token;
+  if (token !== undefined) return { text, identity: '', authenticator: tokenAuthenticator(token) };
+  const user = contents.get('userFile')?.trim() ?? shown.user;
+  if (user === undefined) return { text, identity: '', authenticator: urlAuthenticator(shown.servers ?? []) };
+  const password = contents.get('passwordFile') ?? shown.password ?? '';
+  return { text, identity: user, authenticator: usernamePasswordAuthenticator(user, password) };
 }
 
 function urlAuthenticator(servers: readonly string[]): Authenticator | undefined {
@@ -239,22 +239,22 @@ function urlAuthenticator(servers: readonly string[]): Authenticator | undefined
 function keyOf(
   field: string,
   text: string,
-  beside: { readonly jwt?: string } = {},
-): Pick<Credential, 'identity' | 'show'> {
+  extra: { readonly jwt?: string } = {},
+): Pick<Credential, 'identity' | 'authenticator'> {
   const seed = /^\s*(SU[A-Z2-7]{56})\s*$/m.exec(text)?.[1];
-  if (seed === undefined) throw wrong(field, 'seed of a user nkey (SU…)');
+  if (seed === undefined) throw invalidContent(field, 'seed of a user nkey (SU…)');
   const identity = natsPublicKey(seed);
-  if (identity === undefined) throw wrong(field, 'valid seed');
+  if (identity === undefined) throw invalidContent(field, 'valid seed');
   // The nats package would do the same without native code, which blocks the process for 100 ms.
-  const show: Authenticator = (nonce = '') => ({
-    ...beside,
+  const authenticator: Authenticator = (nonce = '') => ({
+    ...extra,
     nkey: identity,
     sig: natsSignature(seed, nonce),
   });
-  return { identity, show };
+  return { identity, authenticator };
 }
 
-function wrong(field: string, what: string): HubError {
+function invalidContent(field: string, what: string): HubError {
   const message = `nats.${field}: there is no ${what} in that file; specify the right file`;
   return new HubError('invalid', message, { field: `nats.${field}` });
 }

@@ -31,7 +31,7 @@ const TAKEN = new Set([10065, 10058]);
  * Transient errors. 10194 and 10195 ("offline: <reason>") are not among them: they mean that the server can't read what
  * a newer version has written.
  */
-const PASSING = new Set([
+const TRANSIENT = new Set([
   10004, // incomplete results
   10006, // clustering has not started yet, or has stopped
   10007, // not assigned to this server
@@ -56,7 +56,7 @@ const ACCOUNT_LIMITS = new Map([
 
 const DENIED = new Set(['AUTHORIZATION_VIOLATION', 'AUTHENTICATION_EXPIRED', 'ACCOUNT_EXPIRED', 'BAD_CREDS']);
 
-interface Fault {
+interface NatsErrorFields {
   readonly code?: unknown;
   readonly message?: unknown;
   readonly api_error?: { readonly err_code?: unknown; readonly description?: unknown } | undefined;
@@ -64,28 +64,33 @@ interface Fault {
 
 /** The `err_code` with which JetStream refused a request, or 0. */
 export function apiCode(error: unknown): number {
-  return Number((error as Fault | undefined)?.api_error?.err_code ?? 0);
+  return Number((error as NatsErrorFields | undefined)?.api_error?.err_code ?? 0);
 }
 
 /**
  * Like {@link fromNatsError}, for opening streams on that server. "No responders" from a server that has JetStream or
  * is part of a cluster means that JetStream is starting or stopping, so the error is `unavailable`.
  */
-export function openingFault(error: unknown, doing: string, server: ServerInfo | undefined): HubError {
-  const fault = fromNatsError(error, doing);
-  const isUnanswered = (fault.cause as Fault | undefined)?.code === '503' && apiCode(fault.cause) === 0;
-  if (!isUnanswered || (server?.jetstream !== true && server?.cluster === undefined)) return fault;
+export function fromOpenError(error: unknown, action: string, server: ServerInfo | undefined): HubError {
+  const fault = fromNatsError(error, action);
+  const isNoResponders =
+    (fault.cause as NatsErrorFields | undefined)?.code === '503' && apiCode(fault.cause) === 0;
+  if (!isNoResponders || (server?.jetstream !== true && server?.cluster === undefined)) return fault;
   return new HubError('unavailable', fault.message, { retryAfterMs: 500, cause: fault.cause });
 }
 
 /** Converts an error of the nats package to a HubError with a remedy. `action` describes the failed operation. */
-export function fromNatsError(error: unknown, doing: string): HubError {
+export function fromNatsError(error: unknown, action: string): HubError {
   if (error instanceof HubError) return error;
-  const { code, message, api_error: api } = error as Fault;
+  const { code, message, api_error: api } = error as NatsErrorFields;
   const number = apiCode(error);
-  const said = String(api?.description ?? message ?? code);
+  const description = String(api?.description ?? message ?? code);
   const fault = (kind: ErrorCode, text: string, field?: string): HubError =>
-    new HubError(kind, `${doing}: ${text}`, field === undefined ? { cause: error } : { field, cause: error });
+    new HubError(
+      kind,
+      `${action}: ${text}`,
+      field === undefined ? { cause: error } : { field, cause: error },
+    );
   if (NO_JETSTREAM.has(number) || (number === 0 && code === '503')) {
     return fault(
       'precondition',
@@ -97,43 +102,43 @@ export function fromNatsError(error: unknown, doing: string): HubError {
   if (NO_REPLICAS.has(number)) {
     return fault(
       'precondition',
-      `this NATS can't place that many replicas (${said}); lower nats.replicas, or add servers with JetStream`,
+      `this NATS can't place that many replicas (${description}); lower nats.replicas, or add servers with JetStream`,
       'nats.replicas',
     );
   }
   if (FULL.has(number)) {
     return new HubError(
       'exhausted',
-      `${doing}: NATS is out of storage (${said}); finish tasks, increase its storage, or lower nats.maxBytesPerShard`,
+      `${action}: NATS is out of storage (${description}); finish tasks, increase its storage, or lower nats.maxBytesPerShard`,
       { limit: 'nats.maxBytesPerShard', retryAfterMs: 1000, cause: error },
     );
   }
   if (TAKEN.has(number)) {
     return fault(
       'conflict',
-      `the name or its subjects are already in use (${said}); choose another prefix`,
+      `the name or its subjects are already in use (${description}); choose another prefix`,
       'nats.streamPrefix',
     );
   }
   if (code === 'PERMISSIONS_VIOLATION') {
     return fault(
       'permission',
-      `NATS denied the permission (${said}); grant it to the NATS user of the broker`,
+      `NATS denied the permission (${description}); grant it to the NATS user of the broker`,
       'nats.credentialsFile',
     );
   }
   if (DENIED.has(String(code))) {
     return fault(
       'unauthenticated',
-      `authentication to NATS failed (${said}); see nats.credentialsFile, nkeyFile, token, user and password`,
+      `authentication to NATS failed (${description}); see nats.credentialsFile, nkeyFile, token, user and password`,
       'nats.credentialsFile',
     );
   }
   // The client itself refuses features that the server's version lacks.
-  if (number === 0 && /requires server \d/.test(said)) {
-    return fault('precondition', `this NATS is too old (${said}); upgrade it`, 'nats.servers');
+  if (number === 0 && /requires server \d/.test(description)) {
+    return fault('precondition', `this NATS is too old (${description}); upgrade it`, 'nats.servers');
   }
-  if (code === 'SERVER_OPT_NA' && said === 'tls') {
+  if (code === 'SERVER_OPT_NA' && description === 'tls') {
     return fault(
       'precondition',
       'the server does not offer TLS, which tls:// in nats.servers, nats.tls or a certificate file requires; ' +
@@ -141,29 +146,33 @@ export function fromNatsError(error: unknown, doing: string): HubError {
       'nats.tls',
     );
   }
-  if (number === 0 && /certificate|TLS|SSL/.test(said)) {
+  if (number === 0 && /certificate|TLS|SSL/.test(description)) {
     return fault(
       'precondition',
-      `TLS with NATS failed (${said}); see nats.tls and nats.caFile`,
+      `TLS with NATS failed (${description}); see nats.tls and nats.caFile`,
       'nats.caFile',
     );
   }
-  if (PASSING.has(number)) {
-    return new HubError('unavailable', `${doing}: NATS is temporarily unavailable (${said}); try again`, {
-      retryAfterMs: 500,
-      cause: error,
-    });
+  if (TRANSIENT.has(number)) {
+    return new HubError(
+      'unavailable',
+      `${action}: NATS is temporarily unavailable (${description}); try again`,
+      {
+        retryAfterMs: 500,
+        cause: error,
+      },
+    );
   }
   if (number !== 0 && number !== API.noStream) {
     const remedy = ACCOUNT_LIMITS.get(number);
     return fault(
       'precondition',
-      `NATS refused the request (${said})${remedy === undefined ? '' : `; ${remedy}`}`,
+      `NATS refused the request (${description})${remedy === undefined ? '' : `; ${remedy}`}`,
     );
   }
   return new HubError(
     'unavailable',
-    `${doing}: NATS does not answer (${said}); is it running and reachable? If so, see its log`,
+    `${action}: NATS does not answer (${description}); is it running and reachable? If so, see its log`,
     {
       retryAfterMs: 500,
       cause: error,

@@ -10,11 +10,11 @@ export const HEDGE_MS = 250;
  * During a leader election, servers silently drop requests. A timeout that is long enough for a slow server would
  * expire seconds after the election.
  */
-export async function hedged<T>(clock: Clock, ask: () => Promise<T>): Promise<T> {
+export async function hedged<T>(clock: Clock, request: () => Promise<T>): Promise<T> {
   const { promise, resolve, reject } = Promise.withResolvers<T>();
   let next: Timer | undefined;
   const send = (): void => {
-    ask().then(resolve, reject);
+    request().then(resolve, reject);
     next = clock.after(HEDGE_MS, send);
   };
   send();

@@ -1,5 +1,5 @@
 import type { NatsConnection } from 'nats';
-import type { ConnectionRegister, NatsRole } from './connection.ts';
+import type { ConnectionRegistry, NatsRole } from './connection.ts';
 import { watchConnection } from './connection.ts';
 
 interface Watched {
@@ -14,7 +14,7 @@ interface Watched {
 export type PerConnection = readonly (readonly [role: NatsRole, value: number])[];
 
 /** Collects metrics about the connections of one broker to NATS, to be read when metrics are scraped. */
-export class NatsMetrics implements ConnectionRegister {
+export class NatsMetrics implements ConnectionRegistry {
   readonly #connections = new Map<NatsRole, Watched>();
 
   /** Starts collecting metrics about a connection. */
@@ -26,7 +26,7 @@ export class NatsMetrics implements ConnectionRegister {
         if (watched.connected) watched.disconnects++;
         watched.connected = false;
       },
-      back: () => (watched.connected = true),
+      restored: () => (watched.connected = true),
       denied: () => {},
     });
   }

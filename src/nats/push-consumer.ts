@@ -29,7 +29,7 @@ export function pushConsumer(inbox: string, from?: number): Partial<ConsumerConf
 }
 
 /** The metadata of a message from a push consumer. */
-export interface Pushed {
+export interface PushMetadata {
   readonly sequence: number;
   /** How many messages the consumer has delivered, including this one. */
   readonly delivered: number;
@@ -40,7 +40,7 @@ export interface Pushed {
 }
 
 /** Returns `undefined` for a control message: see {@link handleControl}. */
-export function pushedOf({ reply }: Msg): Pushed | undefined {
+export function pushMetadataOf({ reply }: Msg): PushMetadata | undefined {
   if (reply === undefined || !reply.startsWith('$JS.ACK.')) return undefined;
   // $JS.ACK.[<domain>.<account>.]<stream>.<consumer>.<deliveries>.<sequence>.<delivered>.<time>.<pending>…
   const tokens = reply.split('.');
@@ -57,9 +57,9 @@ export function pushedOf({ reply }: Msg): Pushed | undefined {
  * Replies to a flow-control request, so that the server sends more. For an idle heartbeat, returns how many messages
  * the consumer has delivered.
  */
-export function answerControl(nats: NatsConnection, { reply, headers }: Msg): number | undefined {
-  const asked = reply || headers?.get('Nats-Consumer-Stalled');
-  if (asked) nats.publish(asked);
+export function handleControl(nats: NatsConnection, { reply, headers }: Msg): number | undefined {
+  const replyTo = reply || headers?.get('Nats-Consumer-Stalled');
+  if (replyTo) nats.publish(replyTo);
   const delivered = headers?.get('Nats-Last-Consumer');
   return delivered ? Number(delivered) : undefined;
 }

@@ -74,21 +74,21 @@ export class Histogram {
  * again.
  */
 export class Labelled<T> {
-  readonly #bound: number;
-  readonly #make: (value: string) => T;
-  readonly #known = new Map<string, T>();
+  readonly #maxValues: number;
+  readonly #create: (value: string) => T;
+  readonly #instruments = new Map<string, T>();
   /** The last value that was looked up, because the next one is often the same. */
   #value: string | undefined;
   #last: T | undefined;
 
-  constructor(bound: number, make: (value: string) => T) {
-    this.#bound = bound;
-    this.#make = make;
+  constructor(maxValues: number, create: (value: string) => T) {
+    this.#maxValues = maxValues;
+    this.#create = create;
   }
 
   of(value: string): T {
     if (value === this.#value) return this.#last!;
-    this.#last = this.#known.get(value) ?? this.#add(value);
+    this.#last = this.#instruments.get(value) ?? this.#add(value);
     this.#value = value;
     return this.#last;
   }
@@ -96,19 +96,19 @@ export class Labelled<T> {
   /** The label of a value's instrument: the value itself, or `other`. */
   label(value: string): string {
     this.of(value);
-    return this.#known.has(value) ? value : OTHER;
+    return this.#instruments.has(value) ? value : OTHER;
   }
 
   /** All values and their instruments, in order of first use. */
   entries(): IterableIterator<[string, T]> {
-    return this.#known.entries();
+    return this.#instruments.entries();
   }
 
   #add(value: string): T {
-    if (this.#known.size >= this.#bound && value !== OTHER) return this.of(OTHER);
-    const made = this.#make(value);
-    this.#known.set(value, made);
-    return made;
+    if (this.#instruments.size >= this.#maxValues && value !== OTHER) return this.of(OTHER);
+    const instrument = this.#create(value);
+    this.#instruments.set(value, instrument);
+    return instrument;
   }
 }
 
@@ -116,7 +116,7 @@ export class Labelled<T> {
 export const OTHER = 'other';
 
 /** Reads closer together than this return the same rate, because a shorter interval is too noisy. */
-const LEAST_MS = 100;
+const MIN_INTERVAL_MS = 100;
 
 /**
  * How fast a total grows, per second, as an exponentially weighted moving average that follows 63 % of a change
@@ -143,17 +143,17 @@ export class Rate {
 
   perSecond(): number {
     const now = this.#clock.now();
-    const passed = now - this.#readAt;
-    if (passed >= LEAST_MS) {
+    const elapsed = now - this.#readAt;
+    if (elapsed >= MIN_INTERVAL_MS) {
       const total = this.#total();
-      const kept = Math.exp(-passed / this.#windowMs);
+      const kept = Math.exp(-elapsed / this.#windowMs);
       // The total may have been reset, as for a shard that moved away and back.
-      const more = total < this.#readTotal ? total : total - this.#readTotal;
-      this.#weighted = this.#weighted * kept + (more / passed) * 1000 * (1 - kept);
+      const increase = total < this.#readTotal ? total : total - this.#readTotal;
+      this.#weighted = this.#weighted * kept + (increase / elapsed) * 1000 * (1 - kept);
       this.#weight = this.#weight * kept + (1 - kept);
       this.#readTotal = total;
     }
-    if (passed >= LEAST_MS || passed < 0) this.#readAt = now;
+    if (elapsed >= MIN_INTERVAL_MS || elapsed < 0) this.#readAt = now;
     return this.#weight === 0 ? 0 : this.#weighted / this.#weight;
   }
 }

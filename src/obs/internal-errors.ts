@@ -11,19 +11,19 @@ import * as status from '../wire/native/status.ts';
  * The minimum interval between log lines about the same error, in milliseconds. An error that occurs for every task
  * must not fill the disk.
  */
-const AGAIN_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 
 /** Carries the `internal` errors that are sent to clients, which don't get the stack trace. */
-const faults = channel('agenthub.faults');
+const internalErrors = channel('agenthub.faults');
 
 /** The gRPC status for `error`. Internal errors are also logged, see {@link logInternalErrors}. */
 export function statusOf(error: unknown): StatusObject {
-  return status.statusOf(noted(toHubError(error)));
+  return status.statusOf(publishIfInternal(toHubError(error)));
 }
 
 /** The refusal of item `index` of a batch. Internal errors are also logged, see {@link logInternalErrors}. */
 export function refusalOf(index: number, error: HubError): Refusal {
-  return status.refusalOf(index, noted(error));
+  return status.refusalOf(index, publishIfInternal(error));
 }
 
 /**
@@ -31,26 +31,26 @@ export function refusalOf(index: number, error: HubError): Refusal {
  * site. Returns a function that stops logging.
  */
 export function logInternalErrors(clock: Clock, logger: Logger): () => void {
-  const written = new Map<string, number>();
+  const loggedAt = new Map<string, number>();
   const write = (message: unknown): void => {
     const error = message as HubError;
-    const place = placeOf(error);
+    const site = throwSiteOf(error);
     const now = clock.now();
-    if (Math.abs(now - (written.get(place) ?? -Infinity)) < AGAIN_MS) return;
-    written.set(place, now);
+    if (Math.abs(now - (loggedAt.get(site) ?? -Infinity)) < LOG_INTERVAL_MS) return;
+    loggedAt.set(site, now);
     logger.error({ error }, 'internal error; please report this as a bug');
   };
-  faults.subscribe(write);
-  return () => void faults.unsubscribe(write);
+  internalErrors.subscribe(write);
+  return () => void internalErrors.unsubscribe(write);
 }
 
-function noted(error: HubError): HubError {
-  if (error.code === 'internal') faults.publish(error);
+function publishIfInternal(error: HubError): HubError {
+  if (error.code === 'internal') internalErrors.publish(error);
   return error;
 }
 
 /** The first frame of the error's stack trace. */
-function placeOf(error: HubError): string {
+function throwSiteOf(error: HubError): string {
   const { stack = '' } = error.cause instanceof Error ? error.cause : error;
   return /\n +at .*/.exec(stack)?.[0] ?? '';
 }

@@ -14,15 +14,15 @@ export interface Memory {
  * is assumed to be what it was at the peak RSS, and to grow only when the RSS exceeds that peak.
  */
 export class MemoryInUse {
-  private largest = 0;
-  private beside = Infinity;
+  private peakRss = 0;
+  private unaccounted = Infinity;
 
   /** Returns the bytes in use. Call this often enough to observe the peak RSS. */
-  note({ rss, heapTotal, external }: Memory): number {
+  update({ rss, heapTotal, external }: Memory): number {
     const accounted = heapTotal + external;
-    const grown = Math.max(0, rss - this.largest);
-    this.largest = Math.max(this.largest, rss);
-    this.beside = Math.max(0, Math.min(this.beside + grown, rss - accounted));
-    return Math.min(rss, accounted + this.beside);
+    const grown = Math.max(0, rss - this.peakRss);
+    this.peakRss = Math.max(this.peakRss, rss);
+    this.unaccounted = Math.max(0, Math.min(this.unaccounted + grown, rss - accounted));
+    return Math.min(rss, accounted + this.unaccounted);
   }
 }

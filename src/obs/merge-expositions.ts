@@ -2,7 +2,10 @@
  * Merges several `/metrics` responses into one. Each sample gets an additional first label that identifies its source.
  * The samples of a metric stay together, as https://prometheus.io/docs/instrumenting/exposition_formats/ requires.
  */
-export function labelled(label: string, parts: Iterable<readonly [value: string, text: string]>): string {
+export function mergeExpositions(
+  label: string,
+  parts: Iterable<readonly [value: string, text: string]>,
+): string {
   const families = new Map<string, Family>();
   for (const [value, text] of parts) {
     const pair = `${label}="${value}"`;

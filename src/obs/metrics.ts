@@ -3,10 +3,10 @@ import { Counter, Histogram, Labelled, Rate } from './instruments.ts';
 import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 
 /** The maximum number of values of labels that come from our own code; a guard against bugs. */
-const REASONS = 100;
+const MAX_LABEL_VALUES = 100;
 
 /** Default number of namespaces with metrics of their own. */
-const NAMESPACES = 100;
+const DEFAULT_MAX_NAMESPACES = 100;
 
 /** Options of {@link Metrics}. */
 export interface MetricsOptions {
@@ -74,41 +74,44 @@ export class Metrics {
   readonly copiesDropped = new Counter();
   readonly workerRestarts = new Counter();
   /** By error code. */
-  readonly refused = new Labelled(REASONS, () => new Counter());
+  readonly refused = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** By configuration key. */
-  readonly limits = new Labelled(REASONS, () => new Counter());
+  readonly limits = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Connections closed because of a client error, by reason: `protocol`, `tls`. */
-  readonly connectionsBroken = new Labelled(REASONS, () => new Counter());
+  readonly connectionsBroken = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Certificate changes, by result: `reloaded`, `refused`. */
-  readonly tlsReloads = new Labelled(REASONS, () => new Counter());
+  readonly tlsReloads = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Changes of other watched files, by result: `reloaded`, `refused`. */
-  readonly fileReloads = new Labelled(REASONS, () => new Counter());
+  readonly fileReloads = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** By reason. */
-  readonly dead = new Labelled(REASONS, () => new Counter());
+  readonly dead = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Results and dead letters removed by retention, by configuration key. */
-  readonly discarded = named(
+  readonly discarded = preallocated(
     ['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
     () => new Counter(),
   );
   /** Audited actions, by kind. */
-  readonly audited = new Labelled(REASONS, () => new Counter());
+  readonly audited = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Callers that were not authenticated or not permitted, by error code. */
-  readonly denied = new Labelled(REASONS, () => new Counter());
+  readonly denied = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Tasks in one record. */
   readonly appendTasks = new Histogram(BATCH_BOUNDS);
   readonly appendSeconds = new Histogram(LATENCY_BOUNDS);
   readonly decisionSeconds = new Histogram(LATENCY_BOUNDS);
   readonly appendBytes = new Counter();
   /** By error code. */
-  readonly appendFailures = new Labelled(REASONS, () => new Counter());
+  readonly appendFailures = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   readonly replaySeconds = new Histogram(LATENCY_BOUNDS);
   readonly replayBytes = new Counter();
   /** `taken`, `released`, `lost`. */
-  readonly ownership = named(['taken', 'released', 'lost'], () => new Counter());
+  readonly ownership = preallocated(['taken', 'released', 'lost'], () => new Counter());
   /** `release`, `take`. */
-  readonly handover = named(['release', 'take'], () => new Histogram(LATENCY_BOUNDS));
+  readonly handover = preallocated(['release', 'take'], () => new Histogram(LATENCY_BOUNDS));
   /** `opened`, `resumed`, `lost`, `expired`, `closed`. */
-  readonly sessionEvents = named(['opened', 'resumed', 'lost', 'expired', 'closed'], () => new Counter());
+  readonly sessionEvents = preallocated(
+    ['opened', 'resumed', 'lost', 'expired', 'closed'],
+    () => new Counter(),
+  );
   readonly stalls = new Counter();
 
   /** By task type; those beyond the limit share `other`. */
@@ -121,7 +124,7 @@ export class Metrics {
   readonly #resultsPerSecond: Rate;
   readonly #progressPerSecond: Rate;
 
-  constructor({ clock, taskTypes, namespaces = NAMESPACES }: MetricsOptions) {
+  constructor({ clock, taskTypes, namespaces = DEFAULT_MAX_NAMESPACES }: MetricsOptions) {
     this.taskTypes = new Labelled(taskTypes, () => new TaskTypeMetrics());
     this.namespaces = new Labelled(namespaces, () => new NamespaceMetrics());
     this.#tasksPerSecond = new Rate(clock, () => this.accepted);
@@ -151,7 +154,7 @@ export class Metrics {
 }
 
 /** Creates the instruments at the start, so that Prometheus sees the first event as an increase. */
-function named<T>(values: readonly string[], make: () => T): Labelled<T> {
+function preallocated<T>(values: readonly string[], make: () => T): Labelled<T> {
   const labelled = new Labelled(values.length, make);
   for (const value of values) labelled.of(value);
   return labelled;

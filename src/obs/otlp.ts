@@ -37,12 +37,12 @@ export interface OtlpOptions extends TracingSettings {
 /** The standard ports of OTLP over gRPC, which this exporter does not support, and of OTLP over HTTP. */
 const GRPC_PORT = '4317';
 const HTTP_PORT = '4318';
-const EXPORT_MS = 1000;
-const QUEUED = 16_384;
+const EXPORT_INTERVAL_MS = 1000;
+const MAX_QUEUED_SPANS = 16_384;
 /** The timeout for flushing spans at shutdown, in milliseconds. */
-const CLOSE_MS = 2000;
+const CLOSE_TIMEOUT_MS = 2000;
 /** The minimum interval between warnings about failed exports, in milliseconds. */
-const COMPLAIN_MS = 60_000;
+const WARN_INTERVAL_MS = 60_000;
 const KINDS = { internal: SpanKind.INTERNAL, server: SpanKind.SERVER, producer: SpanKind.PRODUCER };
 
 /** Sends spans to a collector, with OTLP over HTTP in protobuf. This module is loaded only if tracing is on. */
@@ -65,7 +65,7 @@ export class OtlpSpans implements Spans {
         'tracing.endpoint has the OTLP/gRPC port; exporting over OTLP/HTTP to port 4318 instead',
       );
     }
-    const exporter = new Complaining(
+    const exporter = new LoggingExporter(
       new OTLPTraceExporter({ url: url.href }),
       redactUrl(url.href),
       clock,
@@ -75,13 +75,16 @@ export class OtlpSpans implements Spans {
       resource: resourceFromAttributes({ ...resource, ...attributesFromEnv() }),
       sampler: samplerOf(this.sampling),
       spanProcessors: [
-        new BatchSpanProcessor(exporter, { maxQueueSize: QUEUED, scheduledDelayMillis: EXPORT_MS }),
+        new BatchSpanProcessor(exporter, {
+          maxQueueSize: MAX_QUEUED_SPANS,
+          scheduledDelayMillis: EXPORT_INTERVAL_MS,
+        }),
       ],
     });
     this.tracer = this.provider.getTracer('agenthub');
   }
 
-  keeps(): boolean {
+  sampleRoot(): boolean {
     const { ratio, parentBased } = this.sampling;
     return parentBased ? this.random.float() < ratio : ratio > 0;
   }
@@ -90,7 +93,7 @@ export class OtlpSpans implements Spans {
     const options = { kind: KINDS[kind], startTime: startMs, attributes: attributes as Attributes };
     const span = this.tracer.startSpan(name, options, contextOf(parent));
     return {
-      context: namedBy(span.spanContext()),
+      context: traceContextOf(span.spanContext()),
       end(endMs, error) {
         if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error });
         span.end(endMs);
@@ -101,9 +104,9 @@ export class OtlpSpans implements Spans {
   /** Flushes the remaining spans, with a timeout. Never rejects. */
   close(): Promise<void> {
     return new Promise((resolve) => {
-      const late = this.clock.after(CLOSE_MS, resolve);
+      const timeout = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
       const done = (): void => {
-        late.cancel();
+        timeout.cancel();
         resolve();
       };
       this.provider.shutdown().then(done, done);
@@ -112,12 +115,12 @@ export class OtlpSpans implements Spans {
 }
 
 /** Logs failed exports, with a rate limit. */
-class Complaining implements SpanExporter {
+class LoggingExporter implements SpanExporter {
   private readonly inner: SpanExporter;
   private readonly url: string;
   private readonly clock: Clock;
   private readonly logger: Logger;
-  private saidAt = -Infinity;
+  private warnedAt = -Infinity;
 
   constructor(inner: SpanExporter, url: string, clock: Clock, logger: Logger) {
     this.inner = inner;
@@ -128,7 +131,7 @@ class Complaining implements SpanExporter {
 
   export(spans: ReadableSpan[], done: Parameters<SpanExporter['export']>[1]): void {
     this.inner.export(spans, (result) => {
-      if (result.error !== undefined) this.complain(result.error, spans.length);
+      if (result.error !== undefined) this.warn(result.error, spans.length);
       done(result);
     });
   }
@@ -141,10 +144,10 @@ class Complaining implements SpanExporter {
     return this.inner.forceFlush?.() ?? Promise.resolve();
   }
 
-  private complain({ message }: Error, spans: number): void {
+  private warn({ message }: Error, spans: number): void {
     const now = this.clock.now();
-    if (Math.abs(now - this.saidAt) < COMPLAIN_MS) return;
-    this.saidAt = now;
+    if (Math.abs(now - this.warnedAt) < WARN_INTERVAL_MS) return;
+    this.warnedAt = now;
     this.logger.warn(
       { endpoint: this.url, error: message, spans },
       'span export failed; the spans are dropped',
@@ -186,7 +189,7 @@ function contextOf(parent: TraceContext | undefined): Context {
   });
 }
 
-function namedBy({ traceId, spanId, traceFlags, traceState }: SpanContext): TraceContext {
+function traceContextOf({ traceId, spanId, traceFlags, traceState }: SpanContext): TraceContext {
   const sampled = (traceFlags & TraceFlags.SAMPLED) !== 0;
   return { traceId, spanId, sampled, state: traceState?.serialize() ?? '' };
 }

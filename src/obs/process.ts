@@ -117,14 +117,14 @@ export class NodeProcess implements ProcessProbe {
 
   /** Bytes in use, which may be below the RSS; see {@link MemoryInUse}. */
   memoryInUse(): number {
-    return this.#inUse.note(this.memory());
+    return this.#inUse.update(this.memory());
   }
 
   /**
    * Forces a garbage collection. V8 collects only on allocation. A broker that refuses all work because its memory is
    * full allocates nothing, and would never notice that most of that memory is garbage.
    */
-  collect(): void {
+  collectGarbage(): void {
     if (this.#gc === undefined) {
       // The only way to get `gc` if Node was started without this flag.
       setFlagsFromString('--expose-gc');

@@ -35,7 +35,7 @@ class SlidingHistogram {
     this.takePeak = takePeak;
   }
 
-  note(now: number): void {
+  snapshot(now: number): void {
     // If the clock was set back, these samples would not expire until it had caught up.
     if ((this.samples.at(-1)?.at ?? now) > now) this.samples = [];
     this.samples.push({ at: now, counts: this.cumulative(), peak: this.latestPeak() });
@@ -66,10 +66,10 @@ class SlidingHistogram {
    * Estimates a quantile like `histogram_quantile` in Prometheus, by linear interpolation in its bucket, capped at
    * `max`.
    */
-  private quantile(counts: Float64Array, share: number, max: number): number {
+  private quantile(counts: Float64Array, fraction: number, max: number): number {
     const total = counts.at(-1) ?? 0;
     if (total === 0) return 0;
-    const rank = share * total;
+    const rank = fraction * total;
     const bucket = counts.findIndex((count) => count >= rank);
     const upper = Math.min(this.bounds[bucket] ?? Infinity, max);
     const lower = bucket === 0 ? 0 : this.bounds[bucket - 1]!;
@@ -115,9 +115,9 @@ export class RecentLatencies {
   }
 
   /** Advances the window. */
-  note(): void {
+  snapshot(): void {
     const now = this.clock.now();
-    for (const recent of Object.values(this.recent)) recent.note(now);
+    for (const recent of Object.values(this.recent)) recent.snapshot(now);
   }
 
   read(): { routing: Latency; processing: Latency; endToEnd: Latency; append: Latency } {

@@ -25,6 +25,6 @@ export interface Span {
 /** Creates and exports spans. */
 export interface Spans {
   /** Whether to start a span for a trace that begins here. The sampler may still drop that span. */
-  keeps(): boolean;
+  sampleRoot(): boolean;
   start(span: SpanStart): Span;
 }

@@ -1,6 +1,6 @@
 import type { Config } from '../config/schema.ts';
 import { Audit } from '../auth/audit.ts';
-import { guardListen, Authenticator } from '../auth/authenticator.ts';
+import { checkListenAddress, Authenticator } from '../auth/authenticator.ts';
 import { AccessControl } from '../auth/access-control.ts';
 import type { IssuerOptions } from '../auth/jwt.ts';
 import { JwtIssuer } from '../auth/jwt.ts';
@@ -9,12 +9,12 @@ import type { ReloadParts } from './file-reloads.ts';
 import { countingReloads } from './file-reloads.ts';
 import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
 import type { Tokens } from '../auth/tokens.ts';
-import { listedTokens, readTokens, showNamespaces } from '../auth/tokens.ts';
+import { listedTokens, readTokens, usesNamespaces } from '../auth/tokens.ts';
 import { Namespaces } from '../auth/policy/namespaces.ts';
 import type { Role } from '../auth/policy/principal.ts';
 
 /** Where Kubernetes mounts the credentials for its API server. */
-const POD = '/var/run/secrets/kubernetes.io/serviceaccount';
+const SERVICE_ACCOUNT_DIR = '/var/run/secrets/kubernetes.io/serviceaccount';
 
 /** Authentication and authorization as configured. */
 export interface AuthSetup {
@@ -24,7 +24,7 @@ export interface AuthSetup {
   /**
    * Sets the listener for changes of the policy, the tokens or the namespaces, so that sessions can be reauthorized.
    */
-  watch(rejudge: () => void): void;
+  watch(reauthorize: () => void): void;
   /** Stops watching files. */
   close(): void;
 }
@@ -37,14 +37,14 @@ export interface AuthSetup {
  */
 export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
   const { clock, logger, metrics } = parts;
-  let rejudge = (): void => {};
+  let reauthorize = (): void => {};
   const { auth, jwt, serviceAccounts, insecure } = config;
   const audit = new Audit(logger, metrics, clock, auth.policyFile);
   const closing: (() => void)[] = [];
   const close = (): void => {
     for (const one of closing) one();
   };
-  const live = <T>(
+  const watchFile = <T>(
     path: string,
     what: string,
     read: (text: string) => T,
@@ -57,7 +57,7 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
       what,
       read,
       ...countingReloads(parts, (error) => {
-        audit.act(actor, 'reload', key, error);
+        audit.record(actor, 'reload', key, error);
         if (!error) changed();
       }),
     });
@@ -70,7 +70,7 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
     if (path === undefined) return () => [listed];
     const what = `auth.${list}File: the file ${path}`;
     const read = (text: string): Tokens => readTokens(text, role, what);
-    const file = live(path, what, read, `auth.${list}File`, () => rejudge());
+    const file = watchFile(path, what, read, `auth.${list}File`, () => reauthorize());
     return () => [listed, file.value];
   };
   const issuerOf = (options: IssuerOptions): JwtIssuer => {
@@ -95,7 +95,7 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
           issuer: serviceAccounts.issuer,
           jwks: serviceAccounts.jwks ?? 'https://kubernetes.default.svc/openid/v1/jwks',
           ...(serviceAccounts.jwks === undefined
-            ? { caFile: `${POD}/ca.crt`, tokenFile: `${POD}/token` }
+            ? { caFile: `${SERVICE_ACCOUNT_DIR}/ca.crt`, tokenFile: `${SERVICE_ACCOUNT_DIR}/token` }
             : { caFile: serviceAccounts.caFile }),
           nameClaim: 'sub',
           groupsClaim: 'groups',
@@ -105,33 +105,34 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
     }
     const known = [...tokens(), ...adminTokens()].some(({ size }) => size > 0);
     const open = !known && issuers.length === 0 && auth.certificates === 'none' && !insecure;
-    guardListen(config.grpc.host, 'grpc.host', open);
-    guardListen(config.http.host, 'http.host', open);
-    if (config.http.privatePort !== undefined) guardListen(config.http.privateHost, 'http.privateHost', open);
+    checkListenAddress(config.grpc.host, 'grpc.host', open);
+    checkListenAddress(config.http.host, 'http.host', open);
+    if (config.http.privatePort !== undefined)
+      checkListenAddress(config.http.privateHost, 'http.privateHost', open);
     const { policyFile: path } = auth;
     const policy =
       path === undefined
         ? undefined
-        : live(
+        : watchFile(
             path,
             `auth.policyFile: the file ${path}`,
             (text) => readPolicy(text, path),
             'auth.policyFile',
-            () => rejudge(),
+            () => reauthorize(),
           );
     const { namespacesFile } = auth;
-    const spaces =
+    const namespaceSettings =
       namespacesFile === undefined
         ? undefined
-        : live(
+        : watchFile(
             namespacesFile,
             `auth.namespacesFile: the file ${namespacesFile}`,
             (text) => readNamespaces(text, namespacesFile),
             'auth.namespacesFile',
-            () => rejudge(),
+            () => reauthorize(),
           );
-    const namespaces = (): Namespaces => spaces?.value ?? Namespaces.none;
-    const shown = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
+    const namespaces = (): Namespaces => namespaceSettings?.value ?? Namespaces.none;
+    const hasNamespaceClaims = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
     const authenticator = new Authenticator({
       tokens,
       adminTokens,
@@ -146,11 +147,11 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
         audit,
         policy: () => policy?.value,
         namespaces,
-        showNamespaces: () => shown || [...tokens(), ...adminTokens()].some(showNamespaces),
+        showNamespaces: () => hasNamespaceClaims || [...tokens(), ...adminTokens()].some(usesNamespaces),
       }),
       namespaces,
       watch: (listener) => {
-        rejudge = listener;
+        reauthorize = listener;
       },
       close,
     };

@@ -20,12 +20,12 @@ import { packageVersion, stopwatch, systemClock as clock, systemRandom as random
 import { openSpans } from './tracing.ts';
 
 /** How long transient errors are retried at startup, by error code and field, in milliseconds. */
-const PATIENCE_MS: Readonly<Record<string, number>> = {
+const RETRY_TIMEOUT_MS: Readonly<Record<string, number>> = {
   unavailable: 60_000,
   // NATS servers that have not found each other yet can't provide enough replicas.
   'precondition nats.replicas': 20_000,
 };
-const AGAIN_MS = 1000;
+const RETRY_INTERVAL_MS = 1000;
 
 /** The infrastructure of a broker: its id, log, cluster membership and trace exporter. */
 export interface Backend {
@@ -33,8 +33,8 @@ export interface Backend {
   readonly id: string;
   readonly version: string;
   readonly log: Log;
-  readonly meeting: ClusterHandle;
-  readonly nats: Connecting;
+  readonly clusterHandle: ClusterHandle;
+  readonly nats: SharedNatsState;
   /** `undefined` if nothing is traced. */
   readonly traces: TaskTraces | undefined;
   /** Leaves the cluster, and flushes the log. */
@@ -42,8 +42,8 @@ export interface Backend {
 }
 
 /** What all connections to NATS share. */
-interface Connecting {
-  readonly figures: NatsMetrics;
+interface SharedNatsState {
+  readonly metrics: NatsMetrics;
   /** `undefined` without NATS. */
   readonly credentials: NatsCredentials | undefined;
 }
@@ -53,10 +53,10 @@ interface Connecting {
  *
  * @param loadReport returns the load that the broker sends with its heartbeats
  */
-export async function openFoundation(
+export async function openBackend(
   config: Config,
   logger: Logger,
-  vitals: () => LoadReport,
+  loadReport: () => LoadReport,
 ): Promise<Backend> {
   await using open = new AsyncDisposableStack();
   const id = `${config.service.name ?? hostname()}-${random.token(3)}`;
@@ -65,31 +65,35 @@ export async function openFoundation(
   open.defer(() => spans?.close());
   const credentials = config.data.log === 'jetstream' ? new NatsCredentials(config.nats) : undefined;
   open.defer(() => credentials?.close());
-  const nats = { figures: new NatsMetrics(), credentials };
+  const nats = { metrics: new NatsMetrics(), credentials };
   const log = await withRetry('the log', () => openLog(config, logger, nats), logger);
   open.defer(() => log.close());
-  const joining = { id, version, level: FEATURE_LEVEL, vitals };
-  const meeting = await withRetry('the cluster', () => joinCluster(config, joining, logger, nats), logger);
-  open.defer(() => meeting.close());
+  const member = { id, version, level: FEATURE_LEVEL, loadReport };
+  const clusterHandle = await withRetry(
+    'the cluster',
+    () => joinCluster(config, member, logger, nats),
+    logger,
+  );
+  open.defer(() => clusterHandle.close());
   const { taskTypes } = config.metrics;
   const { taskBytes } = config.limits;
   const traces = spans && new TaskTraces({ spans, clock, broker: id, taskTypes, taskBytes });
   const closing = open.move();
-  return { id, version, log, meeting, nats, traces, close: () => closing.disposeAsync() };
+  return { id, version, log, clusterHandle, nats, traces, close: () => closing.disposeAsync() };
 }
 
 /** Retries transient errors, because NATS servers that start together with the broker need time to elect a leader. */
 async function withRetry<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
-  const passed = stopwatch();
+  const elapsed = stopwatch();
   for (;;) {
     try {
       return await open();
     } catch (error) {
       const { code, message, field } = toHubError(error);
-      const patience = PATIENCE_MS[`${code} ${field ?? ''}`] ?? PATIENCE_MS[code] ?? 0;
-      if (passed() > patience) throw error;
+      const timeoutMs = RETRY_TIMEOUT_MS[`${code} ${field ?? ''}`] ?? RETRY_TIMEOUT_MS[code] ?? 0;
+      if (elapsed() > timeoutMs) throw error;
       logger.warn({ error: message }, `${what} can't be opened yet; trying again`);
-      await sleep(clock, AGAIN_MS);
+      await sleep(clock, RETRY_INTERVAL_MS);
     }
   }
 }
@@ -97,7 +101,7 @@ async function withRetry<T>(what: string, open: () => Promise<T>, logger: Logger
 async function openLog(
   { data, nats, shards, service }: Config,
   logger: Logger,
-  connecting: Connecting,
+  shared: SharedNatsState,
 ): Promise<Log> {
   const generation = randomUUID();
   if (data.log === 'memory') return new MemoryLog({ clock, shards, generation });
@@ -110,7 +114,7 @@ async function openLog(
     }
     return await JetStreamLog.open({
       ...nats,
-      ...connecting,
+      ...shared,
       prefix: nats.streamPrefix,
       clock,
       logger,

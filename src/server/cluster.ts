@@ -15,7 +15,7 @@ import { systemClock as clock, systemRandom as random } from '../std/system.ts';
 /** The cluster of this broker, and its connections to others. A single broker has neither links nor peers. */
 export interface ClusterHandle {
   readonly cluster: Cluster;
-  readonly links?: (edge: LinkListener, owner: LinkListener) => Links;
+  readonly links?: (gateway: LinkListener, owner: LinkListener) => Links;
   readonly peers?: Peers;
   /** Leaves the cluster, and closes the connections. */
   close(): Promise<void>;
@@ -26,7 +26,7 @@ export interface MemberInfo {
   readonly id: string;
   readonly version: string;
   readonly level: number;
-  readonly vitals: () => LoadReport;
+  readonly loadReport: () => LoadReport;
 }
 
 /**
@@ -36,20 +36,20 @@ export interface MemberInfo {
  */
 export async function joinCluster(
   config: Config,
-  joining: MemberInfo,
+  info: MemberInfo,
   logger: Logger,
-  connecting: Pick<NatsAccess, 'figures' | 'credentials'>,
+  shared: Pick<NatsAccess, 'metrics' | 'credentials'>,
 ): Promise<ClusterHandle> {
-  const { id, version, level, vitals } = joining;
+  const { id, version, level, loadReport } = info;
   const member = { id, version, level, address: config.cluster.address ?? '' };
   if (config.data.log !== 'jetstream') {
     const alone = { ...member, joinedAt: clock.now(), draining: false, pool: config.cluster.pool };
     const cluster = new LocalCluster(alone, clock);
-    return { cluster, close: () => left(cluster) };
+    return { cluster, close: () => leave(cluster) };
   }
   const { nats, shards } = config;
   const { pulseMs, deadAfterMs, pool, poolShards } = config.cluster;
-  const access = { ...nats, ...connecting, prefix: nats.streamPrefix, name: `agenthub ${id}`, clock, logger };
+  const access = { ...nats, ...shared, prefix: nats.streamPrefix, name: `agenthub ${id}`, clock, logger };
   const bus = await NatsBus.open(access);
   try {
     const store = await NatsStore.open({ ...access, pool });
@@ -59,7 +59,7 @@ export async function joinCluster(
       store,
       member,
       shards,
-      vitals,
+      loadReport,
       pool,
       poolShards,
       pulseMs,
@@ -67,10 +67,10 @@ export async function joinCluster(
     });
     return {
       cluster,
-      links: (edge, owner) => new Links(parts, { edge, owner }),
+      links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
       close: async () => {
-        await left(cluster);
+        await leave(cluster);
         await store.close();
         await bus.close();
       },
@@ -81,6 +81,6 @@ export async function joinCluster(
   }
 }
 
-function left(cluster: Cluster): Promise<void> {
+function leave(cluster: Cluster): Promise<void> {
   return new Promise((resolve) => cluster.stop(resolve));
 }

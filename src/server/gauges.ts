@@ -1,5 +1,5 @@
 import type { Broker } from '../broker/broker.ts';
-import type { Fill } from '../log/log.ts';
+import type { StoreUsage } from '../log/log.ts';
 import type { NatsMetrics } from '../nats/metrics.ts';
 import type { GaugeName, GaugeSource, Readings } from '../obs/exposition.ts';
 import { OTHER } from '../obs/instruments.ts';
@@ -14,9 +14,9 @@ export interface GaugeSources {
   readonly broker: Broker;
   readonly status: BrokerStatus;
   readonly clock: Clock;
-  readonly tenants: NamespaceQuotas;
+  readonly quotas: NamespaceQuotas;
   /** How many namespaces get their own series; the rest share `other`. */
-  readonly mostNamespaces: number;
+  readonly maxNamespaces: number;
   readonly connections: () => number;
   readonly memoryHighWaterBytes: number;
   readonly nats: NatsMetrics;
@@ -25,27 +25,27 @@ export interface GaugeSources {
 }
 
 /** How long expensive totals are cached, in milliseconds, so that a scrape computes them only once. */
-const TOGETHER_MS = 100;
+const CACHE_MS = 100;
 
 /** The source of each gauge. */
 export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeSource>> {
   const { broker, status, clock, connections, memoryHighWaterBytes, nats, certificateRemaining } = sources;
-  const { tenants, mostNamespaces } = sources;
+  const { quotas, maxNamespaces } = sources;
   const { log, cluster, sessions } = broker;
-  const tasks = together(clock, () => status.tasks());
+  const tasks = cached(clock, () => status.tasks());
   const ofTasks =
     (what: keyof MailboxTotals): GaugeSource =>
     async () =>
       (await tasks())[what];
-  const attachments = together(clock, () => attached(broker.owners, clock));
+  const attachments = cached(clock, () => attached(broker.owners, clock));
   const ofShards = (read: (shard: number) => number): number[] =>
     broker.owners.map(({ shard }) => read(shard));
   const replication = (): { available: boolean; behind: number; lag: number }[] =>
     broker.owners.flatMap(({ shard }) => log.replication?.(shard) ?? []);
   const ofNamespaces = (what: 'agents' | 'queued' | 'queuedBytes'): Readings => {
-    const figures = tenants.figures();
-    const shown = figures.slice(0, mostNamespaces).map(([name, amount]) => [name, amount[what]] as const);
-    const rest = figures.slice(mostNamespaces);
+    const usages = quotas.usageByNamespace();
+    const shown = usages.slice(0, maxNamespaces).map(([name, amount]) => [name, amount[what]] as const);
+    const rest = usages.slice(maxNamespaces);
     return rest.length === 0 ? shown : [...shown, [OTHER, sum(rest.map(([, amount]) => amount[what]))]];
   };
   return {
@@ -77,7 +77,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     connectedSessions: () => sessions.connected,
     connections,
     shardsOwned: () => broker.owners.length,
-    shardsComing: () => broker.shards.coming,
+    shardsComing: () => broker.shards.pendingCount,
     shardsUnowned: () => unowned(broker),
     shardsTotal: () => broker.shards.count,
     shardQueued: () => broker.owners.map(({ shard, state }) => [String(shard), state.tasks.count] as const),
@@ -85,8 +85,8 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     members: () => cluster.members().length,
     links: () => broker.openLinks,
     logBytes: () => sum(ofShards((shard) => log.extent(shard).bytes)),
-    logRoom: () => log.room(),
-    logFill: () => Math.max(0, ...ofShards((shard) => fillOf(log.fill(shard)))),
+    logRoom: () => log.freeBytes(),
+    logFill: () => Math.max(0, ...ofShards((shard) => fillOf(log.usage(shard)))),
     logLag: () => sum(ofShards((shard) => log.lag?.(shard) ?? 0)),
     memoryNeeded: () => broker.memory.needed,
     memoryLimit: () => memoryHighWaterBytes,
@@ -105,7 +105,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
 }
 
 /** The fill level of a log; 0 if it has no limit. */
-function fillOf({ taken, limit }: Fill): number {
+function fillOf({ taken, limit }: StoreUsage): number {
   return taken / Math.max(1, limit);
 }
 
@@ -121,12 +121,12 @@ function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 
-/** Caches the result of `count` for {@link TOGETHER_MS}. */
-function together<T>(clock: Clock, count: () => T): () => T {
+/** Caches the result of `count` for {@link CACHE_MS}. */
+function cached<T>(clock: Clock, count: () => T): () => T {
   let last: { readonly at: number; readonly counted: T } | undefined;
   return () => {
     const now = clock.now();
-    if (last === undefined || Math.abs(now - last.at) >= TOGETHER_MS) last = { at: now, counted: count() };
+    if (last === undefined || Math.abs(now - last.at) >= CACHE_MS) last = { at: now, counted: count() };
     return last.counted;
   };
 }

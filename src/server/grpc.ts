@@ -6,7 +6,7 @@ import { brokerService } from '../frontend/native/broker-service.ts';
 import { grpcHealth } from '../frontend/ops/grpc-health.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger } from '../std/logger.ts';
-import { connectionsWithin, systemClock as clock } from '../std/system.ts';
+import { capConnections, systemClock as clock } from '../std/system.ts';
 import { reflection } from '../transport/grpc/reflection.ts';
 import type { Service } from '../transport/grpc/server.ts';
 import { GrpcServer } from '../transport/grpc/server.ts';
@@ -35,7 +35,7 @@ export function createGrpc(
     limit: (key: string) => metrics.limits.of(key).add(),
     broken: (reason: string) => metrics.connectionsBroken.of(reason).add(),
   };
-  const maxConnections = connectionsWithin(1 / 2, config.grpc.maxConnections);
+  const maxConnections = capConnections(1 / 2, config.grpc.maxConnections);
   const options = { ...config.grpc, maxConnections, ownPort, tls };
   return new GrpcServer(servicesOf(api), { clock, logger, counts }, options);
 }

@@ -8,11 +8,11 @@ import type { TlsSource } from '../transport/tls/reloader.ts';
 import { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
-import { connectionsWithin, systemClock, systemRandom } from '../std/system.ts';
+import { capConnections, systemClock, systemRandom } from '../std/system.ts';
 
 /** The dependencies of the HTTP ports. */
 export interface HttpPortsParts {
-  readonly subject: OpsTarget;
+  readonly opsTarget: OpsTarget;
   readonly logger: Logger;
   readonly access: AccessControl;
   readonly tls: TlsSource | undefined;
@@ -35,9 +35,9 @@ export interface HttpPorts {
  * @throws HubError `conflict` if an address is not available.
  */
 export async function openHttp(config: Config, given: HttpPortsParts): Promise<HttpPorts> {
-  const { subject, logger, access, tls, threshold } = given;
+  const { opsTarget, logger, access, tls, threshold } = given;
   const ops = new OpsApi({
-    target: subject,
+    target: opsTarget,
     access,
     logger,
     threshold,
@@ -49,13 +49,13 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
   const options = {
     ...config.http,
     tls,
-    maxConnections: connectionsWithin(1 / 8, config.http.maxConnections),
+    maxConnections: capConnections(1 / 8, config.http.maxConnections),
   };
   const http = new HttpServer(
     { ...parts, routes: privatePort === undefined ? routes : healthRoutes(ops) },
     options,
   );
-  const inside =
+  const privateServer =
     privatePort === undefined
       ? undefined
       : new HttpServer(
@@ -68,7 +68,7 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
           },
         );
   const httpPort = await http.listen();
-  const privateHttpPort = await inside?.listen().catch(async (error: unknown) => {
+  const privateHttpPort = await privateServer?.listen().catch(async (error: unknown) => {
     await http.close();
     throw error;
   });
@@ -76,7 +76,7 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
     ports: { httpPort, ...(privateHttpPort === undefined ? {} : { privateHttpPort }) },
     close: async () => {
       await http.close();
-      await inside?.close();
+      await privateServer?.close();
     },
   };
 }

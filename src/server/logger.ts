@@ -13,7 +13,7 @@ const LEVELS: Readonly<Record<string, readonly [color: 'dim' | 'green' | 'yellow
 };
 
 /** Fields that the pretty format omits, because they are constant or shown elsewhere in the line. */
-const COMMON = new Set(['level', 'time', 'msg', 'service', 'environment']);
+const OMITTED_FIELDS = new Set(['level', 'time', 'msg', 'service', 'environment']);
 
 /**
  * Creates the configured logger, which writes one line per event, as JSON or in the pretty format. `threshold` can
@@ -35,11 +35,11 @@ export function createLogger(
   const colors = colorsOf(screen);
   const write = (line: string): void =>
     void screen.write(pretty ? prettyLine(line, colors) : printableJson(line));
-  return above(threshold, pino(options, { write }));
+  return withThreshold(threshold, pino(options, { write }));
 }
 
 /** Wraps a logger so that it follows the current threshold. */
-function above(threshold: LogThreshold, logger: Logger): Logger {
+function withThreshold(threshold: LogThreshold, logger: Logger): Logger {
   const at =
     (level: LogLevel) =>
     (fields: LogFields, message: string): void => {
@@ -50,26 +50,26 @@ function above(threshold: LogThreshold, logger: Logger): Logger {
     info: at('info'),
     warn: at('warn'),
     error: at('error'),
-    child: (fields) => above(threshold, logger.child(fields)),
+    child: (fields) => withThreshold(threshold, logger.child(fields)),
   };
 }
 
 function prettyLine(line: string, colors: Colors): string {
   const event = JSON.parse(line) as Record<string, unknown>;
   const time = String(event['time']).slice(11, 23);
-  const fields = Object.entries(event).filter(([name]) => !COMMON.has(name));
-  const shown = fields.map(([name, value]) => colors.dim(`${lineOf(name)}=${text(value)}`));
+  const fields = Object.entries(event).filter(([name]) => !OMITTED_FIELDS.has(name));
+  const shown = fields.map(([name, value]) => colors.dim(`${singleLine(name)}=${text(value)}`));
   const [color, level] = LEVELS[String(event['level'])] ?? ['red', 'fatal'];
-  return `${[colors.dim(time), colors[color](level), lineOf(String(event['msg'])), ...shown].join(' ')}\n`;
+  return `${[colors.dim(time), colors[color](level), singleLine(String(event['msg'])), ...shown].join(' ')}\n`;
 }
 
 function text(value: unknown): string {
-  if (typeof value === 'string') return lineOf(value);
+  if (typeof value === 'string') return singleLine(value);
   const message = typeof value === 'object' && value !== null && 'message' in value ? value.message : value;
-  return lineOf(typeof message === 'string' ? message : JSON.stringify(message));
+  return singleLine(typeof message === 'string' ? message : JSON.stringify(message));
 }
 
 /** Prevents log injection: text from clients must not look like another log line. */
-function lineOf(said: string): string {
-  return printable(said).replaceAll('\n', ' ');
+function singleLine(value: string): string {
+  return printable(value).replaceAll('\n', ' ');
 }

@@ -8,13 +8,13 @@ import { changePlacement, placementOf } from '../api/admin/placement.ts';
 import type { GrpcServer } from '../transport/grpc/server.ts';
 import { BrokerStatus } from '../api/admin/status.ts';
 import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
-import type { LiveThrottles } from './throttles.ts';
+import type { WatchedThrottles } from './throttles.ts';
 import { openThrottles } from './throttles.ts';
 import type { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { AuthSetup } from './auth.ts';
 import { createAuth } from './auth.ts';
 import type { Backend } from './backend.ts';
-import { openFoundation } from './backend.ts';
+import { openBackend } from './backend.ts';
 import { gauges } from './gauges.ts';
 import { createGrpc } from './grpc.ts';
 import { openHttp, watchCertificates } from './http.ts';
@@ -33,9 +33,9 @@ import type { PodOptions } from '../api/admin/drain.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
 
 /** The group commit window of busy owners, in milliseconds. */
-const TICK_MS = 2;
+const GROUP_COMMIT_MS = 2;
 /** The maximum interval of heartbeat checks and latency samples, in milliseconds. */
-const ROUND_MS = 3000;
+const HOUSEKEEPING_MS = 3000;
 /** How often a stopping broker checks whether its leases are settled, in milliseconds. */
 const STOP_CHECK_MS = 20;
 /**
@@ -66,9 +66,9 @@ export interface RunningServer {
 /** A broker without HTTP ports. */
 export interface BrokerProcess extends Omit<RunningServer, 'httpPort' | 'privateHttpPort'> {
   /** What the HTTP ports report on and control. */
-  readonly subject: OpsTarget;
+  readonly opsTarget: OpsTarget;
   /** Authentication and authorization. */
-  readonly entrance: AuthSetup;
+  readonly auth: AuthSetup;
   readonly tls: CertificateReloader | undefined;
 }
 
@@ -85,8 +85,8 @@ export async function startServer(
   threshold: LogThreshold = { level: config.log.level },
 ): Promise<RunningServer> {
   const process = await startBroker(config, logger);
-  const { subject, entrance, tls, broker, grpcPort, failed } = process;
-  const http = await openHttp(config, { subject, logger, access: entrance.access, tls, threshold }).catch(
+  const { opsTarget, auth, tls, broker, grpcPort, failed } = process;
+  const http = await openHttp(config, { opsTarget, logger, access: auth.access, tls, threshold }).catch(
     async (error: unknown) => {
       await process.stop();
       throw error;
@@ -105,38 +105,43 @@ export async function startServer(
 
 /** Starts a broker and its gRPC port. */
 export async function startBroker(
-  wanted: Config,
+  configured: Config,
   logger: Logger,
-  sharing: SharedPortOptions = {},
+  sharedPort: SharedPortOptions = {},
 ): Promise<BrokerProcess> {
   setV8Flags();
-  const config = fitted(wanted);
+  const config = withTaskLimit(configured);
   // Resources are closed in reverse order: at once if the start fails, otherwise on stop.
   await using open = new AsyncDisposableStack();
   open.defer(logInternalErrors(clock, logger));
-  const { taskTypes, namespaces: mostNamespaces } = config.metrics;
-  const metrics = new Metrics({ clock, taskTypes, namespaces: mostNamespaces });
+  const { taskTypes, namespaces: maxNamespaces } = config.metrics;
+  const metrics = new Metrics({ clock, taskTypes, namespaces: maxNamespaces });
   const throttles = openThrottles(config.delivery, { clock, logger, metrics });
   open.defer(() => throttles.close());
-  const entrance = createAuth(config, { clock, logger, metrics });
-  open.defer(() => entrance.close());
+  const auth = createAuth(config, { clock, logger, metrics });
+  open.defer(() => auth.close());
   const tls = watchCertificates(config, logger, metrics);
   open.defer(() => tls?.stop());
   const probe = new NodeProcess(clock);
   open.defer(() => probe.close());
-  const foundation = await openFoundation(config, logger, () => ({
-    ...broker.occupancy.vitals(),
+  const backend = await openBackend(config, logger, () => ({
+    ...broker.capacity.loadReport(),
     ...status.load(),
-    ...tenants.vitals(),
+    ...namespaceQuotas.loadReport(),
   }));
-  open.defer(() => foundation.close());
+  open.defer(() => backend.close());
 
   const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
-  const broker = createBroker(config, { foundation, metrics, throttles, entrance, probe, logger, fail });
+  const broker = createBroker(config, { backend, metrics, throttles, auth, probe, logger, fail });
   open.defer(() => broker.stop());
-  const { access, namespaces } = entrance;
-  const tenants = new NamespaceQuotas({ broker, clock, namespaces, expected: () => access.multiTenant });
-  const { version, nats } = foundation;
+  const { access, namespaces } = auth;
+  const namespaceQuotas = new NamespaceQuotas({
+    broker,
+    clock,
+    namespaces,
+    expected: () => access.multiTenant,
+  });
+  const { version, nats } = backend;
   const status = new BrokerStatus({
     broker,
     process: probe,
@@ -160,24 +165,24 @@ export async function startBroker(
     clock,
     random,
     logger,
-    namespaceQuotas: tenants,
+    namespaceQuotas,
     limits: config.limits,
     settings: sessionSettings(config, version),
     logKind: config.data.log,
-    pod: sharing,
+    pod: sharedPort,
   });
-  const grpc = createGrpc(config, { api, metrics, logger, tls, ownPort: sharing.ownPort });
+  const grpc = createGrpc(config, { api, metrics, logger, tls, ownPort: sharedPort.ownPort });
 
   // Start after the API has registered its RPCs, because other brokers may call them at once.
   await new Promise<void>((resolve, reject) => {
     void failed.then(reject);
     broker.start(resolve);
   });
-  const rounds = startHousekeeping(config, broker, latencies);
+  const stopHousekeeping = startHousekeeping(config, broker, latencies);
   tls?.start();
   nats.credentials?.watch(clock, logger);
   // The broker has joined its cluster, and must leave it even if listening fails, or others would wait for its shards.
-  open.defer(() => shutDown(broker, grpc, rounds, config.stop.deadlineMs));
+  open.defer(() => shutDown(broker, grpc, stopHousekeeping, config.stop.deadlineMs));
   const grpcPort = await grpc.listen();
 
   const exposition = new Exposition(metrics, probe);
@@ -186,11 +191,11 @@ export async function startBroker(
       broker,
       status,
       clock,
-      tenants,
-      mostNamespaces,
+      quotas: namespaceQuotas,
+      maxNamespaces,
       connections: () => grpc.connections,
       memoryHighWaterBytes: config.limits.memoryHighWaterBytes,
-      nats: nats.figures,
+      nats: nats.metrics,
       certificateRemaining: () => tls?.remainingSeconds ?? [],
     }),
   );
@@ -199,8 +204,8 @@ export async function startBroker(
     grpcPort,
     broker,
     failed,
-    subject: subjectOf(broker, status, exposition),
-    entrance,
+    opsTarget: opsTargetOf(broker, status, exposition),
+    auth,
     tls,
     stop: () => closing.disposeAsync(),
   };
@@ -210,7 +215,7 @@ export async function startBroker(
  * Limits tasks to a size that an empty log always accepts. The log would refuse a larger task as if it were full, and
  * clients would retry forever. The limit is a quarter of the log, because the newest records can't be freed yet.
  */
-function fitted(config: Config): Config {
+function withTaskLimit(config: Config): Config {
   const { data, nats, limits } = config;
   const logBytes = { memory: 0, file: data.maxBytes, jetstream: nats.maxBytesPerShard }[data.log] || Infinity;
   const taskBytes = Math.min(limits.taskBytes, Math.floor(logBytes / 4));
@@ -234,47 +239,47 @@ function sessionSettings({ session, limits, grpc }: Config, version: string): Se
 
 /** The dependencies of {@link createBroker}. */
 interface BrokerParts {
-  readonly foundation: Backend;
+  readonly backend: Backend;
   readonly metrics: Metrics;
-  readonly throttles: LiveThrottles;
-  readonly entrance: AuthSetup;
+  readonly throttles: WatchedThrottles;
+  readonly auth: AuthSetup;
   readonly probe: NodeProcess;
   readonly logger: Logger;
   readonly fail: (error: HubError) => void;
 }
 
 function createBroker(config: Config, parts: BrokerParts): Broker {
-  const { foundation, metrics, throttles, entrance, probe, logger, fail } = parts;
-  const { log, meeting, traces } = foundation;
+  const { backend, metrics, throttles, auth, probe, logger, fail } = parts;
+  const { log, clusterHandle, traces } = backend;
   const broker = new Broker({
-    cluster: meeting.cluster,
-    links: meeting.links,
-    peers: meeting.peers,
+    cluster: clusterHandle.cluster,
+    links: clusterHandle.links,
+    peers: clusterHandle.peers,
     log,
     clock,
     random,
     logger,
     metrics,
     memory: () => probe.memoryInUse(),
-    collect: () => probe.collect(),
+    collect: () => probe.collectGarbage(),
     limits: config.limits,
     delivery: config.delivery,
     throttles: throttles.current,
     retention: config.retention,
     graceMs: config.session.graceMs,
     traces,
-    tickMs: TICK_MS,
-    weightOf: (namespace) => entrance.namespaces().termsOf(namespace).weight,
+    tickMs: GROUP_COMMIT_MS,
+    weightOf: (namespace) => auth.namespaces().settingsOf(namespace).weight,
     failed: fail,
   });
   throttles.watch(() => broker.redispatch());
-  entrance.watch(() => {
+  auth.watch(() => {
     for (const session of broker.sessions.values()) session.reauthorize();
   });
   return broker;
 }
 
-function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): OpsTarget {
+function opsTargetOf(broker: Broker, status: BrokerStatus, metrics: Exposition): OpsTarget {
   return {
     health: () => status.health(),
     metrics,
@@ -296,18 +301,18 @@ function startHousekeeping(
   broker: Broker,
   latencies: RecentLatencies,
 ): () => void {
-  const helm = new SessionBalancer({ broker, clock, random, mode: cluster.sessions });
+  const balancer = new SessionBalancer({ broker, clock, random, mode: cluster.sessions });
   let next: Timer;
-  const round = (): void => {
-    latencies.note();
-    next = clock.after(Math.min(ROUND_MS, heartbeatMs), () => {
+  const run = (): void => {
+    latencies.snapshot();
+    next = clock.after(Math.min(HOUSEKEEPING_MS, heartbeatMs), () => {
       const now = clock.now();
       for (const session of broker.sessions.values()) session.checkAlive(now);
-      helm.look();
-      round();
+      balancer.rebalance();
+      run();
     });
   };
-  round();
+  run();
   return () => next.cancel();
 }
 
@@ -318,23 +323,23 @@ function startHousekeeping(
 async function shutDown(
   broker: Broker,
   grpc: GrpcServer,
-  endRounds: () => void,
+  stopHousekeeping: () => void,
   deadlineMs: number,
 ): Promise<void> {
-  const passed = stopwatch();
-  const left = (): number => deadlineMs - passed();
+  const elapsed = stopwatch();
+  const left = (): number => deadlineMs - elapsed();
   broker.evacuate('the broker is stopping', deadlineMs);
   let leases = broker.leases();
-  let settledAt = passed();
+  let settledAt = elapsed();
   const working = (): boolean => {
     const before = leases;
     leases = broker.leases();
-    if (leases < before) settledAt = passed();
-    return leases > 0 && broker.sessions.connected > 0 && passed() - settledAt < SETTLING_MS;
+    if (leases < before) settledAt = elapsed();
+    return leases > 0 && broker.sessions.connected > 0 && elapsed() - settledAt < SETTLING_MS;
   };
   while ((broker.shardsToHandOver > 0 || working() || !broker.settled) && left() > 0)
     await sleep(clock, STOP_CHECK_MS);
-  endRounds();
+  stopHousekeeping();
   // Sessions keep their other leases, and resume at another broker, or at this one when it is back.
   for (const session of broker.sessions.values()) session.close();
   await grpc.close(Math.max(100, Math.min(1000, left())));

@@ -15,7 +15,7 @@ export interface ThrottleSources {
 }
 
 /** The throttles that are in force. */
-export interface LiveThrottles {
+export interface WatchedThrottles {
   /** Returns a new object after each change. */
   readonly current: () => Throttles;
   /** Calls `changed` after each change. */
@@ -32,7 +32,7 @@ export interface LiveThrottles {
 export function openThrottles(
   { throttles, throttlesFile: path }: ThrottleSources,
   parts: ReloadParts,
-): LiveThrottles {
+): WatchedThrottles {
   if (path === undefined) {
     const all = new Throttles(throttles);
     return { current: () => all, watch: () => {}, close: () => {} };

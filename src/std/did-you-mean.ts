@@ -3,17 +3,17 @@
  * letters may differ; case and separators are ignored.
  */
 export function closest(word: string, candidates: Iterable<string>): string | undefined {
-  const wanted = plain(word);
+  const wanted = normalize(word);
   let best: string | undefined;
-  let least = Math.max(1, Math.floor(wanted.length / 3)) + 1;
+  let minDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of candidates) {
-    const steps = distance(wanted, plain(candidate), least);
-    if (steps < least) [best, least] = [candidate, steps];
+    const steps = distance(wanted, normalize(candidate), minDistance);
+    if (steps < minDistance) [best, minDistance] = [candidate, steps];
   }
   return best;
 }
 
-function plain(word: string): string {
+function normalize(word: string): string {
   return word
     .slice(0, 100)
     .toLowerCase()

@@ -84,7 +84,7 @@ export function messageOf(error: unknown): string {
 }
 
 /** Truncates an error message from a worker to 4096 characters. */
-export function clipped(error: string): string {
+export function truncateMessage(error: string): string {
   return error.length > 4096 ? `${error.slice(0, 4096)}…` : error;
 }
 

@@ -3,9 +3,9 @@ import type { Clock } from './clock.ts';
 /** The credit that a flow of weight 1 gets per round, in bytes. */
 const QUANTUM = 64 * 1024;
 /** The work per event-loop iteration, in bytes. After that, new input is read. */
-const TURN = 1024 * 1024;
+const BYTES_PER_TICK = 1024 * 1024;
 /** The fixed cost of each action, in bytes. */
-const LEAST = 256;
+const ACTION_OVERHEAD = 256;
 /** How often to check whether there still is congestion, in milliseconds. */
 const CHECK_MS = 5;
 
@@ -17,11 +17,11 @@ export interface Flow {
 
 interface Waiting {
   readonly cost: number;
-  readonly act: () => void;
+  readonly action: () => void;
 }
 
-interface Line {
-  readonly party: Flow;
+interface FlowQueue {
+  readonly flow: Flow;
   readonly waiting: Waiting[];
   /** How many of `waiting` have run. */
   done: number;
@@ -32,10 +32,10 @@ interface Line {
 }
 
 /** Options of {@link FairQueue}. */
-export interface FairShareOptions {
+export interface FairQueueOptions {
   readonly clock: Clock;
   /** Whether there are several flows at all. If not, actions run immediately. */
-  readonly divided: () => boolean;
+  readonly multiTenant: () => boolean;
   /** Whether queued actions must wait. */
   readonly congested: () => boolean;
 }
@@ -49,81 +49,81 @@ export interface FairShareOptions {
  * in bytes.
  */
 export class FairQueue {
-  private readonly options: FairShareOptions;
-  private readonly lines = new Map<Flow, Line>();
+  private readonly options: FairQueueOptions;
+  private readonly queues = new Map<Flow, FlowQueue>();
   /** The non-empty queues, in round-robin order. */
-  private round: Line[] = [];
+  private round: FlowQueue[] = [];
   private scheduled = false;
   /** The remaining budget of this event-loop iteration, in bytes. */
   private left = 0;
 
-  constructor(options: FairShareOptions) {
+  constructor(options: FairQueueOptions) {
     this.options = options;
   }
 
   /** Calls `action` immediately if {@link isFree}, otherwise when its flow is served. `action` must not throw. */
-  run(party: Flow, bytes: number, act: () => void): void {
-    if (this.isFree) return act();
-    let line = this.lines.get(party);
-    if (!line) {
-      line = { party, waiting: [], done: 0, credit: 0, served: false };
-      this.lines.set(party, line);
-      this.round.push(line);
+  run(flow: Flow, bytes: number, action: () => void): void {
+    if (this.isFree) return action();
+    let queue = this.queues.get(flow);
+    if (!queue) {
+      queue = { flow, waiting: [], done: 0, credit: 0, served: false };
+      this.queues.set(flow, queue);
+      this.round.push(queue);
     }
-    line.waiting.push({ cost: bytes + LEAST, act });
+    queue.waiting.push({ cost: bytes + ACTION_OVERHEAD, action });
     this.schedule();
   }
 
   /** Call this from a queued action that costs this many bytes more than was passed to {@link run}. */
   charge(bytes: number): void {
-    const line = this.round[0];
-    if (line) line.credit -= bytes;
+    const queue = this.round[0];
+    if (queue) queue.credit -= bytes;
     this.left -= bytes;
   }
 
   /** Whether actions run immediately. */
   get isFree(): boolean {
-    return this.round.length === 0 && !this.options.divided();
+    return this.round.length === 0 && !this.options.multiTenant();
   }
 
   private schedule(): void {
     if (this.scheduled || this.round.length === 0) return;
     this.scheduled = true;
     const { clock, congested } = this.options;
-    const turn = (): void => {
+    const runTick = (): void => {
       this.scheduled = false;
-      this.turn();
+      this.runTick();
       this.schedule();
     };
-    if (congested()) clock.after(CHECK_MS, turn);
-    else clock.soon(turn);
+    if (congested()) clock.after(CHECK_MS, runTick);
+    else clock.soon(runTick);
   }
 
-  private turn(): void {
+  private runTick(): void {
     const { congested } = this.options;
-    this.left = TURN;
+    this.left = BYTES_PER_TICK;
     while (this.left > 0 && this.round.length > 0) {
-      const line = this.round[0]!;
-      if (!line.served) line.credit += QUANTUM * line.party.weight;
-      line.served = true;
+      const queue = this.round[0]!;
+      if (!queue.served) queue.credit += QUANTUM * queue.flow.weight;
+      queue.served = true;
       for (;;) {
-        const next = line.waiting[line.done];
-        if (!next || next.cost > line.credit) break;
+        const next = queue.waiting[queue.done];
+        if (!next || next.cost > queue.credit) break;
         if (this.left <= 0 || congested()) return;
-        line.done++;
-        line.credit -= next.cost;
+        queue.done++;
+        queue.credit -= next.cost;
         this.left -= next.cost;
-        next.act();
+        next.action();
       }
-      line.served = false;
+      queue.served = false;
       this.round.shift();
-      if (line.done < line.waiting.length) {
-        this.round.push(line);
-        if (line.done > line.waiting.length / 2) {
-          line.waiting.splice(0, line.done);
-          line.done = 0;
+      if (queue.done < queue.waiting.length) {
+        this.round.push(queue);
+        if (queue.done > queue.waiting.length / 2) {
+          queue.waiting.splice(0, queue.done);
+          queue.done = 0;
         }
-      } else this.lines.delete(line.party);
+      } else this.queues.delete(queue.flow);
     }
   }
 }

@@ -65,20 +65,20 @@ export class Glob {
 
   private run(text: string, start: number): boolean {
     const { stays, steps, anyStep } = this;
-    const readings = new Uint32Array(stays.length);
-    readings[0] = 1;
+    const states = new Uint32Array(stays.length);
+    states[0] = 1;
     for (let at = start; at < text.length; at++) {
       const code = text.codePointAt(at)!;
       if (code > 0xffff) at++;
       const step = steps.get(code) ?? anyStep;
       let carry = 0;
-      for (let word = 0; word < readings.length; word++) {
-        const bits = readings[word]!;
-        readings[word] = (((bits << 1) | carry) & step[word]!) | (bits & stays[word]!);
+      for (let word = 0; word < states.length; word++) {
+        const bits = states[word]!;
+        states[word] = (((bits << 1) | carry) & step[word]!) | (bits & stays[word]!);
         carry = bits >>> 31;
       }
     }
-    return ((readings[this.length >>> 5]! >>> (this.length & 31)) & 1) === 1;
+    return ((states[this.length >>> 5]! >>> (this.length & 31)) & 1) === 1;
   }
 }
 

@@ -19,8 +19,8 @@ export function newNatsSeed(): string {
 export function natsPublicKey(seed: string): string | undefined {
   const secret = secretOf(seed);
   if (secret === undefined) return undefined;
-  const open = createPublicKey(secret).export({ format: 'der', type: 'spki' });
-  return encode(USER, open.subarray(SPKI_LENGTH));
+  const spki = createPublicKey(secret).export({ format: 'der', type: 'spki' });
+  return encode(USER, spki.subarray(SPKI_LENGTH));
 }
 
 /** Signs the nonce with which NATS challenges a user. Returns '' if the seed is invalid. */
@@ -63,27 +63,27 @@ function crc16(bytes: Buffer): number {
 function base32(bytes: Buffer): string {
   let text = '';
   let bits = 0;
-  let held = 0;
+  let buffered = 0;
   for (const byte of bytes) {
-    held = ((held << 8) | byte) & 0xfff;
+    buffered = ((buffered << 8) | byte) & 0xfff;
     bits += 8;
-    for (; bits >= 5; bits -= 5) text += ALPHABET[(held >> (bits - 5)) & 31];
+    for (; bits >= 5; bits -= 5) text += ALPHABET[(buffered >> (bits - 5)) & 31];
   }
-  return bits === 0 ? text : text + ALPHABET[(held << (5 - bits)) & 31];
+  return bits === 0 ? text : text + ALPHABET[(buffered << (5 - bits)) & 31];
 }
 
 function fromBase32(text: string): Buffer | undefined {
   const bytes: number[] = [];
   let bits = 0;
-  let held = 0;
+  let buffered = 0;
   for (const letter of text) {
     const value = ALPHABET.indexOf(letter);
     if (value === -1) return undefined;
-    held = ((held << 5) | value) & 0xfff;
+    buffered = ((buffered << 5) | value) & 0xfff;
     bits += 5;
     if (bits < 8) continue;
     bits -= 8;
-    bytes.push((held >> bits) & 0xff);
+    bytes.push((buffered >> bits) & 0xff);
   }
   return bytes.length < 3 ? undefined : Buffer.from(bytes);
 }

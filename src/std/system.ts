@@ -35,11 +35,11 @@ export function packageVersion(): string {
 }
 
 /** Caps a connection limit at that fraction of the open-file limit, because running out of descriptors is fatal. */
-export function connectionsWithin(share: number, connections: number): number {
+export function capConnections(fraction: number, connections: number): number {
   // Only Linux reports the limit. Node.js has raised the soft limit to the hard one.
   const limits = existsSync(LIMITS) ? readFileSync(LIMITS, 'utf8') : '';
   const [, files = Infinity] = /^Max open files +(\d+)/m.exec(limits) ?? [];
-  return Math.min(connections, Math.floor(Number(files) * share));
+  return Math.min(connections, Math.floor(Number(files) * fraction));
 }
 
 function createSystemClock(): Clock {

@@ -8,13 +8,13 @@ type Calls<Interface> = { [Name in keyof Interface]: (input: never) => unknown }
 type Input<Call> = Call extends (input: infer I) => unknown ? I : never;
 type Output<Call> = Call extends (input: never) => infer O ? Awaited<O> : never;
 
-interface Question {
+interface CallRequest {
   readonly id: number;
   readonly name: string;
   readonly input: unknown;
 }
 
-interface Answer {
+interface CallResponse {
   readonly id: number;
   readonly output?: unknown;
   readonly error?: string;
@@ -27,7 +27,7 @@ export class Child<Interface extends Calls<Interface>> {
     number,
     { resolve: (output: never) => void; reject: (error: Error) => void }
   >();
-  private asked = 0;
+  private lastId = 0;
 
   /** @param script its path, relative to this folder. @param options for Node, such as `--cpu-prof`. */
   constructor(script: string, options: readonly string[] = []) {
@@ -36,7 +36,7 @@ export class Child<Interface extends Calls<Interface>> {
     // checks for that at every access to a typed array, which an installed broker is spared.
     const env = { NODE_COMPILE_CACHE: COMPILED, ...process.env };
     this.process = fork(path, { env, execArgv: [...options], serialization: 'advanced' });
-    this.process.on('message', ({ id, output, error }: Answer) => {
+    this.process.on('message', ({ id, output, error }: CallResponse) => {
       const call = this.waiting.get(id);
       this.waiting.delete(id);
       if (error === undefined) call?.resolve(output as never);
@@ -49,15 +49,15 @@ export class Child<Interface extends Calls<Interface>> {
     });
   }
 
-  /** Calls one of the functions that the script has passed to {@link answer}. */
-  ask<Name extends keyof Interface & string>(
+  /** Calls one of the functions that the script has passed to {@link serveCalls}. */
+  call<Name extends keyof Interface & string>(
     name: Name,
     input: Input<Interface[Name]>,
   ): Promise<Output<Interface[Name]>> {
-    const question: Question = { id: ++this.asked, name, input };
+    const request: CallRequest = { id: ++this.lastId, name, input };
     return new Promise((resolve, reject) => {
-      this.waiting.set(question.id, { resolve, reject });
-      this.process.send(question);
+      this.waiting.set(request.id, { resolve, reject });
+      this.process.send(request);
     });
   }
 
@@ -76,13 +76,13 @@ export class Child<Interface extends Calls<Interface>> {
 }
 
 /** Offers these functions to the parent process, and exits when the parent disconnects. */
-export function answer<Interface extends Calls<Interface>>(
+export function serveCalls<Interface extends Calls<Interface>>(
   calls: Interface,
   end: () => Promise<void> | void = () => {},
 ): void {
-  process.on('message', ({ id, name, input }: Question) => {
+  process.on('message', ({ id, name, input }: CallRequest) => {
     const run = async (): Promise<void> => {
-      let reply: Answer;
+      let reply: CallResponse;
       try {
         const call: (input: never) => unknown = calls[name as keyof Interface];
         reply = { id, output: await call(input as never) };

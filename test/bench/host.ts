@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
  * Starts measuring CPU steal. The returned function gives the share of CPU time that the hypervisor has withheld from this
  * machine since then, or zero if the system does not report it. Such pauses are part of every measured latency.
  */
-export function watchHost(): () => number {
+export function measureCpuSteal(): () => number {
   const before = processorTime();
   return () => {
     const after = processorTime();

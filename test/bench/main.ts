@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { draw } from '../../src/cli/bench/svg.ts';
-import { watchHost } from './host.ts';
+import { measureCpuSteal } from './host.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
@@ -23,7 +23,7 @@ import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
 import { workers } from './measure/workers.ts';
 import { safety } from './measure/safety.ts';
-import type { Circumstances, Report, Result } from './report.ts';
+import type { RunInfo, Report, Result } from './report.ts';
 import { page, resultTable } from './report.ts';
 import { Rig } from './rig.ts';
 
@@ -51,7 +51,7 @@ const MEASUREMENTS: Readonly<
 };
 
 /** Run by `make bench-compare` only, because it needs the servers that tools/compare/install.sh installs. */
-const APART = 'compare';
+const COMPARISON = 'compare';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** The folder of the published pages. */
@@ -77,7 +77,9 @@ await main();
 
 async function main(): Promise<void> {
   const names =
-    values.only === '' ? Object.keys(MEASUREMENTS).filter((name) => name !== APART) : values.only.split(',');
+    values.only === ''
+      ? Object.keys(MEASUREMENTS).filter((name) => name !== COMPARISON)
+      : values.only.split(',');
   const unknown = names.find((name) => !(name in MEASUREMENTS));
   if (unknown !== undefined) {
     console.error(`Unknown measurement ${unknown}. Usage: ${USAGE}`);
@@ -92,13 +94,13 @@ async function main(): Promise<void> {
     for (const [index, name] of names.entries()) {
       const { title, run } = MEASUREMENTS[name]!;
       const tell = progress(`${index + 1}/${names.length} ${name}`);
-      const withheld = watchHost();
+      const withheld = measureCpuSteal();
       try {
         const report = await run(new Rig({ ...values, profile: values.profile, folder, tell }));
         tell(undefined);
-        const circumstances = here(name, withheld());
-        console.log(page(title, report, circumstances, []));
-        if (out !== undefined) write(out, name, title, report, circumstances);
+        const info = runInfo(name, withheld());
+        console.log(page(title, report, info, []));
+        if (out !== undefined) write(out, name, title, report, info);
       } catch (error) {
         // One failure must not discard the rest of a long run.
         console.error(`The measurement ${name} failed:`, error);
@@ -124,13 +126,13 @@ function progress(prefix: string): (text: string | undefined) => void {
   };
 }
 
-function here(name: string, withheld: number): Circumstances {
+function runInfo(name: string, withheld: number): RunInfo {
   const processors = cpus();
   const version = (file: string): string =>
     (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version;
   return {
     date: new Date().toISOString().slice(0, 10),
-    command: `make ${name === APART ? 'bench-compare' : `bench ONLY=${name}`}${values.quick ? ' ARGS=--quick' : ''}`,
+    command: `make ${name === COMPARISON ? 'bench-compare' : `bench ONLY=${name}`}${values.quick ? ' ARGS=--quick' : ''}`,
     machine: `${processors.length} × ${processors[0]?.model ?? 'unknown'}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${type()} ${osRelease()}`,
     versions: `AgentHub ${checkoutVersion()}, Node ${process.version}, grpc-js ${version(join(ROOT, 'node_modules/@grpc/grpc-js/package.json'))}`,
     withheld,
@@ -145,15 +147,15 @@ function checkoutVersion(): string {
   return version === undefined ? `commit ${commit.slice(0, 8)}` : `release ${version}`;
 }
 
-function write(out: string, name: string, title: string, report: Report, circumstances: Circumstances): void {
+function write(out: string, name: string, title: string, report: Report, info: RunInfo): void {
   const charts = report.charts.map((chart, index) => {
     const file = `${name}${report.charts.length > 1 ? `-${index + 1}` : ''}.svg`;
     writeFileSync(join(out, file), draw(chart));
     return file;
   });
-  writeFileSync(join(out, `${name}.md`), page(title, report, circumstances, charts));
-  const kept = { name, title, ...circumstances, results: report.results, raw: report.raw };
-  writeFileSync(join(out, `${name}.json`), `${JSON.stringify(kept, undefined, 1)}\n`);
+  writeFileSync(join(out, `${name}.md`), page(title, report, info, charts));
+  const stored = { name, title, ...info, results: report.results, raw: report.raw };
+  writeFileSync(join(out, `${name}.json`), `${JSON.stringify(stored, undefined, 1)}\n`);
 }
 
 /** Writes the index from the JSON files in `out`, so that it includes the measurements of earlier runs. */
@@ -176,7 +178,7 @@ function writeIndex(out: string): void {
 }
 
 /** The fields of a measurement's JSON file that the index needs. */
-interface Stored extends Pick<Circumstances, 'date' | 'versions'> {
+interface Stored extends Pick<RunInfo, 'date' | 'versions'> {
   readonly name: string;
   readonly title: string;
   readonly results: readonly Result[];

@@ -26,7 +26,7 @@ export interface Report {
 }
 
 /** Where, when and with what it was measured. */
-export interface Circumstances {
+export interface RunInfo {
   readonly date: string;
   readonly command: string;
   readonly machine: string;
@@ -36,13 +36,8 @@ export interface Circumstances {
 }
 
 /** The page of a report. @param charts file names of its charts, in order. */
-export function page(
-  title: string,
-  report: Report,
-  circumstances: Circumstances,
-  charts: readonly string[],
-): string {
-  const { date, command, machine, versions, withheld } = circumstances;
+export function page(title: string, report: Report, info: RunInfo, charts: readonly string[]): string {
+  const { date, command, machine, versions, withheld } = info;
   const host = `CPU steal ${(withheld * 100).toFixed(1)} %`;
   return [
     `# ${title}`,

@@ -10,7 +10,7 @@ import type { LoadCalls } from './load/main.ts';
  * space avoids full collections of 10 to 30 ms, three times a second. The young generation is small and collected on the
  * main thread, because freeing thousands of buffers at once on the broker's core also takes 10 ms.
  */
-const ROOMY = [
+const LOAD_GENERATOR_OPTIONS = [
   '--initial-old-space-size=2000',
   '--min-semi-space-size=1',
   '--max-semi-space-size=1',
@@ -18,7 +18,7 @@ const ROOMY = [
 ];
 
 /** For busy processes other than the broker, which would otherwise run several full collections a second. */
-export const HEAP = '--initial-old-space-size=256';
+export const HEAP_OPTION = '--initial-old-space-size=256';
 
 /** Options of a {@link Rig}. */
 export interface RigOptions {
@@ -66,7 +66,7 @@ export class Rig {
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
     const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', ...profiling]);
     try {
-      const { grpc, http } = await child.ask('start', { 'data-dir': dir, ...flags });
+      const { grpc, http } = await child.call('start', { 'data-dir': dir, ...flags });
       return await use({ child, port: grpc, httpPort: http });
     } finally {
       await child.end();
@@ -90,7 +90,7 @@ export class Rig {
 
   /** Runs `use` with a bare grpc-js server. */
   async bare<T>(use: (child: Child<BareCalls>) => Promise<T>): Promise<T> {
-    const child = new Child<BareCalls>('bare/main.ts', [HEAP]);
+    const child = new Child<BareCalls>('bare/main.ts', [HEAP_OPTION]);
     try {
       return await use(child);
     } finally {
@@ -100,7 +100,7 @@ export class Rig {
 
   /** Runs `use` with a load generator process. */
   async load<T>(use: (child: Child<LoadCalls>) => Promise<T>): Promise<T> {
-    const child = new Child<LoadCalls>('load/main.ts', ROOMY);
+    const child = new Child<LoadCalls>('load/main.ts', LOAD_GENERATOR_OPTIONS);
     try {
       return await use(child);
     } finally {

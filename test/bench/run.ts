@@ -1,4 +1,4 @@
-import type { Done } from './load/meter.ts';
+import type { LoadResult } from './load/meter.ts';
 import type { Watched } from './watch.ts';
 import { watched } from './watch.ts';
 
@@ -10,7 +10,7 @@ export interface Run {
 }
 
 /** Runs a load, and measures the CPU time of the server and of the load generator. */
-export async function measured<D extends Done>(
+export async function measured<D extends LoadResult>(
   peer: Watched,
   load: () => Promise<D>,
 ): Promise<{ readonly run: Run; readonly done: D }> {

@@ -4,7 +4,7 @@ const EVERY_MS = 200;
 
 /** A process that can be asked for its usage. */
 export interface Watched {
-  ask(name: 'usage', options: { readonly collect: boolean }): Promise<Usage>;
+  call(name: 'usage', options: { readonly collect: boolean }): Promise<Usage>;
 }
 
 /** Returns the result of `run`, and a function for the CPU time that `peer` used in any span of that time. */
@@ -13,7 +13,7 @@ export async function watched<T>(
   run: () => Promise<T>,
 ): Promise<{ readonly output: T; readonly cpuUs: (from: number, to: number) => number }> {
   const { output, grown } = await sampled(
-    async () => ({ cpuUs: (await peer.ask('usage', { collect: false })).cpuUs }),
+    async () => ({ cpuUs: (await peer.call('usage', { collect: false })).cpuUs }),
     run,
   );
   return { output, cpuUs: (from, to) => grown(from, to).cpuUs };
@@ -21,13 +21,13 @@ export async function watched<T>(
 
 /** Returns the result of `run`, and a function for how much the counters of `look` grew in any span of that time. */
 export async function sampled<T, C extends Readonly<Record<string, number>>>(
-  look: () => Promise<C>,
+  readCounters: () => Promise<C>,
   run: () => Promise<T>,
 ): Promise<{ readonly output: T; readonly grown: (from: number, to: number) => C }> {
   const samples: { readonly at: number; readonly counters: C }[] = [];
   let running = true;
   const note = async (): Promise<void> => {
-    const counters = await look();
+    const counters = await readCounters();
     samples.push({ at: performance.timeOrigin + performance.now(), counters });
   };
   const watch = async (): Promise<void> => {

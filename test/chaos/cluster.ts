@@ -10,7 +10,7 @@ import { freePort, NatsServer } from '../support/nats-server.ts';
 import { SeededRandom } from '../support/random.ts';
 import { ServeProcess } from '../support/serve.ts';
 import { SOAK_MS, soak } from '../support/soak.ts';
-import { unwhole } from '../support/whole.ts';
+import { convergenceProblems } from '../support/whole.ts';
 
 const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';
@@ -73,7 +73,7 @@ export function testClusterFaults(faults: number): void {
       }
       expect(ledger.faults).toEqual([]);
 
-      await Promise.all(crews.map((crew) => crew.rest()));
+      await Promise.all(crews.map((crew) => crew.stopPublishing()));
       const deadline = Date.now() + 60_000;
       await until(() => ledger.missing().length === 0 || Date.now() > deadline);
       expect(ledger.missing()).toEqual([]);
@@ -82,7 +82,7 @@ export function testClusterFaults(faults: number): void {
       expect(ledger.acknowledged).toBeGreaterThan(faults * 20);
       await using hub = await connect({ address: brokers[0]!.grpc });
       let left: readonly string[];
-      do left = await unwhole(hub);
+      do left = await convergenceProblems(hub);
       while (left.length > 0 && Date.now() < deadline);
       expect(left).toEqual([]);
       const ended = await Promise.all(brokers.map((broker) => broker.end('SIGTERM')));

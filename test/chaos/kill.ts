@@ -59,7 +59,7 @@ export function testKills(kills: number): void {
       expect(ledger.faults).toEqual([]);
 
       await broker.ready();
-      await Promise.all(crews.map((crew) => crew.rest()));
+      await Promise.all(crews.map((crew) => crew.stopPublishing()));
       const deadline = Date.now() + 60_000;
       await until(() => ledger.missing().length === 0 || Date.now() > deadline);
       expect(ledger.missing()).toEqual([]);

@@ -50,7 +50,7 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
 /**
  * Waits until NATS has a stream per shard and the bucket, with one reader per shard, and one of the bucket per broker.
  */
-async function asItShould(): Promise<void> {
+async function waitForExpectedResources(): Promise<void> {
   await until(async () => {
     const streams = await streamsOf(jsm);
     return streams.length === SHARDS + 1 && consumerCount(streams) === SHARDS + BROKERS;
@@ -58,7 +58,7 @@ async function asItShould(): Promise<void> {
 }
 
 /** The bytes that NATS holds once writes have stopped. */
-async function atRest(): Promise<number> {
+async function bytesWhenIdle(): Promise<number> {
   let bytes = -1;
   let same = 0;
   await until(async () => {
@@ -76,7 +76,7 @@ test(`the number of streams and consumers stays constant while clients and broke
   const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
   const serving = (): boolean => cluster.served.reduce((sum, count) => sum + count) === SHARDS;
   await until(serving);
-  await asItShould();
+  await waitForExpectedResources();
 
   // Agents and sessions.
   for (let session = 0; session < 10; session++) {
@@ -91,7 +91,7 @@ test(`the number of streams and consumers stays constant while clients and broke
   expect((await Promise.all(answers)).map((answer) => answer.text())).toEqual(
     Array.from({ length: 100 }, (_, index) => `${index}`),
   );
-  await asItShould();
+  await waitForExpectedResources();
   await Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 })));
 
   // Tasks: far more than the streams may hold.
@@ -124,8 +124,8 @@ test(`the number of streams and consumers stays constant while clients and broke
     await broker.restart();
     await until(serving);
   }
-  await asItShould();
-  const resting = await atRest();
+  await waitForExpectedResources();
+  const resting = await bytesWhenIdle();
   expect(resting).toBeLessThan(BOUND);
   if (process.env['PASS_MIB'])
     console.log({ sent, mostMiB: most / MIB, restingMiB: resting / MIB, bytesPerTask: resting / sent });

@@ -15,10 +15,10 @@ import { SeededRandom } from '../support/random.ts';
 import { ServeProcess } from '../support/serve.ts';
 import { SOAK_MS, soak } from '../support/soak.ts';
 import { consumerCount, storedBytes, streamsOf } from '../support/streams.ts';
-import { unwhole } from '../support/whole.ts';
+import { convergenceProblems } from '../support/whole.ts';
 
 /** How many faults there are: make chaos CLUSTER_MOMENTS=1000, or DURATION=1h. */
-const MOMENTS = Number(process.env['CLUSTER_MOMENTS'] ?? 8);
+const FAULTS = Number(process.env['CLUSTER_MOMENTS'] ?? 8);
 const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';
 const BROKERS = 3;
@@ -71,7 +71,7 @@ async function restart(index: number, signal: NodeJS.Signals): Promise<void> {
 }
 
 /** Waits until every stream has a leader, and all replicas are up to date. */
-function inStep(jsm: JetStreamManager): Promise<void> {
+function waitForReplicas(jsm: JetStreamManager): Promise<void> {
   return until(async () => {
     const all = await streamsOf(jsm).catch(() => []);
     await pause(100);
@@ -88,7 +88,7 @@ function inStep(jsm: JetStreamManager): Promise<void> {
 }
 
 test(
-  `three brokers on three NATS servers lose nothing in ${MOMENTS} faults of any of them and of the network ` +
+  `three brokers on three NATS servers lose nothing in ${FAULTS} faults of any of them and of the network ` +
     `(SEED=${SEED})`,
   async () => {
     servers = await NatsServer.cluster(3);
@@ -101,7 +101,7 @@ test(
     );
     nats = await connectNats({ servers: servers.map(({ url }) => url), maxReconnectAttempts: -1 });
     const jsm = await nats.jetstreamManager();
-    await inStep(jsm);
+    await waitForReplicas(jsm);
 
     const faults: Readonly<Record<string, () => Promise<unknown>>> = {
       'a broker dies': () => restart(random.below(BROKERS), 'SIGKILL'),
@@ -116,14 +116,14 @@ test(
         await server.kill();
         await pause(random.below(STILL_MS));
         await server.start();
-        await inStep(jsm);
+        await waitForReplicas(jsm);
       },
       'a server stands still': async () => {
         const server = servers[random.below(3)]!;
         await server.pause();
         await pause(random.below(STILL_MS));
         server.resume();
-        await inStep(jsm);
+        await waitForReplicas(jsm);
       },
       'the network breaks': () => {
         for (const proxy of proxies) proxy.cut();
@@ -142,7 +142,7 @@ test(
     };
     const names = Object.keys(faults);
     const happened: string[] = [];
-    const another = soak(MOMENTS);
+    const another = soak(FAULTS);
     for (let moment = 0; another(moment) && ledger.faults.length === 0; moment++) {
       await until(() => crews.every(({ connected }) => connected));
       await pause(random.below(1000));
@@ -155,22 +155,22 @@ test(
     for (const server of servers) {
       await server.kill();
       await server.start();
-      await inStep(jsm);
+      await waitForReplicas(jsm);
     }
     for (let index = 0; index < BROKERS; index++) await restart(index, 'SIGTERM');
     expect(ledger.faults).toEqual([]);
 
     // That was the last fault.
     const since = Date.now();
-    await Promise.all(crews.map((crew) => crew.rest()));
+    await Promise.all(crews.map((crew) => crew.stopPublishing()));
     await using hub = await connect({ address: brokers[1]!.grpc });
     let left: readonly string[];
-    do left = [...ledger.missing(), ...(await unwhole(hub))];
+    do left = [...ledger.missing(), ...(await convergenceProblems(hub))];
     while (left.length > 0 && Date.now() < since + WHOLE_MS);
     const wholeMs = Date.now() - since;
     expect(left).toEqual([]);
     expect(ledger.ended).toBe(ledger.acknowledged);
-    expect(ledger.acknowledged).toBeGreaterThan(MOMENTS * 20);
+    expect(ledger.acknowledged).toBeGreaterThan(FAULTS * 20);
 
     // Then NATS has one stream per shard and the bucket, and one consumer per reader, and nothing is written.
     let quiet = { bytes: -1, since: 0 };
@@ -193,5 +193,5 @@ test(
       console.log({ happened, acknowledged, redelivered, late, wholeMs });
     expect(ledger.faults).toEqual([]);
   },
-  240_000 + MOMENTS * 30_000 + SOAK_MS,
+  240_000 + FAULTS * 30_000 + SOAK_MS,
 );

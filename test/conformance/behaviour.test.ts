@@ -7,12 +7,12 @@ import type { Deployment } from './behaviour.ts';
 import { describeBehaviour, SETTINGS } from './behaviour.ts';
 
 /** Generates numbered names, skipping those that `accepts` rejects. */
-function naming(takes: (name: string) => boolean): Deployment['name'] {
+function naming(accepts: (name: string) => boolean): Deployment['name'] {
   let count = 0;
   return (what) => {
     for (;;) {
       const name = `${what}-${count++}`;
-      if (takes(name)) return name;
+      if (accepts(name)) return name;
     }
   };
 }

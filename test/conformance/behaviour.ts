@@ -82,7 +82,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       hubs.push(hub);
       return hub;
     };
-    const asker = (agent = d().name('asker')): Promise<Hub> => hubAt(address(d().near), { agent });
+    const connectRequester = (agent = d().name('asker')): Promise<Hub> => hubAt(address(d().near), { agent });
     const worker = (): Promise<Hub> => hubAt(address(d().far));
     const agentAt = async (
       broker: TestBroker,
@@ -102,7 +102,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     /** The state of a task. An acknowledged task is in the log, but the owner may not have read it yet. */
     const stateOf = async (mailbox: string, taskId: string): Promise<TaskState | undefined> =>
       (await taskOf(mailbox, taskId).catch(() => undefined))?.state;
-    const becomes = (mailbox: string, taskId: string, state: TaskState): Promise<void> =>
+    const untilState = (mailbox: string, taskId: string, state: TaskState): Promise<void> =>
       until(async () => (await stateOf(mailbox, taskId)) === state);
 
     describe('delivery', () => {
@@ -118,7 +118,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         });
         const progress: unknown[] = [];
         const result = await (
-          await asker(self)
+          await connectRequester(self)
         ).request(
           { to: name, payload: { name: 'Ada' }, headers: { tenant: 'x' }, contextId: 'c' },
           {
@@ -141,7 +141,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       });
 
       test('agents that share a connection each receive only their own tasks', async () => {
-        const [one, other] = [await worker(), await asker()];
+        const [one, other] = [await worker(), await connectRequester()];
         const names = Array.from({ length: 40 }, (_, index) => `many-${index}`);
         await Promise.all(names.map((name) => one.work(name, (task) => `${name} did ${task.text()}`)));
         const results = await Promise.all(names.map((to) => other.request({ to, payload: to })));
@@ -151,11 +151,11 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('workers at any broker compete for tasks within their concurrency, and no task runs twice', async () => {
         const capability = d().name('job');
         const seen: string[] = [];
-        let most = 0;
+        let max = 0;
         for (const [index, broker] of [...d().brokers, d().near, d().far].entries()) {
           let running = 0;
           const work = async ({ id }: { id: string }): Promise<string> => {
-            most = Math.max(most, ++running);
+            max = Math.max(max, ++running);
             await new Promise((resolve) => setImmediate(resolve));
             running--;
             seen.push(id);
@@ -163,20 +163,20 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
           };
           await (await hubAt(address(broker))).work(`type:${capability}`, work, { concurrency: 4 });
         }
-        const hub = await asker();
+        const hub = await connectRequester();
         const results = await Promise.all(Array.from({ length: 300 }, () => hub.request({ capability })));
         expect(new Set(results.map((result) => result.text())).size).toBe(d().brokers.length + 2);
         expect(new Set(seen).size).toBe(300);
         expect(seen).toHaveLength(300);
-        expect(most).toBeLessThanOrEqual(4);
+        expect(max).toBeLessThanOrEqual(4);
       });
 
       test('a listener receives copies of the tasks that a worker receives', async () => {
         const name = d().name('heard');
         const copies: string[] = [];
-        await (await asker()).listen(name, (task) => copies.push(task.text()));
+        await (await connectRequester()).listen(name, (task) => copies.push(task.text()));
         await (await worker()).work(name, (task) => task.text().toUpperCase());
-        const hub = await asker();
+        const hub = await connectRequester();
         const results = await Promise.all(['a', 'b'].map((payload) => hub.request({ to: name, payload })));
         expect(results.map((result) => result.text())).toEqual(['A', 'B']);
         await until(() => copies.length === 2);
@@ -185,7 +185,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('tasks are delivered in order of acceptance, and removed when they are settled', async () => {
         const to = d().name('sink');
-        const hub = await asker();
+        const hub = await connectRequester();
         const ids = Array.from({ length: 1000 }, (_, index) => `t${index}`);
         for (let from = 0; from < ids.length; from += 50)
           await hub.publishBatch(ids.slice(from, from + 50).map((id) => ({ id, to, requester: '' })));
@@ -205,7 +205,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await (
           await agentAt(d().near)
         ).publish(levels.map((priority) => ({ id: `p${priority}`, to, priority })));
-        await becomes(to, 'p5', TaskState.QUEUED);
+        await untilState(to, 'p5', TaskState.QUEUED);
         expect(await (await attached(d().far, to)).ids(6)).toEqual(['p5', 'p4', 'p3', 'p0', 'p2', 'p1']);
       });
 
@@ -291,12 +291,12 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const one = await attached(d().near, `reply:${requester}`);
         const two = await attached(d().far, `reply:${requester}`);
-        const doer = await attached(d().far, to);
+        const executor = await attached(d().far, to);
         const asks = (prefix: string): TaskInit[] =>
           Array.from({ length: 20 }, (_, index) => ({ id: `${prefix}${index}`, to, requester }));
         await one.publish(asks('one-'));
         await two.publish(asks('two-'));
-        for (const { lease } of await doer.deliveries.take(40)) doer.complete(lease);
+        for (const { lease } of await executor.deliveries.take(40)) executor.complete(lease);
         const [first, second] = await Promise.all([one.ids(20), two.ids(20)]);
         expect(first.every((id) => id.startsWith('one-'))).toBe(true);
         expect(second.every((id) => id.startsWith('two-'))).toBe(true);
@@ -306,13 +306,13 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const gone = await agentAt(d().near);
         await gone.attach(1, `reply:${requester}`);
-        const doer = await attached(d().far, to);
+        const executor = await attached(d().far, to);
         await gone.publish([{ id: 'a', to, requester }]);
-        const { lease } = await doer.delivery();
+        const { lease } = await executor.delivery();
         gone.send({ goodbye: true });
         await gone.status;
         const other = await attached(d().far, `reply:${requester}`);
-        doer.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
+        executor.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
         const { result, lease: resultLease } = await other.delivery();
         expect(result).toMatchObject({
           taskId: 'a',
@@ -328,14 +328,14 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('results wait for a disconnected requester, and are removed once received', async () => {
         const [to, self] = [d().name('clerk'), d().name('planner')];
-        const before = await asker(self);
+        const before = await connectRequester(self);
         await before.publish({ to, id: 'a' });
         await before.publish({ to, id: 'b' });
         await before.close();
         await (await worker()).work(to, () => 'stamped');
         await until(async () => (await stateOf(to, 'a')) === TaskState.SUCCEEDED);
         await until(async () => (await stateOf(to, 'b')) === TaskState.SUCCEEDED);
-        const after = await asker(self);
+        const after = await connectRequester(self);
         const got: string[] = [];
         for await (const result of after.results()) {
           got.push(`${result.taskId} ${result.text()}`);
@@ -351,9 +351,9 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('the result of a unary publish goes to a session of the requester that attaches later', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         await d().near.call(Broker.method.publish, { tasks: [{ id: 'a', to, requester }] });
-        const doer = await attached(d().far, to);
-        doer.complete((await doer.delivery()).lease);
-        expect((await doer.settled()).refused).toEqual([]);
+        const executor = await attached(d().far, to);
+        executor.complete((await executor.delivery()).lease);
+        expect((await executor.settled()).refused).toEqual([]);
         const planner = await attached(d().far, `reply:${requester}`);
         expect((await planner.delivery()).result?.taskId).toBe('a');
       });
@@ -361,10 +361,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('progress goes to the publishing session, and appears in GetTask', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const one = await attached(d().near, `reply:${requester}`);
-        const doer = await attached(d().far, to);
+        const executor = await attached(d().far, to);
         await one.publish([{ id: 'a', to, requester }]);
-        const { lease } = await doer.delivery();
-        doer.send({ progress: [{ lease, percent: 10, message: 'a tenth', payload: Buffer.of(1) }] });
+        const { lease } = await executor.delivery();
+        executor.send({ progress: [{ lease, percent: 10, message: 'a tenth', payload: Buffer.of(1) }] });
         expect(await one.progresses.next()).toMatchObject({
           taskId: 'a',
           to,
@@ -384,11 +384,11 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         let written = 0;
         await (await worker()).work(to, () => ({ text: ++written }));
         const task = { id: 'outline', to, keepResult: true };
-        const hub = await asker(self);
+        const hub = await connectRequester(self);
         const first = await hub.request(task);
         expect(await hub.request(task)).toEqual(first);
         await hub.close();
-        const again = await asker(self);
+        const again = await connectRequester(self);
         expect(await again.request(task)).toEqual(first);
         expect(first.json()).toEqual({ text: 1 });
         expect(written).toBe(1);
@@ -400,10 +400,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const [to, requester] = [d().name('writer'), d().name('planner')];
         const silent = await attached(d().near, `reply:${requester}`);
         await silent.publish([{ id: 'a', to, requester, keepResult: true }]);
-        const doer = await attached(d().far, to);
-        const { lease } = await doer.delivery();
-        const asked = (await asker(requester)).request({ id: 'a', to, keepResult: true });
-        doer.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
+        const executor = await attached(d().far, to);
+        const { lease } = await executor.delivery();
+        const asked = (await connectRequester(requester)).request({ id: 'a', to, keepResult: true });
+        executor.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
         // This session never settles the result, so that delivery is not passed to another session.
         expect((await silent.delivery()).result?.taskId).toBe('a');
         expect(await asked).toMatchObject({ executor: to, attempts: 1, headers: { cost: '1' } });
@@ -414,12 +414,12 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const to = d().name('writer');
         const { promise, resolve } = Promise.withResolvers<string>();
         await (await worker()).work(to, () => promise);
-        const hub = await asker();
+        const hub = await connectRequester();
         const task = { id: 'a', to, keepResult: true };
         await expect(hub.request(task, { timeoutMs: 10 })).rejects.toMatchObject({ code: 'deadline' });
         const controller = new AbortController();
         const aborted = hub.request(task, { signal: controller.signal });
-        await becomes(to, 'a', TaskState.RUNNING);
+        await untilState(to, 'a', TaskState.RUNNING);
         controller.abort();
         await expect(aborted).rejects.toMatchObject({ code: 'cancelled' });
         resolve('a text');
@@ -429,7 +429,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('kept results can be listed and purged, and their ids stay in use', async () => {
         const [to, self] = [d().name('writer'), d().name('planner')];
         await (await worker()).work(to, () => 'a text');
-        const hub = await asker(self);
+        const hub = await connectRequester(self);
         for (const id of ['a', 'b', 'c']) await hub.request({ id, to, keepResult: true });
         const kept = async (...states: TaskState[]): Promise<string[]> => {
           const { tasks } = await d().near.call(Broker.method.listTasks, { mailbox: to, states });
@@ -448,7 +448,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('repeated requests for a dead-lettered task get its failure until it is replayed', async () => {
         const to = d().name('writer');
-        const hub = await asker();
+        const hub = await connectRequester();
         let failing = true;
         await (
           await worker()
@@ -467,11 +467,11 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('repeated requests for a cancelled task get its cancellation', async () => {
         const to = d().name('writer');
-        const hub = await asker();
+        const hub = await connectRequester();
         const task = { id: 'a', to, keepResult: true };
         const asked = hub.request(task);
         const cancelled = expect(asked).rejects.toMatchObject({ result: { outcome: 'cancelled' } });
-        await becomes(to, 'a', TaskState.QUEUED);
+        await untilState(to, 'a', TaskState.QUEUED);
         await hub.cancel({ mailbox: to, id: 'a', reason: 'too long' });
         await cancelled;
         await expect(hub.request(task)).rejects.toMatchObject({
@@ -510,19 +510,19 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
     test('a cancelled task keeps its slot in a throttle until its worker releases the lease', async () => {
       const to = `type:${d().name('throttled')}`;
-      const doer = await attached(d().far, to);
+      const executor = await attached(d().far, to);
       await (
         await agentAt(d().near)
       ).publish([
         { to, id: 'first' },
         { to, id: 'second' },
       ]);
-      const { lease } = await doer.delivery();
+      const { lease } = await executor.delivery();
       await d().near.call(Broker.method.cancelTask, { mailbox: to, taskId: 'first' });
-      await doer.abort();
+      await executor.abort();
       expect(await taskOf(to, 'second')).toMatchObject({ waitsFor: WaitCause.THROTTLE });
-      doer.release(lease);
-      await doer.settled();
+      executor.release(lease);
+      await executor.settled();
       expect(await stateOf(to, 'second')).toBe(TaskState.RUNNING);
     });
 
@@ -530,10 +530,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('a dead letter has the executor and the stack, and the result has no stack', async () => {
         const [to, requester] = [d().name('clerk'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
-        const doer = await attached(d().far, to);
+        const executor = await attached(d().far, to);
         await planner.publish([{ to, id: 'a', requester }]);
         const [error, stack] = ['KeyError: form', 'Traceback:\n  File "clerk.py", line 7'];
-        doer.fail((await doer.delivery()).lease, { error, stack });
+        executor.fail((await executor.delivery()).lease, { error, stack });
         expect((await planner.delivery()).result).toMatchObject({ error, executor: to });
         const request = { mailbox: to, taskId: 'a', includeResult: true };
         const { task, result } = await d().near.call(Broker.method.getTask, request);
@@ -543,15 +543,15 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('a dead letter names the worker that exceeded the time limit', async () => {
         const to = d().name('clerk');
-        const doer = await attached(d().far, to);
-        await doer.publish([{ to, id: 'a', maxRunMs: 50, maxAttempts: 1 }]);
-        await becomes(to, 'a', TaskState.DEAD);
+        const executor = await attached(d().far, to);
+        await executor.publish([{ to, id: 'a', maxRunMs: 50, maxAttempts: 1 }]);
+        await untilState(to, 'a', TaskState.DEAD);
         expect(await taskOf(to, 'a')).toMatchObject({ executor: to, deadStack: '' });
       });
 
       test('a permanent failure reports its error, and creates a dead letter that can be replayed', async () => {
         const to = d().name('clerk');
-        const hub = await asker();
+        const hub = await connectRequester();
         let failing = true;
         const work = await (
           await worker()
@@ -575,19 +575,19 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         failing = false;
         const replayed = await d().near.call(Admin.method.replayDeadLetters, { mailbox: to, taskIds: ['a'] });
         expect(replayed.replayed).toBe(1n);
-        await becomes(to, 'a', TaskState.SUCCEEDED);
+        await untilState(to, 'a', TaskState.SUCCEEDED);
         await work.close();
       });
 
       test('a retryable failure is retried until the attempts are exhausted', async () => {
         const [to, requester] = [d().name('clerk'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
-        const doer = await attached(d().far, to);
+        const executor = await attached(d().far, to);
         await planner.publish([{ id: 'a', to, requester, maxAttempts: 3 }]);
         for (const attempt of [1, 2, 3]) {
-          const delivery = await doer.delivery();
+          const delivery = await executor.delivery();
           expect(delivery.attempt).toBe(attempt);
-          doer.fail(delivery.lease, { error: `attempt ${attempt}`, retryable: true });
+          executor.fail(delivery.lease, { error: `attempt ${attempt}`, retryable: true });
         }
         expect((await planner.delivery()).result).toMatchObject({
           outcome: Outcome.FAILED,
@@ -608,13 +608,13 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         agent.fail(first!.lease, { retryable: true, retryAfterMs: 1_000_000 });
         agent.fail(second!.lease, { retryable: true });
         await agent.settleAcks.take(2);
-        for (const [id, most] of [
+        for (const [id, max] of [
           ['by worker', 1_000_000],
           ['by task', 40_000],
         ] as const) {
-          await becomes(to, id, TaskState.DELAYED);
+          await untilState(to, id, TaskState.DELAYED);
           const { notBeforeMs = 0n } = (await taskOf(to, id)) ?? {};
-          expect(Number(notBeforeMs)).toBeLessThanOrEqual(Date.now() + most);
+          expect(Number(notBeforeMs)).toBeLessThanOrEqual(Date.now() + max);
         }
       });
 
@@ -663,7 +663,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('a schedule creates one run at a time until it is cancelled', async () => {
         const [to, self] = [d().name('clock'), d().name('planner')];
-        const hub = await asker(self);
+        const hub = await connectRequester(self);
         const task = { id: 'tick', to, payload: 'tock', repeat: { cron: '* * * * * *' } };
         await hub.publish({
           ...task,
@@ -778,7 +778,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('an oversized task and an unavailable durability level are refused', async () => {
         const to = d().name('any');
-        const hub = await asker();
+        const hub = await connectRequester();
         await expect(hub.publish({ to, payload: new Uint8Array(70_000) })).rejects.toMatchObject({
           code: 'invalid',
           limit: 'limits.taskBytes',
@@ -796,27 +796,27 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('GetTask reports each state of a task, and only unfinished tasks can be cancelled', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
-        const doer = await attached(d().far, to, 2);
+        const executor = await attached(d().far, to, 2);
         await planner.publish(['done', 'runs', 'waits'].map((id) => ({ id, to, requester })));
-        const [done, runs] = await doer.deliveries.take(2);
-        await becomes(to, 'waits', TaskState.QUEUED);
+        const [done, runs] = await executor.deliveries.take(2);
+        await untilState(to, 'waits', TaskState.QUEUED);
         expect(await taskOf(to, 'runs')).toMatchObject({
           state: TaskState.RUNNING,
           executor: to,
-          sessionId: doer.sessionId,
+          sessionId: executor.sessionId,
         });
-        doer.send({ detach: [{ attachment: 1 }] });
-        doer.complete(done!.lease);
-        await doer.settled();
+        executor.send({ detach: [{ attachment: 1 }] });
+        executor.complete(done!.lease);
+        await executor.settled();
         const cancel = async (taskId: string): Promise<CancelOutcome> => {
           planner.send({ cancel: [{ call: 7n, mailbox: to, taskId, reason: 'not needed' }] });
           return (await planner.cancelAnswers.next()).outcome;
         };
         expect(await cancel('done')).toBe(CancelOutcome.TOO_LATE);
         expect(await cancel('runs')).toBe(CancelOutcome.CANCELLED);
-        expect(await doer.abort()).toMatchObject({ lease: runs!.lease, reason: 'cancelled: not needed' });
-        doer.complete(runs!.lease);
-        expect((await doer.settled()).refused[0]?.code).toBe(9);
+        expect(await executor.abort()).toMatchObject({ lease: runs!.lease, reason: 'cancelled: not needed' });
+        executor.complete(runs!.lease);
+        expect((await executor.settled()).refused[0]?.code).toBe(9);
         const { outcome } = await d().near.call(Broker.method.cancelTask, { mailbox: to, taskId: 'waits' });
         expect([CancelOutcome.CANCELLED, CancelOutcome.TOO_LATE]).toContain(outcome);
         expect(await cancel('never')).toBe(CancelOutcome.NOT_FOUND);
@@ -828,7 +828,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('a cancellation aborts the handler, and aborting a request cancels its task', async () => {
         const [to, nobody] = [d().name('slow'), d().name('nobody')];
-        const hub = await asker();
+        const hub = await connectRequester();
         const begun = Promise.withResolvers<void>();
         await (
           await worker()
@@ -846,10 +846,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const controller = new AbortController();
         const other = hub.request({ to: nobody, id: 'a' }, { signal: controller.signal });
         other.catch(() => {});
-        await becomes(nobody, 'a', TaskState.QUEUED);
+        await untilState(nobody, 'a', TaskState.QUEUED);
         controller.abort();
         await expect(other).rejects.toMatchObject({ code: 'cancelled' });
-        await becomes(nobody, 'a', TaskState.CANCELLED);
+        await untilState(nobody, 'a', TaskState.CANCELLED);
       });
 
       test('tasks are listed in pages, by mailbox, state, type and requester', async () => {
@@ -859,7 +859,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await agent.publish(
           ids.map((id, index) => ({ id, to, requester, type: index % 2 === 0 ? 'even' : 'odd' })),
         );
-        await becomes(to, 't49', TaskState.QUEUED);
+        await untilState(to, 't49', TaskState.QUEUED);
         const seen: string[] = [];
         let pageToken = '';
         do {
@@ -884,13 +884,13 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await (await hubAt(address(d().near))).watch(mailbox, (event) => events.push(event), { types });
         return events;
       };
-      const inShort = ({ id, state, executor, attempt, error }: TaskEvent): string =>
+      const summarize = ({ id, state, executor, attempt, error }: TaskEvent): string =>
         [id, state, attempt, executor, error].filter((word) => word !== '').join(' ');
 
       test('a watcher neither consumes tasks nor counts as a recipient of broadcasts', async () => {
         const to = d().name('lonely');
         const events = await watched(to);
-        const hub = await asker();
+        const hub = await connectRequester();
         const request = hub.request({ to, id: 'a', payload: 'hello' });
         await until(() => events.length === 1);
         expect(events[0]!.task?.text()).toBe('hello');
@@ -905,13 +905,13 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await (await worker()).work(to, (task) => task.text().toUpperCase());
         expect((await request).text()).toBe('HELLO');
         await until(() => events.length === 3);
-        expect(events.map(inShort)).toEqual(['a queued 1', `a running 1 ${to}`, `a succeeded 1 ${to}`]);
+        expect(events.map(summarize)).toEqual(['a queued 1', `a running 1 ${to}`, `a succeeded 1 ${to}`]);
       });
 
       test('a watcher sees the errors of failed attempts and the outcomes of tasks', async () => {
         const to = `type:${d().name('hard')}`;
         const events = await watched(to, ['try', 'stop']);
-        const hub = await asker();
+        const hub = await connectRequester();
         const work = ({ type }: ReceivedTask, { attempt }: TaskContext): Promise<void> => {
           if (type === 'stop') return new Promise(() => {});
           throw attempt === 1 ? new Error('not yet') : new PermanentError('no way');
@@ -925,7 +925,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await until(() => events.some(({ id, state }) => id === 'b' && state === 'running'));
         await hub.cancel({ mailbox: to, id: 'b', reason: 'too late' });
         await until(() => events.some(({ state }) => state === 'cancelled'));
-        expect(events.map(inShort)).toEqual([
+        expect(events.map(summarize)).toEqual([
           'a queued 1',
           'a running 1 ann',
           'a queued 1 ann not yet',
@@ -953,7 +953,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
           return 'done';
         };
         await broken.work(to, handler);
-        const request = (await asker()).request({ to });
+        const request = (await connectRequester()).request({ to });
         await begun.promise;
         await other.work(to, handler);
         proxy.cut();
@@ -1065,7 +1065,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await here().publish(ask(to, 'x', { taskId: 'song', taskType: 'sing' }));
         await here().publish(ask(to, 'x', { taskId: 'critical', priority: CRITICAL }));
         await there().publish(ask(to, 'x', { taskId: 'critical', priority: CRITICAL }));
-        await becomes(to, 'critical', TaskState.QUEUED);
+        await untilState(to, 'critical', TaskState.QUEUED);
         const greetings = await open(there().tasks(to, ['greet']));
         expect((await greetings.take(2)).map(({ taskId }) => taskId)).toEqual(['critical', 'low']);
         const all = await open(here().tasks(to));
@@ -1128,7 +1128,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const results = await open(here().results(self));
         const task = ask(to, self);
         await here().publish(task);
-        await becomes(to, task.taskId, TaskState.QUEUED);
+        await untilState(to, task.taskId, TaskState.QUEUED);
         const failed = { status: TaskStatus.FAILED, errorMessage: 'could not', executorAgentId: to };
         await there().result({ taskId: task.taskId, ...failed });
         expect(await results.next()).toMatchObject({ taskId: task.taskId, ...failed });

@@ -8,41 +8,43 @@ import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 import { SeededRandom } from '../support/random.ts';
 import { SimStorage } from '../support/sim-storage.ts';
-import { describeLog, type LogFixture, type LogWishes } from './log.ts';
+import { describeLog, type LogFixture, type LogSettings } from './log.ts';
 
-describeLog('MemoryLog', (wishes) =>
+describeLog('MemoryLog', (settings) =>
   Promise.resolve({
-    log: new MemoryLog({ clock: systemClock, ...wishes }),
+    log: new MemoryLog({ clock: systemClock, ...settings }),
     dispose: () => Promise.resolve(),
   }),
 );
 
 type Choices = Pick<FileLogOptions, 'sync' | 'segmentBytes'>;
 
-const common = (wishes: LogWishes): Omit<FileLogOptions, 'storage' | 'sync'> => ({
+const common = (settings: LogSettings): Omit<FileLogOptions, 'storage' | 'sync'> => ({
   clock: systemClock,
   logger: silent,
   generation: systemRandom.token(16),
   syncIntervalMs: 5,
-  ...wishes,
+  ...settings,
 });
 
-async function onDisk(wishes: LogWishes, choices: Choices): Promise<LogFixture> {
+async function onDisk(settings: LogSettings, choices: Choices): Promise<LogFixture> {
   const folder = await mkdtemp(join(tmpdir(), 'agenthub-log-'));
   const open = async (): Promise<FileLog> =>
-    FileLog.open({ ...common(wishes), ...choices, storage: await DiskStorage.open(folder) });
+    FileLog.open({ ...common(settings), ...choices, storage: await DiskStorage.open(folder) });
   return { log: await open(), reopen: open, dispose: () => rm(folder, { recursive: true }) };
 }
 
-async function simulated(wishes: LogWishes, choices: Choices): Promise<LogFixture> {
+async function simulated(settings: LogSettings, choices: Choices): Promise<LogFixture> {
   const storage = new SimStorage(systemClock, new SeededRandom(1));
-  const open = (): Promise<FileLog> => FileLog.open({ ...common(wishes), ...choices, storage });
+  const open = (): Promise<FileLog> => FileLog.open({ ...common(settings), ...choices, storage });
   return { log: await open(), reopen: open, dispose: () => Promise.resolve() };
 }
 
-describeLog('FileLog that flushes before every answer', (wishes) => onDisk(wishes, { sync: 'always' }));
-describeLog('FileLog that flushes now and then', (wishes) => onDisk(wishes, { sync: 'interval' }));
-describeLog('FileLog with small segments', (wishes) => onDisk(wishes, { sync: 'none', segmentBytes: 4096 }));
-describeLog('FileLog on the simulated disk', (wishes) =>
-  simulated(wishes, { sync: 'always', segmentBytes: 8192 }),
+describeLog('FileLog that flushes before every answer', (settings) => onDisk(settings, { sync: 'always' }));
+describeLog('FileLog that flushes now and then', (settings) => onDisk(settings, { sync: 'interval' }));
+describeLog('FileLog with small segments', (settings) =>
+  onDisk(settings, { sync: 'none', segmentBytes: 4096 }),
+);
+describeLog('FileLog on the simulated disk', (settings) =>
+  simulated(settings, { sync: 'always', segmentBytes: 8192 }),
 );

@@ -13,30 +13,30 @@ export interface LogFixture {
 }
 
 /** The settings that a test needs. */
-export interface LogWishes {
+export interface LogSettings {
   readonly shards: number;
   /** The size limit of the log, in bytes. */
   readonly maxBytes?: number;
 }
 
 /** Runs `count` event-loop iterations, so that an unexpected callback would occur. */
-async function turns(count: number): Promise<void> {
+async function yieldEventLoop(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
 }
 
 /** Tests the contract of `src/log/log.ts`. `make` creates an empty log. */
-export function describeLog(name: string, make: (wishes: LogWishes) => Promise<LogFixture>): void {
+export function describeLog(name: string, make: (settings: LogSettings) => Promise<LogFixture>): void {
   describe(name, () => {
     const open: Log[] = [];
     const fixtures: LogFixture[] = [];
 
-    const fixture = async (wishes: Partial<LogWishes> = {}): Promise<LogFixture> => {
-      const made = await make({ shards: 4, ...wishes });
+    const fixture = async (settings: Partial<LogSettings> = {}): Promise<LogFixture> => {
+      const made = await make({ shards: 4, ...settings });
       fixtures.push(made);
       open.push(made.log);
       return made;
     };
-    const fresh = async (wishes: Partial<LogWishes> = {}): Promise<Log> => (await fixture(wishes)).log;
+    const fresh = async (settings: Partial<LogSettings> = {}): Promise<Log> => (await fixture(settings)).log;
     const restart = async ({ log, reopen }: LogFixture): Promise<Log | undefined> => {
       await log.close();
       const again = await reopen?.();
@@ -101,7 +101,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
           returned = true;
         }
         await all.promise;
-        await turns(20);
+        await yieldEventLoop(20);
         expect(answered).toEqual(Array.from({ length: 500 }, (_, i) => i + 1));
       });
 
@@ -256,7 +256,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
             const recorder = new Recorder();
             recorders.push(recorder);
             log.read(0, 1, recorder);
-            await turns(1 + (i % 3));
+            await yieldEventLoop(1 + (i % 3));
           }
         }
         await Promise.all(appended);
@@ -289,12 +289,12 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         await Promise.all(Array.from({ length: 10 }, (_, i) => append(log, 0, tasks(`${i}`))));
         const recorder = new Recorder();
         const reading = log.read(0, 1, recorder);
-        recorder.onRecord = (sequence) => {
+        recorder.afterRecord = (sequence) => {
           if (sequence === 4) reading.stop();
         };
         await recorder.has(4);
         await append(log, 0, tasks('more'));
-        await turns(20);
+        await yieldEventLoop(20);
         expect(recorder.sequences).toEqual([1, 2, 3, 4]);
         expect(recorder.caughtUpAt).toBeUndefined();
       });
@@ -341,7 +341,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         const recorders = Array.from({ length: 3 }, () => new Recorder());
         for (const recorder of recorders) {
           log.read(0, 1, recorder);
-          recorder.onRecord = (sequence) => log.truncate(0, sequence);
+          recorder.afterRecord = (sequence) => log.truncate(0, sequence);
         }
         for (const recorder of recorders) {
           await recorder.has(1001);
@@ -355,7 +355,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
       test('a full store refuses records without storing them, and accepts them again once there is space', async () => {
         const log = await fresh({ maxBytes: 1024 * 1024 });
         const text = 'x'.repeat(10_000);
-        const room = log.room();
+        const room = log.freeBytes();
         expect(room).toBeLessThanOrEqual(1024 * 1024);
         let stored = 0;
         let outcome: Outcome = 0;
@@ -364,11 +364,11 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
           if (typeof outcome === 'number') stored = outcome;
         }
         expect(outcome).toBe('exhausted');
-        expect(log.room()).toBeLessThan(10_000 + 100);
+        expect(log.freeBytes()).toBeLessThan(10_000 + 100);
         expect(log.extent(0).last).toBe(stored);
         log.truncate(0, stored + 1);
         do {
-          await turns(1);
+          await yieldEventLoop(1);
           outcome = await append(log, 0, tasks(text));
         } while (outcome === 'exhausted');
         expect(outcome).toBe(stored + 1);
@@ -390,7 +390,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
       }
       const result = await append(log, 0, { ...tasks(text), settles: true });
       expect(result).toBe(last + 1);
-      const { taken, limit } = log.fill(0);
+      const { taken, limit } = log.usage(0);
       expect(taken).toBeGreaterThan(limit);
     });
 

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { configSchema } from '../../src/config/schema.ts';
-import { openFoundation } from '../../src/server/backend.ts';
+import { openBackend } from '../../src/server/backend.ts';
 import { streamName } from '../../src/log/jetstream/provision.ts';
 import { until } from '../support/inbox.ts';
 import { append, readAll, tasks } from '../support/log-reader.ts';
@@ -24,7 +24,7 @@ test('a starting broker waits while a stream is offline, and opens the log when 
   const nats = { servers: urls, streamPrefix: 't' };
   const config = configSchema(2 ** 33).parse({ shards: 1, data: { log: 'jetstream' }, nats });
   const { logger, lines } = recordingLogger();
-  const opening = openFoundation(config, logger, () => {
+  const opening = openBackend(config, logger, () => {
     throw new Error('the broker has not joined, so nobody asks for its vitals');
   });
   await Promise.race([opening, until(() => lines.some((line) => line.includes('stream is offline')))]);

@@ -15,13 +15,13 @@ import { Agent } from '../support/agent.ts';
 import type { TestBroker } from '../support/broker.ts';
 import { brokers, sharedBroker } from '../support/broker.ts';
 import { until } from '../support/inbox.ts';
-import { count, MALFORMED, NO_TEXT, part, varint } from '../support/proto.ts';
+import { count, MALFORMED, INVALID_UTF8, part, varint } from '../support/proto.ts';
 import { SeededRandom } from '../support/random.ts';
 
 const hub = brokers();
 
 /** Asserts that the broker still accepts, delivers and completes a task. */
-async function lives(broker: TestBroker): Promise<void> {
+async function expectHealthy(broker: TestBroker): Promise<void> {
   const agent = await Agent.connect(broker);
   await agent.attach(1, 'proof');
   const { refused } = await agent.publish([{ to: 'proof' }]);
@@ -50,7 +50,7 @@ describe('malformed requests', () => {
       expect({ what, code }).toEqual({ what, code: 3 });
       expect(details).toMatch(/malformed message|cannot be nil/);
     }
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   const withText = METHODS.filter(({ input }) =>
@@ -61,17 +61,17 @@ describe('malformed requests', () => {
     async (_, method) => {
       const { broker } = common;
       for (const field of method.input.fields.filter(({ scalar }) => scalar === ScalarType.STRING)) {
-        const { code } = await broker.callRaw(method, part(field.number, NO_TEXT));
+        const { code } = await broker.callRaw(method, part(field.number, INVALID_UTF8));
         expect({ field: field.name, code }).toEqual({ field: field.name, code: 3 });
       }
-      await lives(broker);
+      await expectHealthy(broker);
     },
   );
 
   test.each(named(METHODS))('%s returns RESOURCE_EXHAUSTED for an oversized message', async (_, method) => {
     const broker = await hub.start({ grpc: { maxMessageBytes: '128KiB' }, limits: { taskBytes: '32KiB' } });
     expect((await broker.callRaw(method, part(999, Buffer.alloc(200_000)))).code).toBe(8);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test.each([
@@ -126,7 +126,7 @@ describe('malformed requests', () => {
       }
     }
     await Promise.all(calls);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 });
 
@@ -180,9 +180,9 @@ describe('malformed tasks', () => {
         [11, 'task.content_type'],
         [13, 'task.context_id'],
       ] as const
-    ).map(([field, name]) => [`no UTF-8 in ${name}`, name, [TO, part(field, NO_TEXT)]] as const),
-    ['no UTF-8 in the name of a header', 'task.headers', [TO, part(12, part(1, NO_TEXT))]],
-    ['no UTF-8 in the value of a header', 'task.headers', [TO, part(12, part(2, NO_TEXT))]],
+    ).map(([field, name]) => [`no UTF-8 in ${name}`, name, [TO, part(field, INVALID_UTF8)]] as const),
+    ['no UTF-8 in the name of a header', 'task.headers', [TO, part(12, part(1, INVALID_UTF8))]],
+    ['no UTF-8 in the value of a header', 'task.headers', [TO, part(12, part(2, INVALID_UTF8))]],
     ['a malformed header', 'task.headers', [TO, part(12, count(1, 5))]],
     ...(
       [
@@ -220,7 +220,7 @@ describe('malformed tasks', () => {
   ] as const)('a task with %s is refused', async (_, bytes) => {
     const { broker } = common;
     expect(await publish(broker, TO, bytes)).toMatchObject({ code: 3 });
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('a task with unknown fields is delivered with those fields', async () => {
@@ -243,7 +243,7 @@ describe('malformed tasks', () => {
     session.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
     session.send(part(field, Buffer.alloc(400_000, Buffer.of(0x12, 0))));
     expect((await session.status).code).toBe(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('a frame with too many empty parts closes its session, and the broker survives', async () => {
@@ -253,7 +253,7 @@ describe('malformed tasks', () => {
     // Empty `extend` messages.
     session.send(Buffer.alloc(400_000, Buffer.of((6 << 3) | 2, 0)));
     expect((await session.status).code).toBe(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('a refused task does not affect the other tasks of its batch', async () => {
@@ -283,8 +283,8 @@ describe('malformed event bus messages', () => {
     ['a deadline with too many nanoseconds', part(6, Buffer.concat([count(1, 1), count(2, 1_000_000_000)]))],
     ['an invalid responder', part(5, 'dead:x')],
     ['a broken Struct', part(3, part(1, Buffer.of(0x0a, 0x09)))],
-    ['a Struct with a key that is not UTF-8', part(3, part(1, part(1, NO_TEXT)))],
-    ['a Struct with a text that is not UTF-8', part(3, part(1, part(2, part(3, NO_TEXT))))],
+    ['a Struct with a key that is not UTF-8', part(3, part(1, part(1, INVALID_UTF8)))],
+    ['a Struct with a text that is not UTF-8', part(3, part(1, part(2, part(3, INVALID_UTF8))))],
     ['a Struct with a number of the wrong wire type', part(3, part(1, part(2, count(2, 1))))],
     ['a Struct that is nested too deeply', part(3, nested(400))],
     ['broken metadata', part(8, Buffer.of(0x0a, 0x09))],
@@ -292,7 +292,7 @@ describe('malformed event bus messages', () => {
   ])('an event bus task with %s is refused', async (_, field) => {
     const { broker } = common;
     expect((await publish(broker, field)).code).toBe(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('an event bus task with an unknown priority gets the nearest known one', async () => {
@@ -327,10 +327,10 @@ describe('malformed event bus messages', () => {
     const send = (...fields: Buffer[]) =>
       broker.callRaw(method, part(1, Buffer.concat([part(1, 'id'), ...fields])));
     for (const field of method === EventBus.method.publishTaskResult ? [3, 7] : [5]) {
-      expect((await send(part(field, part(1, part(1, NO_TEXT))))).code).toBe(3);
+      expect((await send(part(field, part(1, part(1, INVALID_UTF8))))).code).toBe(3);
     }
     for (const status of [2, 6, -1]) expect((await send(count(2, status))).code).toBe(0);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test.each([
@@ -365,7 +365,7 @@ describe('malformed session frames', () => {
     const agent = await Agent.connect(broker);
     agent.send({ hello: {} });
     expect(await agent.status).toMatchObject({ code: 3, details: expect.stringContaining('hello') });
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('an unknown session cannot take over the leases that it claims to hold', async () => {
@@ -397,16 +397,16 @@ describe('malformed session frames', () => {
       later.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
       later.send(bytes);
       expect((await later.status).code).toBe(3);
-      await lives(broker);
+      await expectHealthy(broker);
     },
   );
 
   test.each([
-    ['attach', 2, part(2, NO_TEXT)],
+    ['attach', 2, part(2, INVALID_UTF8)],
     ['extend', 6, count(1, 1)],
-    ['progress', 7, part(3, NO_TEXT)],
-    ['cancel', 8, part(2, NO_TEXT)],
-    ['hello', 1, part(3, NO_TEXT)],
+    ['progress', 7, part(3, INVALID_UTF8)],
+    ['cancel', 8, part(2, INVALID_UTF8)],
+    ['hello', 1, part(3, INVALID_UTF8)],
     ['publish', 4, count(2, 1)],
     ['settle', 5, count(2, 1)],
     ['publish batch number', 4, count(1, -1)],
@@ -417,7 +417,7 @@ describe('malformed session frames', () => {
     session.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
     session.send(part(field, content));
     expect((await session.status).code).toBe(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test.each([
@@ -435,7 +435,7 @@ describe('malformed session frames', () => {
     const { code, message } = await agent.attachments.next();
     expect(code).toBe(3);
     expect(message).toMatch(new RegExp(`^${field}`));
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('an attachment can be repeated, but its number cannot be reused for another mailbox', async () => {
@@ -483,8 +483,8 @@ describe('malformed session frames', () => {
     await agent.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
     const { lease } = await agent.delivery();
     for (const completed of [
-      part(2, NO_TEXT),
-      part(3, part(1, NO_TEXT)),
+      part(2, INVALID_UTF8),
+      part(3, part(1, INVALID_UTF8)),
       part(3, count(1, 1)),
       count(1, 1),
     ]) {
@@ -509,7 +509,7 @@ describe('malformed session frames', () => {
     agent.send({ heartbeat: { inFlight: 0 } });
     expect(await agent.heartbeats.next()).toMatchObject({ inFlight: 0 });
     expect((await agent.abort()).lease).toHaveLength(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('a session that resumes with unknown leases is told to abort them', async () => {
@@ -520,7 +520,7 @@ describe('malformed session frames', () => {
     const again = await Agent.connect(broker, { sessionId: agent.sessionId, incarnation: 1, inFlight });
     expect(again.welcome?.resumed).toBe(true);
     expect(await again.aborts.take(3)).toHaveLength(3);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('the broker survives randomly corrupted session frames', async () => {
@@ -548,7 +548,7 @@ describe('malformed session frames', () => {
       session.end();
       await session.status;
     }
-    await lives(broker);
+    await expectHealthy(broker);
   });
 });
 
@@ -577,7 +577,7 @@ describe('malformed connections', () => {
       }).end();
     });
     expect(status).toBe(200);
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('the broker survives random bytes after the HTTP/2 preface', async () => {
@@ -593,7 +593,7 @@ describe('malformed connections', () => {
       socket.end();
       await closed;
     }
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('the broker survives idle connections and connection resets', async () => {
@@ -606,9 +606,9 @@ describe('malformed connections', () => {
       if (index % 2 === 0) socket.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
       sockets.push(socket);
     }
-    await lives(broker);
+    await expectHealthy(broker);
     for (const socket of sockets) socket.resetAndDestroy();
-    await lives(broker);
+    await expectHealthy(broker);
   });
 
   test('a silent session times out, and its tasks are redelivered', async () => {

@@ -9,7 +9,7 @@ import type { ClosedPort } from '../support/closed-port.ts';
 import { closedPort } from '../support/closed-port.ts';
 import { until } from '../support/inbox.ts';
 import { ServeProcess } from '../support/serve.ts';
-import type { Said } from '../support/terminal.ts';
+import type { CommandResult } from '../support/terminal.ts';
 import { TestTerminal } from '../support/terminal.ts';
 
 const TOKEN = 'cli-input-0123456789';
@@ -43,7 +43,7 @@ function terminal(
   return new TestTerminal(all, input instanceof Readable ? input : Readable.from([input]));
 }
 
-function cli(...args: readonly string[]): Promise<Said> {
+function cli(...args: readonly string[]): Promise<CommandResult> {
   return terminal().run(...args);
 }
 
@@ -71,8 +71,8 @@ describe('text input', () => {
     ['bom-and-crlf', Buffer.from(`\uFEFF${RECORDS.join('\r\n')}\r\n`)],
     ['utf-16-and-cr', utf16(RECORDS.join('\r'))],
   ])('publish --lines publishes exactly the records of a file with %s', async (mailbox, input) => {
-    const said = await terminal(input).run('task', 'publish', mailbox, '--lines');
-    expect(said).toEqual({ code: 0, stdout: 'accepted  2\n', stderr: '' });
+    const result = await terminal(input).run('task', 'publish', mailbox, '--lines');
+    expect(result).toEqual({ code: 0, stdout: 'accepted  2\n', stderr: '' });
     expect((await payloadsIn(mailbox)).map(String)).toEqual(RECORDS);
   });
 
@@ -115,7 +115,7 @@ describe('text input', () => {
 
   test('a token in UTF-16 works in --token-file and auth hash', async () => {
     const path = file('token', utf16(`${TOKEN}\r\n`));
-    const said = await new TestTerminal().run(
+    const result = await new TestTerminal().run(
       'task',
       'list',
       'none',
@@ -124,14 +124,14 @@ describe('text input', () => {
       '--token-file',
       path,
     );
-    expect(said).toMatchObject({ code: 0, stderr: '' });
+    expect(result).toMatchObject({ code: 0, stderr: '' });
     const clean = await terminal(Buffer.from(TOKEN)).run('auth', 'hash');
     expect(await terminal(readFileSync(path)).run('auth', 'hash')).toEqual({ ...clean, code: 0 });
   });
 
   test('an empty token file is named as the cause of a refusal', async () => {
-    const said = await cli('task', 'list', '--token-file', file('empty', '\n'));
-    expect(said).toMatchObject({
+    const result = await cli('task', 'list', '--token-file', file('empty', '\n'));
+    expect(result).toMatchObject({
       code: 6,
       stderr: expect.stringMatching(/^warning: the token file .* is empty\n/),
     });
@@ -177,8 +177,8 @@ describe('spellings', () => {
   });
 
   test('cluster drain refuses a list, because it drains the broker that it calls', async () => {
-    const said = await cli('cluster', 'drain', '--broker', `${closed.address},${serve.grpc}`);
-    expect(said).toMatchObject({ code: 2, stderr: expect.stringContaining('needs a single broker') });
+    const result = await cli('cluster', 'drain', '--broker', `${closed.address},${serve.grpc}`);
+    expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining('needs a single broker') });
   });
 
   test('unknown variables stop no client command, and a misspelled one gets one warning', async () => {
@@ -198,7 +198,7 @@ describe('spellings', () => {
 describe('escape codes', () => {
   const ESCAPES = '\u001b]0;title\u0007\u009b2J';
 
-  function controlsIn({ stdout, stderr }: Omit<Said, 'code'>): string[] {
+  function controlsIn({ stdout, stderr }: Omit<CommandResult, 'code'>): string[] {
     return `${stdout}${stderr}`.match(/(?![\n\t])\p{Cc}/gu) ?? [];
   }
 
@@ -208,9 +208,9 @@ describe('escape codes', () => {
     ['a path', ['config', 'path', '--config', ESCAPES]],
     ['a JSON document', ['config', 'path', '--config', ESCAPES, '-o', 'json']],
   ])('escape codes in %s are not printed', async (_name, args) => {
-    const said = await cli(...args);
-    expect(said.stdout + said.stderr).toContain('title');
-    expect(controlsIn(said)).toEqual([]);
+    const result = await cli(...args);
+    expect(result.stdout + result.stderr).toContain('title');
+    expect(controlsIn(result)).toEqual([]);
   });
 
   test('JSON output keeps the value of a payload with escape codes', async () => {

@@ -13,15 +13,15 @@ import { Authority, MountedSecret } from '../support/authority.ts';
 import { closedPort } from '../support/closed-port.ts';
 import { replacedFile } from '../support/replaced-file.ts';
 import { CliProcess, ServeProcess } from '../support/serve.ts';
-import type { Said } from '../support/terminal.ts';
+import type { CommandResult } from '../support/terminal.ts';
 import { TestTerminal } from '../support/terminal.ts';
 import { until } from '../support/inbox.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-cli-'));
-const IMPATIENT = ['--delivery-backoff-initial-ms', '1ms', '--session-grace-ms', '200ms'];
+const SHORT_DELAYS = ['--delivery-backoff-initial-ms', '1ms', '--session-grace-ms', '200ms'];
 
 /** The fields of a task that the tests inspect. */
-interface Named {
+interface TaskRow {
   readonly id: string;
   readonly state: string;
 }
@@ -35,7 +35,7 @@ interface Report {
 let serve: ServeProcess;
 
 beforeAll(async () => {
-  serve = await ServeProcess.start(join(dir, 'main'), IMPATIENT);
+  serve = await ServeProcess.start(join(dir, 'main'), SHORT_DELAYS);
 });
 
 afterAll(async () => {
@@ -44,7 +44,7 @@ afterAll(async () => {
 });
 
 /** Runs a command against the broker. */
-function hub(...args: readonly string[]): Promise<Said> {
+function hub(...args: readonly string[]): Promise<CommandResult> {
   return new TestTerminal().run(...args, '--broker', serve.grpc);
 }
 
@@ -293,7 +293,7 @@ describe('task', () => {
   test('task publish without a payload reads a redirected file, but refuses a pipe', async () => {
     const file = join(dir, 'redirected');
     writeFileSync(file, 'from a file');
-    const publish = (stdin: Readable, id: string): Promise<Said> =>
+    const publish = (stdin: Readable, id: string): Promise<CommandResult> =>
       Object.assign(new TestTerminal(), { stdin }).run(
         ...['task', 'publish', 'redirected', '--id', id, '--broker', serve.grpc],
       );
@@ -355,13 +355,13 @@ describe('task', () => {
   });
 
   test('task publish exits on the first signal, even if the broker does not respond', async () => {
-    const mute = createServer().listen(0, '127.0.0.1');
-    await once(mute, 'listening');
-    const { port } = mute.address() as AddressInfo;
+    const silentServer = createServer().listen(0, '127.0.0.1');
+    await once(silentServer, 'listening');
+    const { port } = silentServer.address() as AddressInfo;
     const publishing = new CliProcess(['task', 'publish', 'a', 'b', '--broker', `127.0.0.1:${port}`]);
-    await once(mute, 'connection');
+    await once(silentServer, 'connection');
     expect(await publishing.end('SIGINT')).toMatchObject({ signal: 'SIGINT' });
-    mute.close();
+    silentServer.close();
   });
 
   test('task list shows what each task is waiting for', async () => {
@@ -398,7 +398,7 @@ describe('task', () => {
   test('task list applies its filters and --limit', async () => {
     for (const id of ['l1', 'l2', 'l3'])
       await json('task', 'publish', 'list', 'x', '--id', id, '--type', `kind-${id}`);
-    expect((await json<Named[]>('task', 'list', 'list')).map(({ id }) => id)).toEqual(['l1', 'l2', 'l3']);
+    expect((await json<TaskRow[]>('task', 'list', 'list')).map(({ id }) => id)).toEqual(['l1', 'l2', 'l3']);
     expect(await json('task', 'list', 'list', '--limit', '2')).toHaveLength(2);
     expect(await json('task', 'list', 'list', '--type', 'kind-l2')).toMatchObject([{ id: 'l2' }]);
     expect(await json('task', 'list', 'list', '--state', 'running', 'dead')).toEqual([]);
@@ -428,7 +428,7 @@ describe('task', () => {
       await until(() => begun.includes(task.id));
     }
     const running = ['task', 'list', '--type', 'hang', '--state', 'running'];
-    expect((await json<Named[]>(...running)).map(({ id }) => id)).toEqual(['h0', 'h1', 'h2']);
+    expect((await json<TaskRow[]>(...running)).map(({ id }) => id)).toEqual(['h0', 'h1', 'h2']);
     expect((await hub(...running)).stdout).toMatch(/ HELD +SESSION +WORKER\nh0 .* hangs-1$/m);
     const far = /^progress +10 % reading \(\d+m?s ago\)$/m;
     await until(async () => far.test((await hub('task', 'get', 'h0')).stdout));
@@ -668,7 +668,7 @@ describe('work', () => {
     );
     await json('task', 'publish', 'sleeper', '', '--id', 'z1');
     await until(
-      async () => (await json<Named>('task', 'get', 'z1', '--mailbox', 'sleeper')).state === 'running',
+      async () => (await json<TaskRow>('task', 'get', 'z1', '--mailbox', 'sleeper')).state === 'running',
     );
     await json('task', 'cancel', 'z1', '--mailbox', 'sleeper');
     await until(() => terminal.stdout.text.includes('z1'));
@@ -682,7 +682,7 @@ describe('work', () => {
     const exec = `while [ ! -e ${go} ]; do sleep 0.05; done; cat`;
     const worker = new CliProcess(['work', 'hung', '--exec', exec, '--broker', serve.grpc]);
     const published = json('task', 'publish', 'hung', 'up', '--id', 'h1', '--wait');
-    await until(async () => (await json<Named[]>('task', 'list', 'hung', '--state', 'running')).length > 0);
+    await until(async () => (await json<TaskRow[]>('task', 'list', 'hung', '--state', 'running')).length > 0);
     // Once from the shell, and once from the kernel.
     worker.signal('SIGHUP');
     worker.signal('SIGHUP');
@@ -702,7 +702,7 @@ describe('work', () => {
     await until(() => existsSync(begun));
     for (const word of ['quick', 'surplus']) await json('task', 'publish', 'limited', word);
     await until(async () => {
-      const [first, second] = await json<Named[]>('task', 'list', 'limited');
+      const [first, second] = await json<TaskRow[]>('task', 'list', 'limited');
       return first?.state === 'running' && second?.state === 'running';
     });
     worker.signal('SIGTERM');
@@ -764,7 +764,7 @@ describe('work', () => {
     expect(code).toBe(8);
     expect(stderr).toContain('no result within 200 ms');
     await until(
-      async () => (await json<Named>('task', 'get', 'n1', '--mailbox', 'nobody')).state === 'cancelled',
+      async () => (await json<TaskRow>('task', 'get', 'n1', '--mailbox', 'nobody')).state === 'cancelled',
     );
   });
 });
@@ -893,7 +893,7 @@ describe('inspection and administration', () => {
   test('cluster describes the brokers, and cluster drain drains the addressed broker until it is cancelled', async () => {
     const other = await ServeProcess.start(join(dir, 'drained'));
     try {
-      const run = (...args: string[]): Promise<Said> =>
+      const run = (...args: string[]): Promise<CommandResult> =>
         new TestTerminal().run(...args, '--broker', other.grpc, '-o', 'json');
       const cluster = JSON.parse((await run('cluster')).stdout) as {
         broker: string;
@@ -928,7 +928,7 @@ describe('inspection and administration', () => {
     const other = await ServeProcess.start(join(dir, 'emptied'));
     const worker = await connect({ address: other.grpc });
     try {
-      const run = (...args: string[]): Promise<Said> =>
+      const run = (...args: string[]): Promise<CommandResult> =>
         new TestTerminal().run(...args, '--broker', other.grpc, '-o', 'json');
       const drain = async () => {
         const { code, stdout } = await run('cluster', 'drain', '--wait', '100ms');
@@ -1245,7 +1245,7 @@ describe('tokens', () => {
     const env = { AGENTHUB_AUTH_TOKENS: AGENT, AGENTHUB_AUTH_ADMIN_TOKENS: ADMIN };
     const locked = await ServeProcess.start(join(dir, 'locked'), [], env);
     try {
-      const run = (env: Record<string, string>, ...args: string[]): Promise<Said> =>
+      const run = (env: Record<string, string>, ...args: string[]): Promise<CommandResult> =>
         new TestTerminal(env).run(...args, '--broker', locked.grpc);
       const nobody = await run({}, 'task', 'list');
       expect(nobody.code).toBe(6);
@@ -1363,7 +1363,7 @@ describe('serve', () => {
   test('serve prints how to connect, and its process and a client process exit with the right codes', async () => {
     const dataDir = join(dir, 'spoken');
     const process = new CliProcess(['serve', '--data-dir', dataDir, '--port', '0', '--http-port', '0']);
-    const banner = await process.says('--wait');
+    const banner = await process.waitForOutput('--wait');
     expect(banner).toMatch(/gRPC +127\.0\.0\.1:\d+/);
     const port = /gRPC +127\.0\.0\.1:(\d+)/.exec(banner)?.[1];
     const get = await new CliProcess(['task', 'get', 'nothing', '--broker', `localhost:${port}`]).ended;
@@ -1387,7 +1387,9 @@ describe('serve', () => {
     ];
     const ports = ['--port', '0', '--http-port', '0'];
     const process = new CliProcess(['serve', '--data-log', 'memory', ...ports, ...files]);
-    expect(await process.says('--wait')).toContain('--cert-file <a certificate> --key-file <its key>');
+    expect(await process.waitForOutput('--wait')).toContain(
+      '--cert-file <a certificate> --key-file <its key>',
+    );
     await process.end('SIGINT');
     secret.remove();
     authority.remove();
@@ -1465,7 +1467,7 @@ describe('serve', () => {
     const acknowledged: string[] = [];
     let next = 0;
     let open = true;
-    const lane = async (): Promise<void> => {
+    const publishLoop = async (): Promise<void> => {
       while (open) {
         const id = `s${next++}`;
         const accepted = await publisher.publish({ to: 'load', type: 'x', id }, { retry: false }).then(
@@ -1475,12 +1477,12 @@ describe('serve', () => {
         if (accepted) acknowledged.push(id);
       }
     };
-    const lanes = Array.from({ length: 50 }, lane);
+    const loops = Array.from({ length: 50 }, publishLoop);
     await until(() => acknowledged.length > 2000);
     const { code } = await first.end('SIGTERM');
     expect(code).toBe(0);
     open = false;
-    await Promise.all([...lanes, publisher.close({ graceMs: 0 }), worker.close({ graceMs: 0 })]);
+    await Promise.all([...loops, publisher.close({ graceMs: 0 }), worker.close({ graceMs: 0 })]);
 
     const second = await ServeProcess.start(folder, flags);
     const client = await connect({ address: second.grpc });

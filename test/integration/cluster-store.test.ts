@@ -7,7 +7,7 @@ import type { NatsBusOptions } from '../../src/cluster/nats/bus.ts';
 import { NatsBus } from '../../src/cluster/nats/bus.ts';
 import type { NatsStoreOptions } from '../../src/cluster/nats/store.ts';
 import { NatsStore } from '../../src/cluster/nats/store.ts';
-import type { Stored } from '../../src/cluster/store.ts';
+import type { StoredDocument } from '../../src/cluster/store.ts';
 import type { ErrorCode } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
@@ -64,7 +64,7 @@ async function openBus(url: string, options: Partial<NatsBusOptions> = {}): Prom
 }
 
 /** Queries NATS directly. */
-async function ask<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
+async function queryNats<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url });
   try {
     return await question(await nats.jetstreamManager());
@@ -73,7 +73,7 @@ async function ask<T>(server: NatsServer, question: (jsm: JetStreamManager) => P
   }
 }
 
-function get(store: NatsStore, key: string): Promise<Stored | ErrorCode | undefined> {
+function get(store: NatsStore, key: string): Promise<StoredDocument | ErrorCode | undefined> {
   return new Promise((resolve) => store.get(key, (error, stored) => resolve(error?.code ?? stored)));
 }
 
@@ -168,7 +168,7 @@ describe('documents in NATS', () => {
     const bucket = await nats.jetstream().views.kv('t-cluster', { bindOnly: true });
     expect((await bucket.get('member.a'))?.string()).toBe('one');
     await nats.close();
-    const { config } = await ask(server, (jsm) => jsm.streams.info('KV_t-cluster'));
+    const { config } = await queryNats(server, (jsm) => jsm.streams.info('KV_t-cluster'));
     expect(config).toMatchObject({ allow_direct: false, max_msgs_per_subject: 1, num_replicas: 1 });
   });
 
@@ -204,7 +204,7 @@ describe('a watch', () => {
     await until(() => full.ready === 1);
     expect(full.changes).toEqual(['a=one', 'b=two']);
     await put(store, 'a', 'three', one);
-    const b = (await get(store, 'b')) as Stored;
+    const b = (await get(store, 'b')) as StoredDocument;
     await remove(store, 'b', b.revision);
     await until(() => full.changes.length === 4);
     expect(full.changes.slice(2)).toEqual(['a=three', 'b removed']);
@@ -221,9 +221,10 @@ describe('a watch', () => {
 
     proxy.stall(true);
     await persist(store, 'a', 'two');
-    for (const key of ['b', 'c']) await remove(store, key, ((await get(store, key)) as Stored).revision);
+    for (const key of ['b', 'c'])
+      await remove(store, key, ((await get(store, key)) as StoredDocument).revision);
     // One of the keys does not even leave a tombstone.
-    await ask(server, (jsm) => jsm.streams.purge('KV_t-cluster', { filter: '$KV.t-cluster.b' }));
+    await queryNats(server, (jsm) => jsm.streams.purge('KV_t-cluster', { filter: '$KV.t-cluster.b' }));
     await put(store, 'd', 'one', 0);
     proxy.stall(false);
     proxy.cut();
@@ -249,7 +250,7 @@ describe('a watch', () => {
     const store = await openStore(server.url);
     const watched = new Watched(store);
     await until(() => watched.ready === 1);
-    await ask(server, async (jsm) => {
+    await queryNats(server, async (jsm) => {
       for await (const { name } of jsm.consumers.list('KV_t-cluster')) {
         await jsm.consumers.delete('KV_t-cluster', name);
       }
@@ -264,7 +265,7 @@ describe('a watch', () => {
     const watched = new Watched(store);
     const before = (await put(store, 'a', 'one', 0)) as number;
     await until(() => watched.all === 'a=one');
-    await ask(server, async (jsm) => {
+    await queryNats(server, async (jsm) => {
       await jsm.streams.delete('KV_t-cluster');
     });
     await until(() => watched.values.size === 0);
@@ -279,7 +280,7 @@ describe('a watch', () => {
     const revision = (await put(store, 'a', 'one', 0)) as number;
     await remove(store, 'a', revision);
     const messages = (): Promise<number> =>
-      ask(server, async (jsm) => (await jsm.streams.info('KV_t-cluster')).state.messages);
+      queryNats(server, async (jsm) => (await jsm.streams.info('KV_t-cluster')).state.messages);
     const watched = new Watched(store);
     await until(() => watched.ready === 1);
     expect(await messages()).toBe(1);
@@ -402,15 +403,15 @@ async function join(server: NatsServer, id: string): Promise<Membership> {
     logger: silent,
     member: { id, address: '', version: '1.0.0', level: 1 },
     shards: 6,
-    vitals: () => ({ loadScore: 0, agents: 0, sessions: 0, tasksPerSecond: 0, full: [], recipients: [] }),
+    loadReport: () => ({ loadScore: 0, agents: 0, sessions: 0, tasksPerSecond: 0, full: [], recipients: [] }),
   });
   const listener: ClusterListener = {
     assignmentChanged() {},
     layoutChanged() {},
     claimChanged() {},
     membersChanged() {},
-    wanted() {},
-    outgrown() {},
+    handoverRequested() {},
+    levelExceeded() {},
   };
   await new Promise<void>((resolve, reject) =>
     cluster.start(listener, (error) => (error ? reject(error) : resolve())),

@@ -58,7 +58,7 @@ describe('three brokers', () => {
     const sent: string[] = [];
     const works = (broker: TestBroker): boolean =>
       [...broker.broker.sessions.values()].some((session) =>
-        [...session.seats()].some(({ mailbox }) => mailbox === 'clerk'),
+        [...session.bindings()].some(({ mailbox }) => mailbox === 'clerk'),
       );
     while (!works(owner)) {
       const ids = Array.from({ length: 20 }, (_, index) => `${sent.length + index}`);

@@ -18,7 +18,7 @@ test('an internal error is logged with its stack once a minute per code location
   };
   const logger: Logger = { ...silent, error };
   const end = logInternalErrors(clock, logger);
-  jest.spyOn(broker.broker.atlas, 'shardOfHash').mockImplementation(function publishing() {
+  jest.spyOn(broker.broker.shardMap, 'shardOfHash').mockImplementation(function publishing() {
     throw new ReferenceError('it is not defined');
   });
   jest.spyOn(broker.broker.cluster, 'layout').mockImplementation(function placing() {

@@ -1,6 +1,6 @@
 import { tmpdir } from 'node:os';
 import { expect, test } from '@jest/globals';
-import { agents, usual } from '../bench/load/shapes.ts';
+import { agents, standardShape } from '../bench/load/shapes.ts';
 import { withNats } from '../bench/nats.ts';
 import { Rig } from '../bench/rig.ts';
 
@@ -11,22 +11,22 @@ test('tasks that pass through a broker on NATS leave almost nothing in the old g
   await withNats(({ url }) =>
     rig.broker({ 'data-log': 'jetstream', 'nats-servers': url }, ({ child, port }) =>
       rig.load(async (load) => {
-        const shape = { ...usual(agents(16)), port, outstanding: 64, warmMs: 0, measureMs: 1000 };
+        const shape = { ...standardShape(agents(16)), port, outstanding: 64, warmMs: 0, measureMs: 1000 };
         let turns = 0;
         const pass = async (least: number): Promise<number> => {
           let tasks = 0;
           while (tasks < least)
-            tasks += (await load.ask('nativeLoad', { ...shape, first: 1e8 * ++turns })).tasks;
+            tasks += (await load.call('nativeLoad', { ...shape, first: 1e8 * ++turns })).tasks;
           return tasks;
         };
         // Warm up until the deduplication windows are full.
         await pass(1_200_000);
-        await child.ask('usage', { collect: true });
-        const before = await child.ask('oldBytes', undefined);
-        await child.ask('forgetPauses', undefined);
+        await child.call('usage', { collect: true });
+        const before = await child.call('oldBytes', undefined);
+        await child.call('forgetPauses', undefined);
         const tasks = await pass(500_000);
-        const after = await child.ask('oldBytes', undefined);
-        const { pauses } = await child.ask('usage', { collect: false });
+        const after = await child.call('oldBytes', undefined);
+        const { pauses } = await child.call('usage', { collect: false });
         expect(pauses.longestMajorMs).toBe(0);
         // The log record alone has 200 bytes per task.
         expect((after - before) / tasks).toBeLessThan(100);

@@ -14,15 +14,15 @@ interface Event {
 const cgo = spawnSync('go', ['env', 'CGO_ENABLED']).stdout?.toString().trim();
 const race = cgo === '1' ? ['-race'] : [];
 const passed = new Map<string, boolean>();
-let said = '';
+let output = '';
 // Disable Go's test cache, which does not know that the results depend on the broker.
 const flags = ['-json', '-count=1', '-timeout=5m', ...race];
 const run = spawn('go', ['-C', 'packages/go', 'test', ...flags, './...']);
 const closed = once(run, 'close');
-run.stderr.on('data', (text) => (said += String(text)));
+run.stderr.on('data', (text) => (output += String(text)));
 for await (const line of createInterface(run.stdout)) {
   const { Action, Test, Output = '' } = JSON.parse(line) as Event;
-  said += Output;
+  output += Output;
   // A test that never ends counts as failed.
   if (Test !== undefined && !Test.includes('/') && /^(run|pass)$/.test(Action))
     passed.set(Test, Action === 'pass');
@@ -34,11 +34,11 @@ describe('the Go SDK', () => {
   test('the Go tests compile and run', () => {
     // A failure outside of any test, such as a data race at the end, shows only in the exit code.
     const hasFailedTest = [...passed.values()].includes(false);
-    if (passed.size === 0 || (exitCode !== 0 && !hasFailedTest)) throw new Error(said);
+    if (passed.size === 0 || (exitCode !== 0 && !hasFailedTest)) throw new Error(output);
   });
   for (const [name, isPassed] of passed) {
     test(name, () => {
-      if (!isPassed) throw new Error(said);
+      if (!isPassed) throw new Error(output);
     });
   }
 });

@@ -19,8 +19,8 @@ import type { PlacementDocument } from '../../src/wire/documents/placement-docum
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { SeededRandom } from '../support/random.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
-import type { LockSettings } from '../support/ingress-fixture.ts';
-import { doorOf } from '../support/ingress-fixture.ts';
+import type { AuthenticatorSettings } from '../support/ingress-fixture.ts';
+import { accessControlOf } from '../support/ingress-fixture.ts';
 
 const CAPACITY: Capacity = {
   broker: 'hub-0',
@@ -60,7 +60,7 @@ const FIXED: TlsSource = {
   watch() {},
 };
 
-const OPEN: LockSettings = {};
+const OPEN: AuthenticatorSettings = {};
 const ADMIN = 'admin-token-0123456';
 
 /** An ops target whose state the test controls. */
@@ -81,7 +81,7 @@ class FakeBroker {
     ],
   };
 
-  parts(lock: LockSettings): HttpParts {
+  parts(auth: AuthenticatorSettings): HttpParts {
     const target: OpsTarget = {
       health: () => ({ checks: this.checks, version: '1.2.3', uptimeMs: 3_723_500 }),
       metrics: { contentType: 'text/plain; version=0.0.4; charset=utf-8', text: () => this.metricsText() },
@@ -101,24 +101,30 @@ class FakeBroker {
       },
     };
     const { logger, threshold } = this;
-    const ops = new OpsApi({ target, access: doorOf(lock), publicMetrics: false, threshold, logger });
+    const ops = new OpsApi({
+      target,
+      access: accessControlOf(auth),
+      publicMetrics: false,
+      threshold,
+      logger,
+    });
     return { routes: opsRoutes(ops), clock: systemClock, logger, newId: () => 'made here' };
   }
 }
 
 const open: HttpServer[] = [];
 afterEach(async () => {
-  await Promise.all(open.splice(0).map((edge) => edge.close()));
+  await Promise.all(open.splice(0).map((server) => server.close()));
 });
 
-async function start(options: Partial<HttpOptions> = {}, lock: LockSettings = OPEN) {
+async function start(options: Partial<HttpOptions> = {}, auth: AuthenticatorSettings = OPEN) {
   const broker = new FakeBroker();
   const logged: object[] = [];
   broker.logger = noting(logged);
-  const edge = new HttpServer(broker.parts(lock), { ...OPTIONS, ...options });
-  const port = await edge.listen();
-  open.push(edge);
-  return { broker, edge, port, logged };
+  const server = new HttpServer(broker.parts(auth), { ...OPTIONS, ...options });
+  const port = await server.listen();
+  open.push(server);
+  return { broker, edge: server, port, logged };
 }
 
 /** A logger that keeps every event as one object. */
@@ -533,20 +539,20 @@ describe('misbehaving clients', () => {
 
 describe('server lifecycle', () => {
   test('closing ends idle connections and those in the middle of a request', async () => {
-    const { edge, port } = await start();
+    const { edge: server, port } = await start();
     const agent = new Agent({ keepAlive: true });
     await call(port, '/healthz', { agent });
     const half = raw(port, (socket) => socket.write('GET /healthz HTTP/1.1\r\n'));
     const idle = raw(port, () => undefined);
     await call(port, '/healthz');
-    await edge.close();
+    await server.close();
     await Promise.all([half, idle]);
     agent.destroy();
     await expect(call(port, '/healthz')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 
   test('a pending response is still sent during close, and ends its connection', async () => {
-    const { broker, edge, port } = await start();
+    const { broker, edge: server, port } = await start();
     let answer: (text: string) => void = () => undefined;
     const asked = new Promise<void>((resolve) => {
       broker.metricsText = () => {
@@ -557,7 +563,7 @@ describe('server lifecycle', () => {
     const agent = new Agent({ keepAlive: true });
     const reply = call(port, '/metrics', { agent });
     await asked;
-    const closed = edge.close();
+    const closed = server.close();
     answer('late 1\n');
     expect((await reply).body).toBe('late 1\n');
     expect((await reply).headers['connection']).toBe('close');

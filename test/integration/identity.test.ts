@@ -44,7 +44,7 @@ function start(settings: Settings = {}, jwks = put('keys.json', keySet(signer)))
 }
 
 /** The status of a call with that token. */
-async function enter(broker: TestBroker, token: string): Promise<{ code: number; details: string }> {
+async function statusWith(broker: TestBroker, token: string): Promise<{ code: number; details: string }> {
   const call = broker.call(Broker.method.locate, { mailbox: 'x' }, { authorization: `Bearer ${token}` });
   return call.then(
     () => ({ code: OK, details: '' }),
@@ -55,7 +55,7 @@ async function enter(broker: TestBroker, token: string): Promise<{ code: number;
 describe('JWT authentication', () => {
   test('a valid JWT is accepted', async () => {
     const broker = await start();
-    expect(await enter(broker, await signer.sign('alice'))).toEqual({ code: OK, details: '' });
+    expect(await statusWith(broker, await signer.sign('alice'))).toEqual({ code: OK, details: '' });
   });
 
   test.each<[string, () => Promise<string> | string, RegExp]>([
@@ -71,7 +71,7 @@ describe('JWT authentication', () => {
     ['only looks like a JWT', () => 'a.b.c', /not known/],
   ])('a token that %s is rejected with the reason', async (_, token, reason) => {
     const broker = await start();
-    const { code, details } = await enter(broker, await token());
+    const { code, details } = await statusWith(broker, await token());
     expect(code).toBe(UNAUTHENTICATED);
     expect(details).toMatch(reason);
   });
@@ -79,16 +79,16 @@ describe('JWT authentication', () => {
   test('a JWT is verified with the current keys of the JWKS file', async () => {
     const broker = await start();
     const next = await Signer.make('two');
-    expect((await enter(broker, await next.sign('alice'))).code).toBe(UNAUTHENTICATED);
+    expect((await statusWith(broker, await next.sign('alice'))).code).toBe(UNAUTHENTICATED);
     put('keys.json', keySet(signer, next));
-    await until(async () => (await enter(broker, await next.sign('alice'))).code === OK);
-    expect((await enter(broker, await signer.sign('bob'))).code).toBe(OK);
+    await until(async () => (await statusWith(broker, await next.sign('alice'))).code === OK);
+    expect((await statusWith(broker, await signer.sign('bob'))).code).toBe(OK);
   });
 
   test('JWTs and static tokens can be combined', async () => {
     const broker = await start({ auth: { tokens: 'static-token-012345' } });
-    expect((await enter(broker, 'static-token-012345')).code).toBe(OK);
-    expect((await enter(broker, await signer.sign('alice'))).code).toBe(OK);
+    expect((await statusWith(broker, 'static-token-012345')).code).toBe(OK);
+    expect((await statusWith(broker, await signer.sign('alice'))).code).toBe(OK);
   });
 });
 
@@ -116,17 +116,17 @@ describe('a JWKS URL', () => {
   test('keys are fetched once and cached', async () => {
     const broker = await start({}, url());
     for (const name of ['alice', 'bob', 'carol']) {
-      expect((await enter(broker, await signer.sign(name))).code).toBe(OK);
+      expect((await statusWith(broker, await signer.sign(name))).code).toBe(OK);
     }
     expect(asked).toBe(1);
   });
 
   test('unknown keys trigger a fetch at most every few seconds', async () => {
     const broker = await start({}, url());
-    await enter(broker, await signer.sign('alice'));
+    await statusWith(broker, await signer.sign('alice'));
     const stranger = await Signer.make('unknown');
     for (let i = 0; i < 20; i++) {
-      expect((await enter(broker, await stranger.sign(`s${i}`))).code).toBe(UNAUTHENTICATED);
+      expect((await statusWith(broker, await stranger.sign(`s${i}`))).code).toBe(UNAUTHENTICATED);
     }
     // Once at the start, and once for each five seconds that have passed.
     expect(asked).toBeLessThan(20);
@@ -135,7 +135,7 @@ describe('a JWKS URL', () => {
   test('if the keys cannot be fetched, calls fail with UNAVAILABLE', async () => {
     shown = 'no keys';
     const broker = await start({}, url());
-    expect(await enter(broker, await signer.sign('alice'))).toMatchObject({ code: 14 });
+    expect(await statusWith(broker, await signer.sign('alice'))).toMatchObject({ code: 14 });
   });
 });
 
@@ -203,7 +203,7 @@ test('the principal of a Kubernetes service account has its namespace and name',
   expect((await agent.attach(2, 'two')).code).toBe(OK);
   const other = await Agent.connect(broker, {}, await signer.sign('system:serviceaccount:agents:other'));
   expect((await other.attach(1, 'one')).code).toBe(7);
-  expect((await enter(broker, await signer.sign('alice'))).details).toContain('service account');
+  expect((await statusWith(broker, await signer.sign('alice'))).details).toContain('service account');
 });
 
 describe('a client certificate', () => {

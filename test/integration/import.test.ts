@@ -41,13 +41,13 @@ afterAll(async () => {
 });
 
 /** The flags that locate the log of a broker. */
-type Where = readonly string[];
+type LogFlags = readonly string[];
 
-function inFolder(name: string, shards: number): Where {
+function inFolder(name: string, shards: number): LogFlags {
   return ['--data-dir', join(dir, name), '--shards', `${shards}`];
 }
 
-function onNats(prefix: string, shards: number): Where {
+function onNats(prefix: string, shards: number): LogFlags {
   return [
     '--data-log',
     'jetstream',
@@ -60,7 +60,7 @@ function onNats(prefix: string, shards: number): Where {
   ];
 }
 
-async function serve(where: Where, port = 0): Promise<ServeProcess> {
+async function serve(where: LogFlags, port = 0): Promise<ServeProcess> {
   const auth = ['--auth-tokens-file', join(dir, 'tokens'), '--auth-admin-tokens', ROOT];
   const broker = new ServeProcess(join(dir, 'unused'), [
     ...auth,
@@ -77,12 +77,12 @@ async function hubOf(address: string, agent: string, token: string): Promise<Hub
   return hub;
 }
 
-function importing(from: Where, to: ServeProcess): CliProcess {
+function importing(from: LogFlags, to: ServeProcess): CliProcess {
   return new CliProcess(['import', ...from, '--broker', to.grpc, '--token', ROOT, '-o', 'json']);
 }
 
 /** Imports the log of a stopped broker. `--shards` is omitted, because the import reads it from the log. */
-async function move(from: Where, to: ServeProcess): Promise<unknown> {
+async function move(from: LogFlags, to: ServeProcess): Promise<unknown> {
   const { code, stdout, stderr } = await importing(from.slice(0, from.indexOf('--shards')), to).ended;
   expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
   return JSON.parse(stdout);
@@ -227,9 +227,9 @@ test('an import that is killed and resumed under load delivers each task once, a
   for (const first of [0, 10_000, 20_000])
     await worker.work(`agent-${first}`, ({ id }) => void done.push(id), { concurrency: 100 });
   for (const part of [1, 8000, 16_000]) {
-    const cutOff = importing(inFolder('busy', 4), cluster);
+    const interrupted = importing(inFolder('busy', 4), cluster);
     await until(() => done.length >= part);
-    await cutOff.end('SIGKILL');
+    await interrupted.end('SIGKILL');
   }
   expect(await move(inFolder('busy', 4), cluster)).toMatchObject({ left: 0 });
   expect((await answer).json()).toBe(3);

@@ -55,7 +55,7 @@ async function open(server: NatsServer, options: Partial<JetStreamLogOptions> = 
 }
 
 /** Queries NATS directly. */
-async function ask<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
+async function queryNats<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url, user: 'u', pass: 'p' });
   try {
     return await question(await nats.jetstreamManager());
@@ -69,7 +69,7 @@ function pause(ms: number): Promise<void> {
 }
 
 /** Retries while the servers of a cluster elect their leaders. */
-async function patiently<T>(run: () => Promise<T>): Promise<T> {
+async function withRetry<T>(run: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await run();
@@ -153,7 +153,7 @@ describe('a log that others write and truncate', () => {
       for (let count = 2; count <= 10; count++) await persist(log, 0, tasks(`task ${count}`));
       log.truncate(0, 8);
       const first = (): Promise<number> =>
-        ask(server, async (jsm) => (await jsm.streams.info(`${prefix}-0`)).state.first_seq);
+        queryNats(server, async (jsm) => (await jsm.streams.info(`${prefix}-0`)).state.first_seq);
       while ((await first()) < 8) await pause(20);
       far.cut();
       await until(() => recorder.error !== undefined || recorder.seen.length > 1);
@@ -290,7 +290,7 @@ describe('when NATS fails', () => {
       }
       await server.start();
       const first = (stream: string) =>
-        ask(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
+        queryNats(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
       // Shards are truncated in order, so the first one has been handled by then.
       await until(async () => (await first('copied-1')) === 4);
       expect(await first('copied-0')).toBe(1);
@@ -305,7 +305,7 @@ describe('when NATS fails', () => {
       Array.from({ length: 8 }, (_, shard) => log.replication(shard)).filter((state) => state.available)
         .length;
     expect(available()).toBe(8);
-    await ask(server, async (jsm) => {
+    await queryNats(server, async (jsm) => {
       for (const name of await jsm.streams.names().next()) await jsm.streams.delete(name);
     });
     clock.advance(1000);
@@ -316,7 +316,7 @@ describe('when NATS fails', () => {
     const cluster = await NatsServer.cluster(3);
     servers.push(...cluster);
     const urls = cluster.map(({ url }) => url);
-    const log = await patiently(() => open(cluster[0]!, { servers: urls, replicas: 3 }));
+    const log = await withRetry(() => open(cluster[0]!, { servers: urls, replicas: 3 }));
     expect(log.durability).toBe('replicated');
     const recorders = [0, 1].map(() => new Recorder());
     recorders.forEach((recorder, shard) => log.read(shard, 1, recorder));
@@ -329,7 +329,7 @@ describe('when NATS fails', () => {
     for (const shard of [0, 1]) await expectNothingLost(log, shard, writers[shard]!, recorders[shard]!);
 
     await until(() => log.replication(0).behind === 0);
-    await ask(cluster[0]!, async (jsm) => {
+    await queryNats(cluster[0]!, async (jsm) => {
       for (const name of await jsm.streams.names().next())
         await jsm.streams.update(name, { num_replicas: 1 });
     });
@@ -344,7 +344,7 @@ describe('streams and consumers', () => {
     const log = await open(server, { prefix: 'facts', shards: 3 });
     const readings = [0, 1, 2].map((shard) => log.read(shard, 1, new Recorder()));
     const consumers = (): Promise<number> =>
-      ask(server, async (jsm) => {
+      queryNats(server, async (jsm) => {
         const streams = await jsm.streams.list().next();
         expect(streams.map(({ config }) => config.name).sort()).toEqual(['facts-0', 'facts-1', 'facts-2']);
         return streams.reduce((sum, { state }) => sum + state.consumer_count, 0);
@@ -362,14 +362,14 @@ describe('streams and consumers', () => {
     const prefix = 'backlog';
     const before = await open(server, { prefix });
     for (let record = 0; record < 16; record++) await append(before, 0, tasks('x'.repeat(2 ** 18)));
-    const figures = new NatsMetrics();
-    const log = await open(server, { prefix, figures });
+    const metrics = new NatsMetrics();
+    const log = await open(server, { prefix, metrics });
     const recorder = new Recorder();
     log.read(0, 1, recorder);
     await recorder.isCaughtUp();
     await append(log, 0, tasks('new'));
     await recorder.has(17);
-    const received = Object.fromEntries(figures.receivedBytes());
+    const received = Object.fromEntries(metrics.receivedBytes());
     expect(received['replaying']).toBeGreaterThan(16 * 2 ** 18);
     // One record was fetched to check that it still exists.
     expect(received['reading']).toBeLessThan(2 * 2 ** 18);
@@ -381,7 +381,7 @@ describe('streams and consumers', () => {
     for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(10_000)));
     await append(log, 0, owner('last'));
     log.truncate(0, 22);
-    const state = () => ask(server, async (jsm) => (await jsm.streams.info('cut-0')).state);
+    const state = () => queryNats(server, async (jsm) => (await jsm.streams.info('cut-0')).state);
     await until(async () => (await state()).messages === 1);
     expect(await state()).toMatchObject({ first_seq: 21, last_seq: 21 });
   });
@@ -426,7 +426,7 @@ describe('streams and consumers', () => {
       log.truncate(shard, 4);
     }
     const first = (stream: string) =>
-      ask(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
+      queryNats(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
     await until(async () => (await first('cut-1')) === 4);
     expect(await first('cut-0')).toBe(1);
   });
@@ -440,7 +440,7 @@ describe('streams and consumers', () => {
     const log = await open(server, { prefix: 'cut', user: 'b', password: 'p', logger });
     await server.reload(allowed('publish: { deny: ["$JS.API.STREAM.INFO.cut-0"] }'));
     const first = (stream: string) =>
-      ask(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
+      queryNats(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
     for (const shard of [0, 1]) {
       for (let i = 0; i < 3; i++) await persist(log, shard, tasks('x'));
       await persist(log, shard, owner('last'));
@@ -460,26 +460,27 @@ describe('streams and consumers', () => {
 
 describe('a stream that is full', () => {
   const limit = 256 * 1024;
-  const most = (server: NatsServer): Promise<number> =>
-    ask(server, async (jsm) => (await jsm.streams.info('lent-0')).config.max_bytes);
+  const maxBytes = (server: NatsServer): Promise<number> =>
+    queryNats(server, async (jsm) => (await jsm.streams.info('lent-0')).config.max_bytes);
 
   test('the limit of a full stream is raised for owner records, across restarts, until the stream has shrunk', async () => {
     const server = await serve();
     const settings = { prefix: 'lent', shards: 1, maxBytesPerShard: limit };
     let log = await open(server, settings);
     const text = 'x'.repeat(20_000);
-    while (typeof (await append(log, 0, tasks(text))) === 'number') expect(await most(server)).toBe(limit);
+    while (typeof (await append(log, 0, tasks(text))) === 'number')
+      expect(await maxBytes(server)).toBe(limit);
     let last = 0;
     for (let count = 0; count < 10; count++) {
       last = (await append(log, 0, { ...owner(text, last), settles: true })) as number;
       expect(last).toEqual(expect.any(Number));
     }
-    expect(await most(server)).toBeGreaterThan(limit);
+    expect(await maxBytes(server)).toBeGreaterThan(limit);
     await log.close();
     log = await open(server, settings);
-    expect(await most(server)).toBeGreaterThan(limit);
+    expect(await maxBytes(server)).toBeGreaterThan(limit);
     log.truncate(0, last);
-    await until(async () => (await most(server)) === limit);
+    await until(async () => (await maxBytes(server)) === limit);
     expect(await append(log, 0, tasks(text))).toBe(last + 1);
   });
 });
@@ -493,7 +494,7 @@ test('a tiered account limit is detected', async () => {
     const credentialsFile = join(dir, 'user.creds');
     writeFileSync(credentialsFile, credentials);
     const log = await open(server, { credentialsFile });
-    expect(log.fill(0).limit).toBe(64 * 2 ** 20);
+    expect(log.usage(0).limit).toBe(64 * 2 ** 20);
   } finally {
     rmSync(dir, { recursive: true });
   }
@@ -508,7 +509,7 @@ test('an upgrade to more replicas than fit fails, and the log still opens with t
   const settings = { prefix: 'copies', shards: 6, maxBytesPerShard: 25 * 2 ** 20 };
   const opened = (): Promise<JetStreamLog> => open(server, settings);
   await until(() =>
-    ask(server, (jsm) => jsm.streams.list().next()).then(
+    queryNats(server, (jsm) => jsm.streams.list().next()).then(
       () => true,
       () => false,
     ),
@@ -516,7 +517,7 @@ test('an upgrade to more replicas than fit fails, and the log still opens with t
   await (await opened()).close();
   await expect(open(server, { ...settings, replicas: 3 })).rejects.toMatchObject({ code: 'exhausted' });
   await (await opened()).close();
-  const copies = await ask(server, async (jsm) =>
+  const copies = await queryNats(server, async (jsm) =>
     Promise.all(
       Array.from({ length: 6 }, async (_, shard) => {
         const { config } = await jsm.streams.info(`copies-${shard}`);
@@ -530,8 +531,8 @@ test('an upgrade to more replicas than fit fails, and the log still opens with t
 
 describe('a limit that was raised by mistake', () => {
   const MIB = 2 ** 20;
-  const most = (server: NatsServer, name: string): Promise<number> =>
-    ask(server, async (jsm) => (await jsm.streams.info(name)).config.max_bytes);
+  const maxBytes = (server: NatsServer, name: string): Promise<number> =>
+    queryNats(server, async (jsm) => (await jsm.streams.info(name)).config.max_bytes);
 
   test('a raised limit is lowered again, even if only some of the streams had got it', async () => {
     const server = await serve({ maxStore: 100 * MIB });
@@ -542,7 +543,7 @@ describe('a limit that was raised by mistake', () => {
     });
     const limits = (): Promise<number[]> =>
       Promise.all(
-        Array.from({ length: 8 }, async (_, shard) => (await most(server, `wrong-${shard}`)) / MIB),
+        Array.from({ length: 8 }, async (_, shard) => (await maxBytes(server, `wrong-${shard}`)) / MIB),
       );
     expect(await limits()).toEqual([8, 30, 8, 8, 8, 8, 8, 8]);
     await (await open(server, { ...settings, maxBytesPerShard: 8 * MIB })).close();
@@ -560,9 +561,9 @@ describe('a limit that was raised by mistake', () => {
         last = (await append(log, 0, tasks('x'.repeat(100_000)))) as number;
       await log.close();
       log = await open(server, { ...settings, maxBytesPerShard: MIB });
-      expect(await most(server, 'long-0')).toBe(wrong || -1);
+      expect(await maxBytes(server, 'long-0')).toBe(wrong || -1);
       log.truncate(0, last);
-      await until(async () => (await most(server, 'long-0')) === MIB);
+      await until(async () => (await maxBytes(server, 'long-0')) === MIB);
       expect(await append(log, 0, tasks('more'))).toBe(last + 1);
     },
   );
@@ -581,7 +582,7 @@ describe('existing streams', () => {
   test('existing streams are upgraded, but never downgraded', async () => {
     const server = await serve();
     const prefix = 'grow';
-    const config = () => ask(server, async (jsm) => (await jsm.streams.info('grow-1')).config);
+    const config = () => queryNats(server, async (jsm) => (await jsm.streams.info('grow-1')).config);
     await (await open(server, { prefix, maxBytesPerShard: 2 ** 20 })).close();
     expect(await config()).toMatchObject({ max_bytes: 2 ** 20, discard: 'new', allow_direct: false });
     await (await open(server, { prefix, maxBytesPerShard: 2 ** 21 })).close();
@@ -600,7 +601,7 @@ describe('existing streams', () => {
       field: 'shards',
       message: expect.stringContaining('set shards to 2'),
     });
-    await ask(server, async (jsm) => {
+    await queryNats(server, async (jsm) => {
       const { config } = await jsm.streams.info('p-1');
       await jsm.streams.update('p-1', { metadata: { ...config.metadata, 'agenthub.format': '9' } });
     });
@@ -608,17 +609,17 @@ describe('existing streams', () => {
       code: 'precondition',
       message: expect.stringContaining('run the version that created it'),
     });
-    await ask(server, (jsm) => jsm.streams.delete('p-1'));
+    await queryNats(server, (jsm) => jsm.streams.delete('p-1'));
     await expect(open(server, { prefix: 'p' })).rejects.toMatchObject({
       code: 'precondition',
       message: expect.stringContaining('p-1 is missing; restore it'),
     });
-    await ask(server, (jsm) => jsm.streams.add({ name: 'q-0', subjects: ['q.>'] }));
+    await queryNats(server, (jsm) => jsm.streams.add({ name: 'q-0', subjects: ['q.>'] }));
     await expect(open(server, { prefix: 'q' })).rejects.toMatchObject({
       code: 'precondition',
       message: expect.stringContaining('not created by AgentHub'),
     });
-    await ask(server, (jsm) => jsm.streams.add({ name: 'foreign', subjects: ['r.q.>'] }));
+    await queryNats(server, (jsm) => jsm.streams.add({ name: 'foreign', subjects: ['r.q.>'] }));
     await expect(open(server, { prefix: 'r' })).rejects.toMatchObject({
       code: 'conflict',
       field: 'nats.streamPrefix',

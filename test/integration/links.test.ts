@@ -19,8 +19,8 @@ afterEach(async () => {
 });
 
 /** Sends increasing numbers with padding while its link is ready, and records what it receives on each link. */
-class Talker implements LinkListener {
-  readonly heard: { next: number; bytes: number; inOrder: boolean }[] = [];
+class LoadGenerator implements LinkListener {
+  readonly perLink: { next: number; bytes: number; inOrder: boolean }[] = [];
   private readonly padding: number;
   link: Link | undefined;
   private said = 0;
@@ -34,12 +34,12 @@ class Talker implements LinkListener {
   opened(link: Link): void {
     this.link = link;
     this.said = 0;
-    this.heard.push({ next: 1, bytes: 0, inOrder: true });
+    this.perLink.push({ next: 1, bytes: 0, inOrder: true });
     this.talk(link);
   }
 
   received(_link: Link, bytes: Buffer, start: number, end: number): void {
-    const life = this.heard.at(-1)!;
+    const life = this.perLink.at(-1)!;
     const reader = new ByteReader(bytes.subarray(start, end));
     while (!reader.done) {
       if (reader.u32() !== life.next++) life.inOrder = false;
@@ -83,15 +83,15 @@ async function openBus(url: string): Promise<NatsBus> {
 
 async function pair(
   padding: number,
-): Promise<{ proxy: Proxy; server: NatsServer; edge: Talker; owner: Talker }> {
+): Promise<{ proxy: Proxy; server: NatsServer; edge: LoadGenerator; owner: LoadGenerator }> {
   const server = await NatsServer.start({ jetstream: false });
   ends.push(() => server.remove());
   const proxy = await startProxy(Number(server.url.split(':')[1]));
   ends.push(() => proxy.close());
-  const edge = new Talker(padding);
-  const owner = new Talker(padding);
+  const edge = new LoadGenerator(padding);
+  const owner = new LoadGenerator(padding);
   const parts = { clock: systemClock, random: systemRandom, logger: silent };
-  const nobody = new Talker(0);
+  const nobody = new LoadGenerator(0);
   const near = new Links(
     { self: 'near', bus: await openBus(proxy.address), ...parts },
     { edge, owner: nobody },
@@ -99,27 +99,27 @@ async function pair(
   ends.push(() => near.stop());
   const far = new Links({ self: 'far', bus: await openBus(server.url), ...parts }, { edge: nobody, owner });
   ends.push(() => far.stop());
-  near.want('far');
+  near.connect('far');
   return { proxy, server, edge, owner };
 }
 
 /** Waits until much more than the credit has passed in both directions, on a link after the first `lives`. */
-async function flow(edge: Talker, owner: Talker, lives: number): Promise<void> {
+async function flow(edge: LoadGenerator, owner: LoadGenerator, lives: number): Promise<void> {
   const both = [edge, owner];
-  await until(() => both.every(({ heard }) => heard.slice(lives).some(({ bytes }) => bytes > 20 * MIB)));
-  expect(both.flatMap(({ heard }) => heard).filter(({ inOrder }) => !inOrder)).toEqual([]);
+  await until(() => both.every(({ perLink }) => perLink.slice(lives).some(({ bytes }) => bytes > 20 * MIB)));
+  expect(both.flatMap(({ perLink }) => perLink).filter(({ inOrder }) => !inOrder)).toEqual([]);
 }
 
 test('a link over NATS delivers everything within its credit, in order', async () => {
   const { edge, owner } = await pair(200);
   await flow(edge, owner, 0);
-  expect([edge.heard.length, owner.heard.length]).toEqual([1, 1]);
+  expect([edge.perLink.length, owner.perLink.length]).toEqual([1, 1]);
 });
 
 test('operations of 4 MiB fit into NATS messages', async () => {
   const { edge, owner } = await pair(4 * MIB);
   await flow(edge, owner, 0);
-  expect([edge.heard.length, owner.heard.length]).toEqual([1, 1]);
+  expect([edge.perLink.length, owner.perLink.length]).toEqual([1, 1]);
 });
 
 test('after a broken connection, both brokers continue on a new link', async () => {
@@ -152,10 +152,10 @@ test('an RPC over NATS gets its response', async () => {
   const parts = { clock: systemClock, random: systemRandom, logger: silent };
   const near = new BusPeers({ self: 'near', bus: await openBus(server.url), ...parts });
   const far = new BusPeers({ self: 'far', bus: await openBus(server.url), ...parts });
-  far.answer('double', (request, answer) => answer(undefined, Buffer.concat([request, request])));
+  far.handle('double', (request, answer) => answer(undefined, Buffer.concat([request, request])));
   const doubled = (asker: BusPeers, half: string): Promise<string> =>
     new Promise((resolve, reject) => {
-      asker.ask('far', 'double', Buffer.from(half), 10_000, (error, response) =>
+      asker.call('far', 'double', Buffer.from(half), 10_000, (error, response) =>
         error ? reject(error) : resolve(response.toString()),
       );
     });

@@ -60,21 +60,21 @@ async function call(
   by = app,
 ): Promise<string> {
   const { content, isError } = await by.callTool({ name: tool, arguments: input }, options);
-  const said = content.map((part) => (part.type === 'text' ? part.text : `${part.type}`)).join();
-  return isError === true ? `error: ${said}` : said;
+  const text = content.map((part) => (part.type === 'text' ? part.text : `${part.type}`)).join();
+  return isError === true ? `error: ${text}` : text;
 }
 
 test('list_agents shows the workers, and ask_agent reports progress and returns the result', async () => {
-  const heard: unknown[] = [];
+  const notifications: unknown[] = [];
   await hub.work({ capability: 'shout' }, async (task, context) => {
     context.progress(50, 'half of it');
-    await until(() => heard.length > 0);
+    await until(() => notifications.length > 0);
     return task.text().toUpperCase();
   });
   expect(await call('list_agents')).toContain('type:shout (1 free, 0 busy)');
-  const onprogress = (progress: unknown): unknown => heard.push(progress);
+  const onprogress = (progress: unknown): unknown => notifications.push(progress);
   expect(await call('ask_agent', { agent: 'type:shout', task: 'hello' }, { onprogress })).toBe('HELLO');
-  expect(heard).toContainEqual({ progress: 50, total: 100, message: 'half of it' });
+  expect(notifications).toContainEqual({ progress: 50, total: 100, message: 'half of it' });
 });
 
 test('list_agents tells a model without permission how to proceed', async () => {

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, test } from '@jest/globals';
 import { clusters } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';
-import { TOKENS, twoTenants } from '../support/tenants.ts';
+import { TOKENS, checkNamespaceIsolation } from '../support/tenants.ts';
 
 const { start } = clusters();
 
@@ -27,7 +27,7 @@ test('on two brokers, namespaces with the same agents, capabilities and task ids
   const { brokers, served } = await started();
   await until(() => served().join() === '2,2');
   const [near, far] = brokers;
-  await twoTenants(near!, far!);
+  await checkNamespaceIsolation(near!, far!);
 });
 
 async function started() {

@@ -10,7 +10,7 @@ import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
 import { until } from '../support/inbox.ts';
 import { TestTerminal } from '../support/terminal.ts';
-import { as, TOKENS, twoTenants } from '../support/tenants.ts';
+import { as, TOKENS, checkNamespaceIsolation } from '../support/tenants.ts';
 
 const { ACME, GLOBEX, NOBODY, ROOT } = TOKENS;
 const PERMISSION_DENIED = 7;
@@ -48,7 +48,7 @@ afterAll(async () => {
 });
 
 test('two namespaces with the same agents, capabilities and task ids are isolated', async () => {
-  await twoTenants(hub, hub);
+  await checkNamespaceIsolation(hub, hub);
 });
 
 test('duplicates are reported by their index in the batch, and only within a namespace', async () => {

@@ -27,7 +27,7 @@ const [old, fresh, other, system] = [newNatsSeed(), newNatsSeed(), newNatsSeed()
 const keyOf = (seed: string): string => natsPublicKey(seed)!;
 
 /** The users of the servers, as the operator configures them. */
-function knows(current: string, differs: { next?: string; former?: string } = {}): string {
+function authorization(current: string, differs: { next?: string; former?: string } = {}): string {
   const natsKeys: NatsKeys = {
     current: keyOf(current),
     next: differs.next && keyOf(differs.next),
@@ -52,7 +52,7 @@ function knows(current: string, differs: { next?: string; former?: string } = {}
 
 const file = (): string => join(dir, 'nkey');
 
-function hand(seed: string): void {
+function writeSeed(seed: string): void {
   replacedFile(dir, 'nkey', `${seed}\n`);
 }
 
@@ -95,8 +95,8 @@ const all = (key: string) => async (cluster: TestCluster) =>
   (await users(cluster)).every((user) => user === key);
 
 test('rotating NATS credentials over TLS under load, as the operator does, loses no task and revokes the old ones', async () => {
-  server = await NatsServer.start({ more: knows(old), maxStore: 2 ** 40 });
-  hand(old);
+  server = await NatsServer.start({ more: authorization(old), maxStore: 2 ** 40 });
+  writeSeed(old);
   const cluster = await start(server, 2, {
     shards: 4,
     nats: {
@@ -113,22 +113,22 @@ test('rotating NATS credentials over TLS under load, as the operator does, loses
   const busy = await steadyLoad(await hubOf(one, 'asker'), await hubOf(two, 'worker'));
 
   // The servers don't know the new user yet, so the brokers keep the old one.
-  hand(other);
+  writeSeed(other);
   await until(() => server.log.includes('authentication error'));
   expect(await users(cluster)).toEqual([keyOf(old), keyOf(old)]);
-  hand(old);
+  writeSeed(old);
 
-  await server.reload(knows(old, { next: fresh }));
-  hand(fresh);
+  await server.reload(authorization(old, { next: fresh }));
+  writeSeed(fresh);
   await until(() => all(keyOf(fresh))(cluster));
-  await server.reload(knows(fresh));
+  await server.reload(authorization(fresh));
 
   // A broker that starts now is accepted with the new credentials, and refused with the old ones.
   const third = await cluster.add();
   await until(() => third.broker.owners.length > 0);
   expect(await busy.stop()).toBeGreaterThan(0);
-  hand(old);
+  writeSeed(old);
   await expect(cluster.add()).rejects.toMatchObject({ code: 'unauthenticated' });
-  hand(fresh);
+  writeSeed(fresh);
   expect(server.log).not.toMatch(/violation/i);
 }, 120_000);

@@ -63,7 +63,7 @@ function on(at: NatsServer, streamPrefix: string, more: object = {}): Settings {
 }
 
 /** Runs `speak` with a direct connection to NATS. */
-async function beside<T>(
+async function withNats<T>(
   at: NatsServer,
   speak: (nats: NatsConnection, jsm: JetStreamManager) => Promise<T>,
 ): Promise<T> {
@@ -88,19 +88,19 @@ async function firstRecords(at: NatsServer, user: string): Promise<number[]> {
 }
 
 /** Checks that tasks reach workers on every shard. */
-async function works(broker: TestBroker, round: string, payload = ''): Promise<void> {
-  const [worker, asker] = [await hubOf(broker), await hubOf(broker, `asker-${round}`)];
+async function expectWorking(broker: TestBroker, round: string, payload = ''): Promise<void> {
+  const [worker, requester] = [await hubOf(broker), await hubOf(broker, `asker-${round}`)];
   const names = Array.from({ length: 8 }, (_, index) => `${round}-${index}`);
   await Promise.all(names.map((name) => worker.work(name, () => name)));
-  const results = await Promise.all(names.map((to) => asker.request({ to, payload })));
+  const results = await Promise.all(names.map((to) => requester.request({ to, payload })));
   expect(results.map((result) => result.text())).toEqual(names);
 }
 
 describe('foreign records on the subjects of the cluster', () => {
   test('foreign records of any content are skipped by the current owner and by later ones', async () => {
     const broker = await start(on(server, 'foreign'));
-    await works(broker, 'before');
-    await beside(server, async (nats) => {
+    await expectWorking(broker, 'before');
+    await withNats(server, async (nats) => {
       const js = nats.jetstream();
       for (let shard = 0; shard < 4; shard++) {
         for (const subject of [`foreign.q.${shard}`, `foreign.o.${shard}`]) {
@@ -111,28 +111,28 @@ describe('foreign records on the subjects of the cluster', () => {
             await nats.jetstreamManager()
           ).streams.getMessage(`foreign-${shard}`, { seq: 1 });
           await js.publish(subject, data.subarray(0, data.length - 1));
-          const bent = Buffer.from(data);
-          bent[bent.length >> 1]! ^= 0x10;
-          await js.publish(subject, bent);
+          const corrupted = Buffer.from(data);
+          corrupted[corrupted.length >> 1]! ^= 0x10;
+          await js.publish(subject, corrupted);
         }
       }
     });
-    await works(broker, 'after');
+    await expectWorking(broker, 'after');
     await broker.restart();
-    await works(broker, 'again');
+    await expectWorking(broker, 'again');
   }, 60_000);
 });
 
 /** Malformed messages: empty, text, unrelated JSON, and a real message that is truncated or corrupted. */
-function nonsense(real: Uint8Array): Buffer[] {
-  const bent = Buffer.from(real);
-  if (bent.length > 0) bent[bent.length >> 1]! ^= 0x55;
+function malformed(real: Uint8Array): Buffer[] {
+  const corrupted = Buffer.from(real);
+  if (corrupted.length > 0) corrupted[corrupted.length >> 1]! ^= 0x55;
   return [
     ...['', 'hello', '{}', '[]', 'null', '{"id":7,"claims":"x"}', '\0'.repeat(1000)].map((text) =>
       Buffer.from(text),
     ),
     Buffer.from(real).subarray(0, real.length >> 1),
-    bent,
+    corrupted,
   ];
 }
 
@@ -143,25 +143,25 @@ describe('foreign messages between brokers', () => {
     });
     await until(() => cluster.served.join() === '2,2');
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
-    await beside(server, async (nats) => {
-      const heard = new Map<string, Uint8Array>();
-      nats.subscribe('noise.b.>', { callback: (_, { subject, data }) => void heard.set(subject, data) });
-      await works(one, 'before');
-      await works(two, 'before-two');
+    await withNats(server, async (nats) => {
+      const received = new Map<string, Uint8Array>();
+      nats.subscribe('noise.b.>', { callback: (_, { subject, data }) => void received.set(subject, data) });
+      await expectWorking(one, 'before');
+      await expectWorking(two, 'before-two');
       await one.call(Admin.method.listShards, {});
-      await until(() => heard.size >= 5);
+      await until(() => received.size >= 5);
       for (const { broker } of cluster.brokers) {
         for (const about of ['ask', 'answer', 'want']) {
           const subject = `noise.b.${about}.${broker.id}`;
-          heard.set(subject, heard.get(subject) ?? Buffer.from(broker.id));
+          received.set(subject, received.get(subject) ?? Buffer.from(broker.id));
         }
       }
-      for (const [subject, real] of [...heard])
-        for (const bytes of nonsense(real)) nats.publish(subject, bytes);
+      for (const [subject, real] of [...received])
+        for (const bytes of malformed(real)) nats.publish(subject, bytes);
       await nats.flush();
     });
-    await works(one, 'after');
-    await works(two, 'after-two');
+    await expectWorking(one, 'after');
+    await expectWorking(two, 'after-two');
     expect(cluster.served).toEqual([2, 2]);
   }, 60_000);
 
@@ -172,7 +172,7 @@ describe('foreign messages between brokers', () => {
     await until(() => cluster.served.join() === '2,2');
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
     const document = (key: string): Promise<string> =>
-      beside(server, async (_, jsm) => {
+      withNats(server, async (_, jsm) => {
         const subject = `$KV.scrawl-cluster.${key}`;
         const { data } = await jsm.streams.getMessage('KV_scrawl-cluster', { last_by_subj: subject });
         return Buffer.from(data).toString();
@@ -188,18 +188,18 @@ describe('foreign messages between brokers', () => {
       'other',
     ]) {
       for (const text of ['', 'hello', '{}', '{"owners":7}'])
-        await beside(server, (nats) => nats.jetstream().publish(`$KV.scrawl-cluster.${key}`, text));
+        await withNats(server, (nats) => nats.jetstream().publish(`$KV.scrawl-cluster.${key}`, text));
     }
     await until(async () => (await document('assignment')) === assignment);
     await until(async () => (await document('level')) === level);
     await until(async () => (await document(`member.${one.broker.id}`)).startsWith('{'));
     await until(() => cluster.served.join() === '2,2');
-    await works(one, 'after');
-    await works(two, 'after-two');
+    await expectWorking(one, 'after');
+    await expectWorking(two, 'after-two');
     // A broker can still join.
     await two.restart();
     await until(() => cluster.served.join() === '2,2');
-    await works(two, 'again');
+    await expectWorking(two, 'again');
   }, 60_000);
 });
 
@@ -211,7 +211,7 @@ describe('a second cluster of the same name', () => {
       field: 'shards',
       message: expect.stringContaining('set shards to 4'),
     });
-    await works(first, 'still');
+    await expectWorking(first, 'still');
   });
 
   test('streams of a later format are refused, and left unchanged', async () => {
@@ -219,21 +219,21 @@ describe('a second cluster of the same name', () => {
     await (await start(on(server, name))).stop();
     for (const stream of [`KV_${name}-cluster`, `${name}-0`]) {
       const mark = (format: string) =>
-        beside(server, async (_, jsm) => {
+        withNats(server, async (_, jsm) => {
           const { config } = await jsm.streams.info(stream);
           await jsm.streams.update(stream, { metadata: { ...config.metadata, 'agenthub.format': format } });
         });
-      const { state } = await beside(server, (_, jsm) => jsm.streams.info(stream));
+      const { state } = await withNats(server, (_, jsm) => jsm.streams.info(stream));
       await mark('9');
       await expect(start(on(server, name))).rejects.toMatchObject({
         code: 'precondition',
         field: 'nats.streamPrefix',
       });
-      const after = await beside(server, (_, jsm) => jsm.streams.info(stream));
+      const after = await withNats(server, (_, jsm) => jsm.streams.info(stream));
       expect(after.state.last_seq).toBe(state.last_seq);
       await mark('1');
     }
-    await works(await start(on(server, name)), 'back');
+    await expectWorking(await start(on(server, name)), 'back');
   });
 });
 
@@ -298,17 +298,17 @@ describe('NATS permissions', () => {
         nats: { servers: locked.url, streamPrefix: 'cell', maxBytesPerShard: '4MiB', ...asUser },
       });
       await until(() => cluster.served.join() === '2,2');
-      for (const [index, broker] of cluster.brokers.entries()) await works(broker, `locked-${index}`);
+      for (const [index, broker] of cluster.brokers.entries()) await expectWorking(broker, `locked-${index}`);
       // Restart one broker, so that shards are handed over and consumers recreated.
       const [first, second] = cluster.brokers as [TestBroker, TestBroker];
       await first.restart();
       await until(() => cluster.served.join() === '2,2');
-      await works(second, 'after');
+      await expectWorking(second, 'after');
       // Continue until the log is truncated, and then have a member document removed.
       for (let round = 0; (await firstRecords(locked, 'x')).every((sequence) => sequence === 1); round++)
-        await works(second, `cut-${round}`, LARGE);
+        await expectWorking(second, `cut-${round}`, LARGE);
       await second.stop();
-      await works(first, 'alone');
+      await expectWorking(first, 'alone');
       expect(locked.log).not.toMatch(/violation/i);
     },
     60_000,
@@ -355,7 +355,7 @@ test('brokers reach each other again after NATS has denied their subscriptions f
   const [first, second] = cluster.brokers as [TestBroker, TestBroker];
   await first.stop();
   // The second broker has received the leave, and takes over.
-  await works(second, 'allowed');
+  await expectWorking(second, 'allowed');
 }, 60_000);
 
 test('without NATS a broker stays ready, and its status and errors name the cause', async () => {
@@ -367,7 +367,7 @@ test('without NATS a broker stays ready, and its status and errors name the caus
     new TestTerminal().run(...args, '--broker', `127.0.0.1:${embedded.grpcPort}`);
   expect((await ask('cluster')).stdout).not.toContain('cut off');
   await own.kill();
-  await until(() => broker.cutOff);
+  await until(() => broker.isIsolated);
   const { stdout } = await ask('cluster');
   expect(stdout).toMatch(/nats +unreachable/);
   expect(stdout.match(/ cut off /g)).toHaveLength(2);
@@ -413,7 +413,7 @@ test('a broker that starts before NATS waits for it, even if its clock is set fo
   const clock = jest.spyOn(Date, 'now').mockImplementation(() => now() + 3_600_000);
   try {
     await late.start();
-    await works(await starting, 'in-time');
+    await expectWorking(await starting, 'in-time');
   } finally {
     clock.mockRestore();
   }
@@ -431,7 +431,7 @@ describe('a NATS server that hangs', () => {
       const states: string[] = [];
       void watchConnection(nats, {
         lost: () => states.push('lost'),
-        back: () => states.push('back'),
+        restored: () => states.push('back'),
         denied: () => {},
       });
       proxy.stall(true);
@@ -465,7 +465,7 @@ describe('a NATS that cannot hold a cluster', () => {
       code: 'precondition',
       message: expect.stringContaining('set nats.maxBytesPerShard'),
     });
-    await works(await start(on(strict, 'p', { ...asUser, maxBytesPerShard: '32MiB' })), 'limited');
+    await expectWorking(await start(on(strict, 'p', { ...asUser, maxBytesPerShard: '32MiB' })), 'limited');
   });
 
   test('an account with too few streams is refused until its limit is raised', async () => {
@@ -475,6 +475,6 @@ describe('a NATS that cannot hold a cluster', () => {
       message: expect.stringContaining('a stream for each shard, and one more'),
     });
     await strict.reload(account('max_streams: 5'));
-    await works(await start(on(strict, 'p', asUser)), 'allowed');
+    await expectWorking(await start(on(strict, 'p', asUser)), 'allowed');
   });
 });

@@ -50,7 +50,9 @@ async function place({ brokers }: TestCluster, ...rules: PlacementRule[]): Promi
   const { version } = (await brokers[0]!.call(Admin.method.getPlacement, {})).placement!;
   const request = writeRules({ version: Number(version), defaultPool: 'default', rules });
   await brokers[0]!.call(Admin.method.setPlacement, request);
-  await until(() => brokers.every(({ broker }) => broker.atlas.layout.rules.version === Number(version) + 1));
+  await until(() =>
+    brokers.every(({ broker }) => broker.shardMap.layout.rules.version === Number(version) + 1),
+  );
 }
 
 /** The pool of each mailbox, as `Locate` reports it. A mailbox served by a broker of another pool is marked as such. */
@@ -348,10 +350,10 @@ describe('two pools', () => {
     const run = (...args: string[]) =>
       new TestTerminal().run(...args, '--broker', `127.0.0.1:${one.embedded.grpcPort}`);
     for (const command of [['top', '--once'], ['mailboxes'], ['task', 'list']]) {
-      let said = await run(...command);
+      let outcome = await run(...command);
       // Exit code 7 means unavailable: the other brokers may have timed out.
-      while (said.code === 7) said = await run(...command);
-      const { code, stdout, stderr } = said;
+      while (outcome.code === 7) outcome = await run(...command);
+      const { code, stdout, stderr } = outcome;
       expect({ command, code }).toEqual({ command, code: 0 });
       expect(stdout).toMatch(/planner/);
       expect(stderr).toMatch(/^warning: the pool eu-west has no broker; .* Its contents are not shown\n$/);

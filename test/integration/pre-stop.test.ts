@@ -19,10 +19,10 @@ afterEach(() => {
 
 /** A fake broker that reports these drain states in order, and then repeats the last. */
 async function broker(states: readonly string[], tls = false) {
-  const asked: string[] = [];
+  const requests: string[] = [];
   const answer: http.RequestListener = ({ method, url, headers }, response) => {
-    const state = states[Math.min(asked.length, states.length - 1)];
-    asked.push(`${method} ${url}`);
+    const state = states[Math.min(requests.length, states.length - 1)];
+    requests.push(`${method} ${url}`);
     const known = headers.authorization === 'Bearer admin-token';
     response.writeHead(known ? 200 : 401).end(JSON.stringify({ state }));
   };
@@ -33,7 +33,7 @@ async function broker(states: readonly string[], tls = false) {
   servers.push(server);
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
-  return { asked, url: `${tls ? 'https' : 'http'}://127.0.0.1:${port}` };
+  return { asked: requests, url: `${tls ? 'https' : 'http'}://127.0.0.1:${port}` };
 }
 
 async function run(seconds: number, url: string, token = 'admin-token') {
@@ -47,21 +47,21 @@ async function run(seconds: number, url: string, token = 'admin-token') {
 
 describe('the preStop hook', () => {
   test('the hook starts the drain once, and polls until it has finished', async () => {
-    const { asked, url } = await broker(['draining', 'draining', 'drained']);
+    const { asked: requests, url } = await broker(['draining', 'draining', 'drained']);
     expect((await run(600, url)).code).toBe(0);
-    expect(asked).toEqual(['POST /drain', 'GET /drain', 'GET /drain']);
+    expect(requests).toEqual(['POST /drain', 'GET /drain', 'GET /drain']);
   });
 
   test('the hook accepts a certificate that does not match the host', async () => {
-    const { asked, url } = await broker(['drained'], true);
+    const { asked: requests, url } = await broker(['drained'], true);
     expect((await run(600, url.replace('127.0.0.1', 'localhost'))).code).toBe(0);
-    expect(asked).toEqual(['POST /drain']);
+    expect(requests).toEqual(['POST /drain']);
   });
 
   test('the hook stops polling when its time is up', async () => {
-    const { asked, url } = await broker(['draining']);
+    const { asked: requests, url } = await broker(['draining']);
     expect((await run(0, url)).code).toBe(0);
-    expect(asked).toEqual(['POST /drain']);
+    expect(requests).toEqual(['POST /drain']);
   });
 
   test('a carriage return after the token is ignored', async () => {

@@ -22,7 +22,7 @@ describe.each([
       [connection, ...examples.map((example) => `{\n${example}}\n`)].join(''),
     says: (outputs: readonly string[]) => outputs.join(''),
   },
-])('the program in $page', ({ page, program, says }) => {
+])('the program in $page', ({ page, program, says: expectedOutput }) => {
   const folder = mkdtempSync(join(tmpdir(), 'agenthub-readme-'));
   const file = join(folder, 'example.mts');
   const text = readFileSync(join(ROOT, page), 'utf8');
@@ -47,7 +47,7 @@ describe.each([
     const broker = await start();
     write(`localhost:${broker.embedded.grpcPort}`);
     const { stdout } = await run(process.execPath, [file]);
-    expect(stdout).toBe(says(blocks('text')));
+    expect(stdout).toBe(expectedOutput(blocks('text')));
   });
 
   function blocks(language: string): string[] {

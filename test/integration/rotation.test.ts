@@ -35,7 +35,7 @@ async function hubOf({ embedded }: TestBroker, agent: string, token: () => Promi
   return hub;
 }
 
-async function letsIn(broker: TestBroker, token: string): Promise<boolean> {
+async function accepts(broker: TestBroker, token: string): Promise<boolean> {
   const call = broker.call(Broker.method.locate, { mailbox: 'x' }, { authorization: `Bearer ${token}` });
   return call.then(
     () => true,
@@ -51,7 +51,7 @@ async function refused({ embedded }: TestBroker): Promise<number> {
 }
 
 /** Waits until the load has completed 50 more tasks. */
-async function goesOn(load: SteadyLoad): Promise<void> {
+async function awaitProgress(load: SteadyLoad): Promise<void> {
   const before = load.done;
   await until(() => load.done > before + 50);
 }
@@ -67,17 +67,17 @@ describe('credential rotation under load', () => {
       await hubOf(broker, 'worker', () => Promise.resolve(token)),
     ];
     const load = await steadyLoad(asker, worker);
-    await goesOn(load);
+    await awaitProgress(load);
     put('tokens', `${old} planner\n${fresh} planner\n`);
-    await until(() => broker.embedded.broker.sessions.size === 2 && letsIn(broker, fresh));
+    await until(() => broker.embedded.broker.sessions.size === 2 && accepts(broker, fresh));
     const before = await refused(broker);
     token = fresh;
-    await goesOn(load);
+    await awaitProgress(load);
     put('tokens', `${fresh} planner\n`);
-    await until(async () => !(await letsIn(broker, old)));
+    await until(async () => !(await accepts(broker, old)));
     const asked = await refused(broker);
     expect(asked - before).toBe(1);
-    await goesOn(load);
+    await awaitProgress(load);
     const later = await hubOf(broker, 'later', () => Promise.resolve(token));
     expect((await later.request({ to: 'w0', payload: 'x' })).text()).toBe('x');
     expect(await load.stop()).toBeGreaterThan(100);
@@ -99,10 +99,10 @@ describe('credential rotation under load', () => {
       return signer.sign('planner', { expires: 3 });
     };
     const load = await steadyLoad(await hubOf(broker, 'asker', token), await hubOf(broker, 'worker', token));
-    await goesOn(load);
+    await awaitProgress(load);
     put('keys.json', keySet(one, two));
     const fromTwo = await two.sign('probe', { expires: 600 });
-    await until(() => letsIn(broker, fromTwo));
+    await until(() => accepts(broker, fromTwo));
     const before = await refused(broker);
     signer = two;
     // Clients with a token of the first key reconnect with a token of the second.
@@ -111,8 +111,8 @@ describe('credential rotation under load', () => {
     expect(await refused(broker)).toBe(before);
     put('keys.json', keySet(two));
     // A new token each time, because verified tokens are cached.
-    await until(async () => !(await letsIn(broker, await one.sign('probe', { expires: 600 }))));
-    await goesOn(load);
+    await until(async () => !(await accepts(broker, await one.sign('probe', { expires: 600 }))));
+    await awaitProgress(load);
     expect(await load.stop()).toBeGreaterThan(100);
   }, 60_000);
 });
@@ -128,7 +128,7 @@ test('a CLI worker reconnects with the current token of its token file', async (
   await until(() => terminal.stderr.text.includes('Working on echo'));
   put('token', `${fresh}\n`);
   put('tokens', fresh);
-  await until(async () => !(await letsIn(broker, old)));
+  await until(async () => !(await accepts(broker, old)));
   const hub = await hubOf(broker, 'asker', async () => fresh);
   expect((await hub.request({ to: 'echo', payload: 'hello' })).text()).toBe('hello');
   terminal.interrupt();

@@ -18,12 +18,12 @@ test('the concurrency of a capability across all workers follows the reloaded th
   const broker = await hub.start({ delivery: { throttles: 'type:tell=0', throttlesFile } });
   await using client = await connect({ address: `127.0.0.1:${broker.embedded.grpcPort}` });
   let running = 0;
-  let most = 0;
+  let maxRunning = 0;
   let done = 0;
   const open = Promise.withResolvers<void>();
   for (const agent of ['ann', 'bob']) {
     const ask = async (): Promise<void> => {
-      most = Math.max(most, ++running);
+      maxRunning = Math.max(maxRunning, ++running);
       await open.promise;
       running--;
       done++;
@@ -41,7 +41,7 @@ test('the concurrency of a capability across all workers follows the reloaded th
   await until(() => running === 5);
   open.resolve();
   await until(() => done === 20);
-  expect(most).toBe(5);
+  expect(maxRunning).toBe(5);
 });
 
 test('an invalid throttles file is refused with its line number', async () => {

@@ -60,12 +60,12 @@ async function refused(broker: TestBroker, tls: ConnectOptions['tls'] = {}): Pro
   await expect(hubOf(broker, tls, 300)).rejects.toMatchObject({ code: 'unavailable' });
 }
 
-async function lives(hub: Hub): Promise<void> {
+async function expectWorking(hub: Hub): Promise<void> {
   expect(await hub.publish({ to: 'x' })).toMatchObject({ mailbox: 'x' });
 }
 
 /** The certificate that the broker presents to a new connection. */
-function shown(port: number, ALPNProtocols: string[] = ['h2']): Promise<string> {
+function presentedCertificate(port: number, ALPNProtocols: string[] = ['h2']): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket: TLSSocket = connectTls(
       { host: '127.0.0.1', port, ca: authority.cert, ALPNProtocols },
@@ -99,15 +99,15 @@ const reloads = (broker: TestBroker, result: string): Promise<number | undefined
 describe('client certificates', () => {
   test('a client certificate is required if a client CA is configured', async () => {
     const { broker } = await encrypted({ mutual: true });
-    await lives(await hubOf(broker, agent));
+    await expectWorking(await hubOf(broker, agent));
     await refused(broker);
     await refused(broker, stranger.issue());
   });
 
   test('a client certificate is optional if it is only requested', async () => {
     const { broker } = await encrypted({ mutual: true, clientCertificates: 'request' });
-    await lives(await hubOf(broker, agent));
-    await lives(await hubOf(broker));
+    await expectWorking(await hubOf(broker, agent));
+    await expectWorking(await hubOf(broker));
   });
 
   test('health checks never require a client certificate', async () => {
@@ -152,7 +152,7 @@ describe('server TLS', () => {
 
   test('a client rejects a broker whose certificate does not match the expected name', async () => {
     const { broker } = await encrypted();
-    await lives(await hubOf(broker, { serverName: 'localhost' }));
+    await expectWorking(await hubOf(broker, { serverName: 'localhost' }));
     await refused(broker, { serverName: 'elsewhere' });
   });
 
@@ -179,12 +179,12 @@ describe('certificate rotation', () => {
       onStateChange: (state) => states.push(state),
     });
     hubs.push(hub);
-    expect(await shown(grpcPort)).toBe(server.cert);
+    expect(await presentedCertificate(grpcPort)).toBe(server.cert);
     secret.write(renewed, authority.cert);
-    await until(async () => (await shown(grpcPort)) === renewed.cert);
-    expect(await shown(httpPort, ['http/1.1'])).toBe(renewed.cert);
-    await lives(hub);
-    await lives(await hubOf(broker));
+    await until(async () => (await presentedCertificate(grpcPort)) === renewed.cert);
+    expect(await presentedCertificate(httpPort, ['http/1.1'])).toBe(renewed.cert);
+    await expectWorking(hub);
+    await expectWorking(await hubOf(broker));
     expect(states.filter((state) => state !== 'connected')).toEqual([]);
     expect(await reloads(broker, 'reloaded')).toBe(1);
     expect(await metric(broker, 'agenthub_tls_certificate_remaining_seconds')).toBeGreaterThan(29 * 86_400);
@@ -194,8 +194,8 @@ describe('certificate rotation', () => {
     const { broker, secret } = await encrypted();
     secret.write({ cert: renewed.cert, key: server.key }, authority.cert);
     await until(async () => (await reloads(broker, 'refused')) === 1);
-    expect(await shown(broker.embedded.grpcPort)).toBe(server.cert);
-    await lives(await hubOf(broker));
+    expect(await presentedCertificate(broker.embedded.grpcPort)).toBe(server.cert);
+    await expectWorking(await hubOf(broker));
   });
 
   test('after the client CA is replaced, old clients are rejected, even with a TLS session ticket', async () => {
@@ -207,7 +207,7 @@ describe('certificate rotation', () => {
     await until(async () => (await reloads(broker, 'reloaded')) === 1);
     await refused(broker, agent);
     await expect(sessionOf(grpcPort, agent, ticket)).rejects.toThrow();
-    await lives(await hubOf(broker, other));
+    await expectWorking(await hubOf(broker, other));
   });
 
   test('replacing the client CA closes exactly the connections that are no longer trusted', async () => {
@@ -227,7 +227,7 @@ describe('certificate rotation', () => {
     secret.write(server, stranger.cert);
     await until(() => lost.length > 0);
     await until(async () => (await reloads(broker, 'reloaded')) === 2);
-    await lives(hubs.at(-1)!);
+    await expectWorking(hubs.at(-1)!);
     expect(new Set(lost)).toEqual(new Set(['former']));
   });
 
@@ -252,7 +252,7 @@ describe('certificate rotation', () => {
         published.push(...outcomes.map(({ id }) => id));
         published.push((await publisher.publish({ to: 'load' })).id);
         await passing.close();
-        return (await shownTo(broker.embedded.grpcPort, agent)) === server.cert;
+        return (await presentedTo(broker.embedded.grpcPort, agent)) === server.cert;
       });
     }
     await until(() => done.size >= published.length);
@@ -305,7 +305,7 @@ function* rotations(count: number): Iterable<readonly [server: Pair, client: Pai
 }
 
 /** The certificate that the broker presents to a client with a certificate. */
-function shownTo(port: number, client: Pair): Promise<string> {
+function presentedTo(port: number, client: Pair): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket: TLSSocket = connectTls(
       { host: '127.0.0.1', port, ca: authority.cert, ALPNProtocols: ['h2'], ...client },

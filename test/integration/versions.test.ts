@@ -12,7 +12,7 @@ const hub = brokers();
 test('a broker refuses to start on a log with records of a newer version', async () => {
   const broker = await hub.start({ data: { log: 'file' }, shards: 1 });
   await broker.call(Broker.method.publish, { tasks: [{ id: 'a', to: 'planner' }] });
-  const epoch = broker.broker.owners[0]!.begun;
+  const epoch = broker.broker.owners[0]!.currentEpoch;
   await broker.stop();
   const log = await FileLog.open({
     storage: await DiskStorage.open(broker.dir),

@@ -192,7 +192,7 @@ describe('two broker processes in one pod', () => {
       await until(() => crews.every(({ connected }) => connected));
       const before = ledger.acknowledged;
       await until(() => ledger.acknowledged > before + 500 || ledger.faults.length > 0);
-      await Promise.all(crews.map((crew) => crew.rest()));
+      await Promise.all(crews.map((crew) => crew.stopPublishing()));
       await until(() => ledger.missing().length === 0 || ledger.faults.length > 0);
       expect(ledger.faults).toEqual([]);
       expect(ledger.ended).toBe(ledger.acknowledged);

@@ -3,7 +3,7 @@ import { parse } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { KubeCluster } from '../support/kube.ts';
-import { CRASH, HUB, install, KubeHub, OPERATOR, PATIENCE, SMALL } from '../support/kube-hub.ts';
+import { CRASH, HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT, SMALL } from '../support/kube-hub.ts';
 import { AGENTHUB_IMAGE, NEXT_IMAGE } from '../support/kube/images.ts';
 
 let cluster: KubeCluster;
@@ -116,7 +116,7 @@ test('draining a node under load evicts its brokers one at a time', async () => 
   const node = await hub.field('pod/hub-default-0', '.spec.nodeName');
   await hub.underLoad(async () => {
     const only = ['--pod-selector=agenthub.io/pool=default', '--delete-emptydir-data', '--ignore-daemonsets'];
-    await cluster.kubectl('drain', node, ...only, PATIENCE);
+    await cluster.kubectl('drain', node, ...only, WAIT_TIMEOUT);
     expect(await hub.field('pods', `.items[?(@.spec.nodeName=="${node}")].metadata.name`)).not.toContain(
       'hub-default',
     );
@@ -214,7 +214,7 @@ test("a cluster that can't start reports the cause and the remedy", async () => 
       message,
     );
   }
-  await hub.kubectl('delete', 'bc', ...Object.keys(said), PATIENCE);
+  await hub.kubectl('delete', 'bc', ...Object.keys(said), WAIT_TIMEOUT);
   await until(async () => !(await hub.kubectl('get', 'pods', '--output', 'name')).includes('/un'));
 });
 
@@ -227,7 +227,7 @@ test('a recreated cluster finds its tasks on retained volumes', async () => {
     await using requester = await connect({ address, token, agent: 'requester' });
     await requester.publish({ to: 'later', type: 'note', payload: 'still here' });
   }
-  await hub.kubectl('delete', 'bc/hub', PATIENCE);
+  await hub.kubectl('delete', 'bc/hub', WAIT_TIMEOUT);
   await until(async () => (await hub.kubectl('get', 'pods', '--output', 'name')) === '');
   await hub.apply(HUB);
   await hub.wait('bc/hub', '--for=condition=Available');
@@ -244,14 +244,14 @@ test('a release can include a cluster, and its Helm test passes', async () => {
   const { nats, durability, autoscaling, pools } = (parse(HUB) as { spec: Record<string, object> }).spec;
   await install(cluster, { verb: 'upgrade', spec: { nats, durability, autoscaling, pools, replicas: 1 } });
   await cluster.kubectl(
-    ...['--namespace', OPERATOR, 'wait', 'bc/agenthub', '--for=condition=Available', PATIENCE],
+    ...['--namespace', OPERATOR, 'wait', 'bc/agenthub', '--for=condition=Available', WAIT_TIMEOUT],
   );
   const said = await cluster.exec('helm', ['test', 'agenthub', '--namespace', OPERATOR, '--logs']);
   expect(said).toMatch(/Phase:\s+Succeeded/);
 });
 
 test('uninstalling completes, and leaves nothing behind', async () => {
-  await hub.kubectl('delete', 'bc/hub', PATIENCE);
+  await hub.kubectl('delete', 'bc/hub', WAIT_TIMEOUT);
   const kinds = 'all,configmaps,secrets,serviceaccounts,pvc,pdb,networkpolicies';
   const mine = ['--selector', 'agenthub.io/cluster=hub', '--output', 'name'];
   await until(async () => (await hub.kubectl('get', kinds, ...mine)) === '');
@@ -264,12 +264,12 @@ test('uninstalling completes, and leaves nothing behind', async () => {
     '--timeout',
     '170s',
   ]);
-  await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', PATIENCE);
+  await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', WAIT_TIMEOUT);
   // Kubernetes rechecks a namespace with terminating pods only after half of their grace period.
   await until(
     async () => (await cluster.kubectl('--namespace', OPERATOR, 'get', 'pods', '--output=name')) === '',
   );
-  await cluster.kubectl('delete', 'namespace', OPERATOR, PATIENCE);
+  await cluster.kubectl('delete', 'namespace', OPERATOR, WAIT_TIMEOUT);
   await hub.remove();
   const roles = await cluster.kubectl('get', 'clusterroles,clusterrolebindings', '--output', 'name');
   expect(roles).not.toContain('agenthub');

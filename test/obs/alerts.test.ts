@@ -14,10 +14,10 @@ const PROMTOOL = join(ROOT, '.tools/bin/promtool');
 const RULES = join(ROOT, 'charts/agenthub/alerts/agenthub.rules.yaml');
 
 /** The input of an alert test, with one value per minute, for an unhealthy and a healthy system. */
-interface Trial {
+interface AlertCase {
   /** Series and their values in promtool's notation. */
-  readonly ill: Readonly<Record<string, string>>;
-  readonly well: Readonly<Record<string, string>>;
+  readonly unhealthy: Readonly<Record<string, string>>;
+  readonly healthy: Readonly<Record<string, string>>;
   /** The minute at which the alert must not fire yet, and the minute at which it must fire. */
   readonly silent: number;
   readonly firing: number;
@@ -32,13 +32,13 @@ const B2 = `${JOB},instance="b2"`;
 /** A case with a gauge of two brokers, of which the second is healthy. */
 function gauge(
   metric: string,
-  ill: number,
+  unhealthy: number,
   [silent, firing]: readonly [number, number],
   labels: Readonly<Record<string, string>> = { job: 'agenthub' },
-): Trial {
+): AlertCase {
   return {
-    ill: { [`${metric}{${B1}}`]: `${ill}x30`, [`${metric}{${B2}}`]: '0x30' },
-    well: { [`${metric}{${B1}}`]: '0x30', [`${metric}{${B2}}`]: '0x30' },
+    unhealthy: { [`${metric}{${B1}}`]: `${unhealthy}x30`, [`${metric}{${B2}}`]: '0x30' },
+    healthy: { [`${metric}{${B1}}`]: '0x30', [`${metric}{${B2}}`]: '0x30' },
     silent,
     firing,
     labels,
@@ -51,11 +51,11 @@ function counter(
   matchers: string,
   perMinute: number,
   [silent, firing]: readonly [number, number],
-): Trial {
+): AlertCase {
   const more = matchers === '' ? '' : `,${matchers}`;
   return {
-    ill: { [`${metric}{${B1}${more}}`]: `0+${perMinute}x30` },
-    well: { [`${metric}{${B1}${more}}`]: '7x30' },
+    unhealthy: { [`${metric}{${B1}${more}}`]: `0+${perMinute}x30` },
+    healthy: { [`${metric}{${B1}${more}}`]: '7x30' },
     silent,
     firing,
     labels: { job: 'agenthub' },
@@ -63,25 +63,25 @@ function counter(
 }
 
 const CLUSTER = 'namespace="ns",cluster="hub"';
-const condition = (type: string, times: readonly [number, number]): Trial => ({
-  ill: { [`agenthub_operator_condition{${CLUSTER},condition="${type}"}`]: '1x30' },
-  well: { [`agenthub_operator_condition{${CLUSTER},condition="${type}"}`]: '0x30' },
+const condition = (type: string, times: readonly [number, number]): AlertCase => ({
+  unhealthy: { [`agenthub_operator_condition{${CLUSTER},condition="${type}"}`]: '1x30' },
+  healthy: { [`agenthub_operator_condition{${CLUSTER},condition="${type}"}`]: '0x30' },
   silent: times[0],
   firing: times[1],
   labels: { namespace: 'ns', cluster: 'hub' },
 });
 
-const TRIALS: Readonly<Record<string, Trial>> = {
+const CASES: Readonly<Record<string, AlertCase>> = {
   AgentHubBrokerDown: {
-    ill: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '1x30' },
-    well: { [`up{${B1}}`]: '1x30' },
+    unhealthy: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '1x30' },
+    healthy: { [`up{${B1}}`]: '1x30' },
     silent: 1,
     firing: 3,
     labels: { job: 'agenthub', instance: 'b1' },
   },
   AgentHubNoBroker: {
-    ill: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '0x30' },
-    well: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '1x30' },
+    unhealthy: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '0x30' },
+    healthy: { [`up{${B1}}`]: '0x30', [`up{${B2}}`]: '1x30' },
     silent: 0,
     firing: 2,
     labels: { job: 'agenthub' },
@@ -89,12 +89,12 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   AgentHubAgentsUnserved: gauge('agenthub_oldest_unserved_task_age_seconds', 400, [4, 6]),
   AgentHubTasksWait: gauge('agenthub_oldest_task_age_seconds', 700, [9, 11]),
   AgentHubTaskHangs: {
-    ill: {
+    unhealthy: {
       [`agenthub_oldest_held_task_age_seconds{${B1},task_type="look-up"}`]: '3660+60x30',
       [`agenthub_task_duration_seconds_sum{${B1},task_type="look-up"}`]: '2000x30',
       [`agenthub_task_duration_seconds_count{${B1},task_type="look-up"}`]: '1000x30',
     },
-    well: {
+    healthy: {
       // This type always takes hours.
       [`agenthub_oldest_held_task_age_seconds{${B1},task_type="research"}`]: '9000+60x30',
       [`agenthub_task_duration_seconds_sum{${B2},task_type="research"}`]: '72000x30',
@@ -112,21 +112,21 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   AgentHubSessionsRefused: counter('agenthub_limits_hit_total', 'limit="limits.sessions"', 1, [3, 9]),
   AgentHubCopiesDropped: counter('agenthub_listener_copies_dropped_total', '', 5, [8, 14]),
   AgentHubShardWithoutOwner: {
-    ill: { [`agenthub_shards_unowned{${B1}}`]: '2x30', [`agenthub_shards_unowned{${B2}}`]: '1x30' },
+    unhealthy: { [`agenthub_shards_unowned{${B1}}`]: '2x30', [`agenthub_shards_unowned{${B2}}`]: '1x30' },
     // A partitioned broker sees all other shards as unowned.
-    well: { [`agenthub_shards_unowned{${B1}}`]: '16x30', [`agenthub_shards_unowned{${B2}}`]: '0x30' },
+    healthy: { [`agenthub_shards_unowned{${B1}}`]: '16x30', [`agenthub_shards_unowned{${B2}}`]: '0x30' },
     silent: 0,
     firing: 2,
     labels: { job: 'agenthub' },
   },
   AgentHubHandOverStuck: gauge('agenthub_shards_coming', 2, [1, 3], { job: 'agenthub', instance: 'b1' }),
   AgentHubLogSlow: {
-    ill: {
+    unhealthy: {
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="0.5"}`]: '0+90x30',
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="1"}`]: '0+100x30',
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="+Inf"}`]: '0+100x30',
     },
-    well: {
+    healthy: {
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="0.5"}`]: '0+100x30',
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="1"}`]: '0+100x30',
       [`agenthub_log_append_latency_seconds_bucket{${B1},le="+Inf"}`]: '0+100x30',
@@ -137,11 +137,11 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   },
   AgentHubLogFills: gauge('agenthub_log_fill_ratio', 0.7, [4, 6]),
   AgentHubMemoryHigh: {
-    ill: {
+    unhealthy: {
       [`agenthub_memory_needed_bytes{${B1}}`]: '95x30',
       [`agenthub_memory_high_water_bytes{${B1}}`]: '100x30',
     },
-    well: {
+    healthy: {
       [`agenthub_memory_needed_bytes{${B1}}`]: '80x30',
       [`agenthub_memory_high_water_bytes{${B1}}`]: '100x30',
     },
@@ -154,11 +154,11 @@ const TRIALS: Readonly<Record<string, Trial>> = {
     instance: 'b1',
   }),
   AgentHubNatsUnreachable: {
-    ill: {
+    unhealthy: {
       [`agenthub_nats_connected{${B1},connection="bus"}`]: '0x30',
       [`agenthub_nats_connected{${B1},connection="writing"}`]: '1x30',
     },
-    well: { [`agenthub_nats_connected{${B1},connection="bus"}`]: '1x30' },
+    healthy: { [`agenthub_nats_connected{${B1},connection="bus"}`]: '1x30' },
     silent: 0,
     firing: 2,
     labels: { job: 'agenthub', instance: 'b1', connection: 'bus' },
@@ -166,18 +166,18 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   AgentHubNatsNoQuorum: gauge('agenthub_nats_streams_unavailable', 3, [0, 2]),
   AgentHubNatsReplicasBehind: gauge('agenthub_nats_replicas_behind', 4, [9, 11]),
   AgentHubCertificateExpires: {
-    ill: { [`agenthub_tls_certificate_remaining_seconds{${B1}}`]: '864000x30' },
-    well: { [`agenthub_tls_certificate_remaining_seconds{${B1}}`]: '2592000x30' },
+    unhealthy: { [`agenthub_tls_certificate_remaining_seconds{${B1}}`]: '864000x30' },
+    healthy: { [`agenthub_tls_certificate_remaining_seconds{${B1}}`]: '2592000x30' },
     silent: 9,
     firing: 11,
     labels: { job: 'agenthub', instance: 'b1' },
   },
   AgentHubOperatorNotLeading: {
-    ill: {
+    unhealthy: {
       'agenthub_operator_leading{instance="o1"}': '0x30',
       'agenthub_operator_leading{instance="o2"}': '0x30',
     },
-    well: {
+    healthy: {
       'agenthub_operator_leading{instance="o1"}': '0x30',
       'agenthub_operator_leading{instance="o2"}': '1x30',
     },
@@ -185,8 +185,8 @@ const TRIALS: Readonly<Record<string, Trial>> = {
     firing: 6,
   },
   AgentHubReconcileFails: {
-    ill: { 'agenthub_operator_reconciles_total{result="unavailable"}': '0+6x40' },
-    well: {
+    unhealthy: { 'agenthub_operator_reconciles_total{result="unavailable"}': '0+6x40' },
+    healthy: {
       'agenthub_operator_reconciles_total{result="unavailable"}': '9x40',
       'agenthub_operator_reconciles_total{result="ok"}': '0+6x40',
     },
@@ -197,8 +197,8 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   AgentHubDegraded: condition('Degraded', [9, 11]),
   AgentHubCapacityStale: condition('CapacityStale', [4, 6]),
   AgentHubDrainOverdue: {
-    ill: { [`agenthub_operator_drain_left_seconds{${CLUSTER},pool="default"}`]: '-5x30' },
-    well: { [`agenthub_operator_drain_left_seconds{${CLUSTER},pool="default"}`]: '60x30' },
+    unhealthy: { [`agenthub_operator_drain_left_seconds{${CLUSTER},pool="default"}`]: '-5x30' },
+    healthy: { [`agenthub_operator_drain_left_seconds{${CLUSTER},pool="default"}`]: '60x30' },
     silent: 0,
     firing: 2,
     labels: { namespace: 'ns', cluster: 'hub', pool: 'default' },
@@ -206,8 +206,8 @@ const TRIALS: Readonly<Record<string, Trial>> = {
 };
 
 /** The promtool unit tests for one case. */
-function testsOf(name: string, { ill, well, silent, firing, labels = {} }: Trial): object[] {
-  const series = (values: Trial['ill']): object[] =>
+function testsOf(name: string, { unhealthy, healthy, silent, firing, labels = {} }: AlertCase): object[] {
+  const series = (values: AlertCase['unhealthy']): object[] =>
     Object.entries(values).map(([each, run]) => ({ series: each, values: run }));
   const fired = ALERTS.find(({ alert }) => alert === name)!;
   const firingNow = `count(ALERTS{alertname="${name}",alertstate="firing"}) or vector(0)`;
@@ -222,7 +222,7 @@ function testsOf(name: string, { ill, well, silent, firing, labels = {} }: Trial
   return [
     {
       interval: '1m',
-      input_series: series(ill),
+      input_series: series(unhealthy),
       promql_expr_test: [
         count(silent, 0),
         count(firing, 1),
@@ -233,7 +233,7 @@ function testsOf(name: string, { ill, well, silent, firing, labels = {} }: Trial
         },
       ],
     },
-    { interval: '1m', input_series: series(well), promql_expr_test: [count(firing, 0), count(29, 0)] },
+    { interval: '1m', input_series: series(healthy), promql_expr_test: [count(firing, 0), count(29, 0)] },
   ];
 }
 
@@ -274,7 +274,7 @@ describe('the alert rules', () => {
   test.each(ALERTS.map(({ alert }) => alert))(
     '%s fires when its condition has held long enough, and not before',
     async (name) => {
-      const trial = TRIALS[name];
+      const trial = CASES[name];
       expect(trial).toBeDefined();
       const file = join(folder, `${name}.test.yaml`);
       writeFileSync(

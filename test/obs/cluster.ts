@@ -31,7 +31,7 @@ interface Ports {
  * The targets that Prometheus scrapes, all under load: three brokers on three NATS servers, a standalone broker with
  * little memory, one with a certificate, and synthetic operator metrics.
  */
-export class Landscape {
+export class ScrapeTargets {
   readonly servers: NatsServer[] = [];
   readonly brokers: ServeProcess[] = [];
   readonly #dir = mkdtempSync(join(tmpdir(), 'agenthub-obs-'));
@@ -39,10 +39,10 @@ export class Landscape {
   readonly #ports: Ports[] = [];
   readonly #stuck: Client[] = [];
   readonly #operator = { leading: true, depth: 1, clusters: [] as BrokerClusterObject[] };
-  readonly #figures = new OperatorMetrics(() => this.#operator, systemClock);
-  #alone: ServeProcess | undefined;
+  readonly #operatorMetrics = new OperatorMetrics(() => this.#operator, systemClock);
+  #standalone: ServeProcess | undefined;
   #encrypted: ServeProcess | undefined;
-  #page: { readonly server: Server; readonly port: number } | undefined;
+  #operatorServer: { readonly server: Server; readonly port: number } | undefined;
   #stopped = false;
   #work: Promise<unknown> = Promise.resolve();
 
@@ -53,17 +53,17 @@ export class Landscape {
       this.brokers.push(this.#serve(index));
       if (index === 0) await this.brokers[0]!.ready();
     }
-    this.#alone = new ServeProcess(join(this.#dir, 'alone'), [
+    this.#standalone = new ServeProcess(join(this.#dir, 'alone'), [
       ...['--data-log', 'memory', '--service-name', 'alone', '--log-level', 'warn'],
       ...['--limits-memory-high-water-bytes', '64MiB', '--limits-sessions', '1'],
     ]);
     this.#encrypted = this.#serveEncrypted();
-    await Promise.all([...this.brokers, this.#alone, this.#encrypted].map((broker) => broker.ready()));
+    await Promise.all([...this.brokers, this.#standalone, this.#encrypted].map((broker) => broker.ready()));
     const { metrics, contentType } = {
-      metrics: () => this.#figures.registry.metrics(),
-      contentType: this.#figures.registry.contentType,
+      metrics: () => this.#operatorMetrics.registry.metrics(),
+      contentType: this.#operatorMetrics.registry.contentType,
     };
-    this.#page = await serveHttp(
+    this.#operatorServer = await serveHttp(
       { ready: () => true, metrics: { metrics, contentType } },
       { host: '127.0.0.1', port: 0 },
     );
@@ -74,9 +74,9 @@ export class Landscape {
   get targets(): Readonly<Record<string, readonly string[]>> {
     return {
       agenthub: this.#ports.map(({ http }) => `127.0.0.1:${http}`),
-      'agenthub-alone': [this.#alone!.http],
+      'agenthub-alone': [this.#standalone!.http],
       'agenthub-tls': [this.#encrypted!.http],
-      operator: [`127.0.0.1:${this.#page!.port}`],
+      operator: [`127.0.0.1:${this.#operatorServer!.port}`],
     };
   }
 
@@ -86,7 +86,7 @@ export class Landscape {
   }
 
   /** Restarts a broker on the same ports. */
-  async revive(index: number): Promise<void> {
+  async restart(index: number): Promise<void> {
     this.brokers[index] = this.#serve(index);
     await this.brokers[index].ready();
   }
@@ -101,22 +101,24 @@ export class Landscape {
   }
 
   /** Makes the operator metrics report failures. */
-  troubleOperator(): void {
+  failOperator(): void {
     this.#operator.leading = false;
     this.#operator.clusters = [clusterWith('True', 'True', '2026-01-01T00:00:00Z')];
-    this.#figures.reconciled('unavailable', 30);
-    this.#figures.called('apply', 'none', 30_000);
+    this.#operatorMetrics.reconciled('unavailable', 30);
+    this.#operatorMetrics.called('apply', 'none', 30_000);
   }
 
   async remove(): Promise<void> {
     this.#stopped = true;
     for (const client of this.#stuck) client.close();
-    const running = [...this.brokers, this.#alone, this.#encrypted].filter((broker) => broker !== undefined);
+    const running = [...this.brokers, this.#standalone, this.#encrypted].filter(
+      (broker) => broker !== undefined,
+    );
     await Promise.all(running.map((broker) => broker.end('SIGKILL')));
     await Promise.all(this.#hubs.map((hub) => hub.close({ graceMs: 0 })));
     await this.#work;
-    this.#page?.server.close();
-    this.#page?.server.closeAllConnections();
+    this.#operatorServer?.server.close();
+    this.#operatorServer?.server.closeAllConnections();
     await Promise.all(this.servers.map((server) => server.remove()));
     rmSync(this.#dir, { recursive: true, force: true });
   }
@@ -183,13 +185,18 @@ export class Landscape {
     await worker.work('firehose', () => 'seen', { concurrency: 50 });
     this.#listenAndNotRead('firehose');
     const asker = await this.#connect(1, 'asker');
-    const flood = await connect({ address: this.#alone!.grpc, agent: 'flood' });
+    const flood = await connect({ address: this.#standalone!.grpc, agent: 'flood' });
     this.#hubs.push(flood);
-    this.#work = Promise.all([this.#ask(asker), this.#take(asker), this.#flood(flood), this.#operate()]);
+    this.#work = Promise.all([
+      this.#publishMix(asker),
+      this.#consumeResults(asker),
+      this.#flood(flood),
+      this.#operate(),
+    ]);
   }
 
   /** Publishes tasks that succeed, fail, are refused, or have no worker. */
-  async #ask(hub: Hub): Promise<void> {
+  async #publishMix(hub: Hub): Promise<void> {
     for (let turn = 0; !this.#stopped; turn++) {
       const steady = Array.from({ length: 20 }, () => ({
         to: 'type:steady',
@@ -210,7 +217,7 @@ export class Landscape {
     }
   }
 
-  async #take(hub: Hub): Promise<void> {
+  async #consumeResults(hub: Hub): Promise<void> {
     try {
       for await (const _ of hub.results()) if (this.#stopped) return;
     } catch {
@@ -223,12 +230,12 @@ export class Landscape {
     const tasks = Array.from({ length: 500 }, () => ({ to: 'planner', payload: 'w'.repeat(100) }));
     while (!this.#stopped) {
       await hub.publishBatch(tasks).catch(() => {});
-      if (Math.random() < 0.02) this.#knock();
+      if (Math.random() < 0.02) this.#openExtraSession();
     }
   }
 
-  #knock(): void {
-    const { client, call } = this.#open(this.#alone!.grpc);
+  #openExtraSession(): void {
+    const { client, call } = this.#open(this.#standalone!.grpc);
     call.on('error', () => client.close());
     call.on('end', () => client.close());
     call.resume();
@@ -263,15 +270,15 @@ export class Landscape {
         this.#operator.clusters = [clusterWith('False', 'False', drains ? soon : undefined)];
       const after = this.#operator.clusters[0]?.status ?? {};
       const events = drains ? (['Draining'] as const) : (['ScalingUp', 'Removing'] as const);
-      this.#figures.decided(
+      this.#operatorMetrics.decided(
         before,
         after,
         events.map((reason) => ({ type: 'Normal', reason, message: '' })),
       );
-      this.#figures.waited(2);
-      this.#figures.called('list', '200', 12);
-      this.#figures.called('apply', '409', 30);
-      this.#figures.reconciled(this.#operator.leading ? 'ok' : 'unavailable', 40);
+      this.#operatorMetrics.waited(2);
+      this.#operatorMetrics.called('list', '200', 12);
+      this.#operatorMetrics.called('apply', '409', 30);
+      this.#operatorMetrics.reconciled(this.#operator.leading ? 'ok' : 'unavailable', 40);
       await new Promise((resolve) => setTimeout(resolve, 500));
     }
   }

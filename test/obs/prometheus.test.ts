@@ -4,13 +4,13 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { AlertRule } from '../../operator/plan/resources/alerts.ts';
 import { ALERTS, alertRules } from '../../operator/plan/resources/alerts.ts';
 import { DASHBOARDS } from '../../tools/dashboards/all.ts';
-import { filled } from '../../tools/dashboards/dashboard.ts';
+import { expandQuery } from '../../tools/dashboards/dashboard.ts';
 import type { Dashboard, Panel } from '../../tools/dashboards/dashboard.ts';
 import { drawDashboard } from '../../tools/dashboards/picture.ts';
 import { until } from '../support/inbox.ts';
 import type { Series } from '../support/prometheus.ts';
 import { Prometheus } from '../support/prometheus.ts';
-import { Landscape } from './cluster.ts';
+import { ScrapeTargets } from './cluster.ts';
 
 /** Where to write the dashboard images: DRAW=docs/dashboards make obs-test. */
 const DRAW = process.env['DRAW'];
@@ -18,7 +18,7 @@ const RATE = '10s';
 const BROKERS = [0, 1, 2];
 
 /** Lower thresholds. To keep the test short, alerts also fire immediately and use ranges of seconds. */
-const LESS: Readonly<Record<string, readonly [string, string]>> = {
+const LOWER_THRESHOLDS: Readonly<Record<string, readonly [string, string]>> = {
   AgentHubAgentsUnserved: ['> 300', '> 5'],
   AgentHubTasksWait: ['> 600', '> 5'],
   AgentHubTaskHangs: ['> 3600', '> 5'],
@@ -28,14 +28,14 @@ const LESS: Readonly<Record<string, readonly [string, string]>> = {
   AgentHubCertificateExpires: ['< 1209600', '< 1e11'],
 };
 
-function hurried(rule: AlertRule): AlertRule {
-  const [from, to] = LESS[rule.alert] ?? ['', ''];
+function accelerated(rule: AlertRule): AlertRule {
+  const [from, to] = LOWER_THRESHOLDS[rule.alert] ?? ['', ''];
   if (!rule.expr.includes(from)) throw new Error(`${rule.alert} has no ${from}`);
   const expr = rule.expr.replace(from, to).replaceAll(/\[\d+m\]/g, `[${RATE}]`);
   return { ...rule, expr, for: '0s' };
 }
 
-const land = new Landscape();
+const environment = new ScrapeTargets();
 let prometheus: Prometheus;
 let start = 0;
 let end = 0;
@@ -52,17 +52,17 @@ function becomes(query: string, value: number): Promise<void> {
 }
 
 beforeAll(async () => {
-  await land.start();
-  const rules = alertRules({ targets: 'job=~".*agenthub.*"' }).map(hurried);
+  await environment.start();
+  const rules = alertRules({ targets: 'job=~".*agenthub.*"' }).map(accelerated);
   prometheus = await Prometheus.start({
-    targets: land.targets,
+    targets: environment.targets,
     rules: [{ groups: [{ name: 'all', rules }] }],
   });
   start = Date.now() / 1000;
-  const [b0, b1, b2] = land.brokers as [
-    (typeof land.brokers)[0],
-    (typeof land.brokers)[0],
-    (typeof land.brokers)[0],
+  const [b0, b1, b2] = environment.brokers as [
+    (typeof environment.brokers)[0],
+    (typeof environment.brokers)[0],
+    (typeof environment.brokers)[0],
   ];
   const owned = 'sum(agenthub_shards_owned{job="agenthub"})';
   await becomes(owned, 6);
@@ -84,20 +84,20 @@ beforeAll(async () => {
   ])
     await firing(alert);
   await firing('AgentHubCertificateExpires');
-  land.troubleOperator();
+  environment.failOperator();
 
   // A broker crashes and restarts.
   await b2.end('SIGKILL');
   await firing('AgentHubBrokerDown');
   await becomes(owned, 6);
-  await land.revive(2);
+  await environment.restart(2);
   await becomes('min(agenthub_shards_owned{job="agenthub"})', 2);
 
   // One broker freezes while one of its shards is being moved to another.
   b1.signal('SIGSTOP');
-  await land.move(1, 0);
+  await environment.move(1, 0);
   await firing('AgentHubHandOverStuck');
-  await becomes(`agenthub_shards_owned{instance="${land.targetOf(1)}"} or vector(-1)`, -1);
+  await becomes(`agenthub_shards_owned{instance="${environment.targetOf(1)}"} or vector(-1)`, -1);
   await until(async () => (await prometheus.value('min(agenthub_members{job="agenthub"})')) === 2);
   b1.signal('SIGCONT');
   await becomes('min(agenthub_members{job="agenthub"})', 3);
@@ -107,16 +107,16 @@ beforeAll(async () => {
 
   // NATS loses one server, then its quorum, then all servers. Without a quorum, the shards of a crashed broker stay
   // unowned.
-  const [n0, n1, n2] = land.servers as [
-    (typeof land.servers)[0],
-    (typeof land.servers)[0],
-    (typeof land.servers)[0],
+  const [n0, n1, n2] = environment.servers as [
+    (typeof environment.servers)[0],
+    (typeof environment.servers)[0],
+    (typeof environment.servers)[0],
   ];
   await n2.kill();
   await firing('AgentHubNatsReplicasBehind');
   await n1.kill();
   await firing('AgentHubNatsNoQuorum');
-  await land.brokers[2]!.end('SIGKILL');
+  await environment.brokers[2]!.end('SIGKILL');
   await firing('AgentHubShardWithoutOwner');
   await n0.kill();
   await firing('AgentHubNatsUnreachable');
@@ -128,7 +128,7 @@ beforeAll(async () => {
 }, 400_000);
 
 afterAll(async () => {
-  await land.remove();
+  await environment.remove();
   await prometheus?.remove();
 }, 60_000);
 
@@ -140,12 +140,12 @@ async function seriesOf(
 ): Promise<[string, Series[]][]> {
   const job = variables.some(({ label }) => label === 'job') ? 'job="agenthub"' : '';
   const instance = variables.some(({ label }) => label === 'instance')
-    ? `,instance="${land.targetOf(broker)}"`
+    ? `,instance="${environment.targetOf(broker)}"`
     : '';
   return Promise.all(
     queries.map(async (query): Promise<[string, Series[]]> => [
       query.legend,
-      await prometheus.range(filled(query, job + instance, RATE), start, end),
+      await prometheus.range(expandQuery(query, job + instance, RATE), start, end),
     ]),
   );
 }

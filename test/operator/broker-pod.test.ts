@@ -14,7 +14,7 @@ import { accessWarnings } from '../../src/auth/warnings.ts';
 import { startServer } from '../../src/server/server.ts';
 import type { RunningServer } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
-import { cluster, unmade } from './plan/support.ts';
+import { cluster, newClusterSnapshot } from './plan/support.ts';
 
 interface Container {
   readonly env: readonly { name: string; valueFrom?: { secretKeyRef?: { key: string } } }[];
@@ -28,7 +28,7 @@ const { signal } = new AbortController();
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-broker-pod-'));
 const file = join(dir, CONFIG_FILE);
-const { apply } = plan(unmade(cluster()));
+const { apply } = plan(newClusterSnapshot(cluster()));
 const ofBrokers = (kind: string) =>
   apply.find((object) => object.kind === kind && object.metadata.name.startsWith('hub-default'))!;
 const { template } = ofBrokers('StatefulSet').spec as { template: { spec: { containers: Container[] } } };

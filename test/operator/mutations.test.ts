@@ -12,7 +12,7 @@ import { KubeApiServer } from '../support/kube-apiserver.ts';
 import { kubeClient } from '../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../support/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
-import { madeSecrets, NATS_KEYS, START } from './plan/support.ts';
+import { existingSecrets, NATS_KEYS, START } from './plan/support.ts';
 
 const COUNT = 250;
 /** Values that are valid for some fields and invalid for others. */
@@ -92,11 +92,11 @@ function objectsOf(object: KubeObject): unknown {
     children: [],
     pods: {},
     natsPods: [],
-    secrets: { ...madeSecrets(name), s: key },
+    secrets: { ...existingSecrets(name), s: key },
     natsKeys: NATS_KEYS,
     natsSeed: () => 'SUSEED',
     foreignAutoscalers: [],
-    obstacles: [],
+    blockers: [],
     token: () => 'a-token-of-some-length',
   }).apply;
 }

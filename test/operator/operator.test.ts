@@ -31,7 +31,7 @@ const QUICK = {
   nats: { managed: { servers: 1 } },
   autoscaling: { mode: 'Manual', intervalSeconds: 5 },
 };
-const NO_MANNERS = {
+const UNLIMITED_BEHAVIOR = {
   scaleUp: { policies: [] },
   scaleDown: { stabilizationWindowSeconds: 0, policies: [] },
 };
@@ -58,11 +58,11 @@ beforeAll(async () => {
   await direct.create(CUSTOM_RESOURCE_DEFINITION, brokerClusterCrd() as KubeObject);
   await eventually(() => direct.serves(BROKER_CLUSTER));
   await direct.create(NAMESPACE, { apiVersion: 'v1', kind: 'Namespace', metadata: { name: OPERATORS } });
-  await giveRights();
+  await grantPermissions();
 }, 90_000);
 
 /** Grants the operator the permissions of the chart. */
-async function giveRights(): Promise<void> {
+async function grantPermissions(): Promise<void> {
   const rendered = execFileSync(join(import.meta.dirname, '../../.tools/bin/helm'), [
     ...['template', 'agenthub', join(import.meta.dirname, '../../charts/agenthub')],
     ...['--namespace', OPERATORS, '--show-only', 'templates/rbac.yaml'],
@@ -150,7 +150,7 @@ async function stopOperator(): Promise<void> {
 }
 
 /** A clock that runs `times` as fast as the system clock. */
-function hastened(times: number): Clock {
+function acceleratedClock(times: number): Clock {
   const start = systemClock.now();
   return {
     now: () => start + (systemClock.now() - start) * times,
@@ -267,7 +267,7 @@ describe('the operator, on a real API server', () => {
     });
     await phase('Ready');
     await stopOperator();
-    const clock = hastened(20);
+    const clock = acceleratedClock(20);
     await startOperator(clock);
     await eventually(() => operator.leading && operator.depth === 0);
     const before = { writes: writes(), asked: workloads.asked };
@@ -297,7 +297,7 @@ describe('the operator, on a real API server', () => {
   test('autoscales with the load', async () => {
     await make({
       autoscaling: {
-        ...NO_MANNERS,
+        ...UNLIMITED_BEHAVIOR,
         intervalSeconds: 5,
         targets: { tasksPerSecond: 1000, agents: 0, cpuPercent: 0, memoryPercent: 0 },
       },
@@ -427,7 +427,7 @@ describe('the operator, on a real API server', () => {
     await phase('Ready');
     const before = await natsConfig();
     await stopOperator();
-    await startOperator(hastened(20));
+    await startOperator(acceleratedClock(20));
 
     const managed = (size: string) => ({ nats: { managed: { volume: { size } } } });
     await change(managed('20Gi'));
@@ -543,10 +543,11 @@ describe('the operator, on a real API server', () => {
     await direct.create(quotas, { ...quotas, metadata: at('none'), spec: { hard } });
     await direct.patch(quotas, at('none'), { status: { hard, used: hard } }, { subresource: 'status' });
     await make();
-    const says = (text: string) => async () => (await condition('Degraded'))?.message.includes(text) === true;
-    await eventually(says('exceeded quota: none'));
+    const degradedWith = (text: string) => async () =>
+      (await condition('Degraded'))?.message.includes(text) === true;
+    await eventually(degradedWith('exceeded quota: none'));
     await direct.delete(quotas, at('none'));
-    await eventually(says('failed calling webhook "dead.example.org"'));
+    await eventually(degradedWith('failed calling webhook "dead.example.org"'));
     await direct.delete(webhooks, { name: 'dead' });
     await phase('Ready');
   }, 180_000);

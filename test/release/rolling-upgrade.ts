@@ -3,7 +3,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { freePort } from '../support/nats-server.ts';
-import { unwhole } from '../support/whole.ts';
+import { convergenceProblems } from '../support/whole.ts';
 import { poll } from './polling.ts';
 import { Sandbox } from './sandbox.ts';
 import type { Version } from './versions.ts';
@@ -59,7 +59,7 @@ export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCas
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());
   expect((await backlogResults).map((result) => result.text())).toEqual(MAILBOXES);
-  await poll(async () => (await unwhole(requester)).length === 0);
+  await poll(async () => (await convergenceProblems(requester)).length === 0);
 }
 
 /** The brokers that own a shard. */

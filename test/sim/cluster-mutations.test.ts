@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { ClusterBug } from '../support/sim/cluster-bugs.ts';
 import { CLUSTER_BUGS } from '../support/sim/cluster-bugs.ts';
 import { ClusterWorld } from '../support/sim/cluster-world.ts';
-import { Broken } from '../support/sim/ledger.ts';
+import { InvariantViolation } from '../support/sim/ledger.ts';
 
 /** Seeds within which every bug must be found. */
 const SEEDS = 100;
@@ -18,7 +18,7 @@ function firstFound({ hint, plan = {} }: ClusterBug): number | undefined {
       return false;
     } catch (error) {
       // Other errors come from the planted code itself, which may be outdated.
-      if (error instanceof Broken) return true;
+      if (error instanceof InvariantViolation) return true;
       throw error;
     }
   });

@@ -35,7 +35,7 @@ import { Entry } from '../../src/wire/records/entry.ts';
 import { TaskScan } from '../../src/wire/native/task-scan.ts';
 import type { CopiedTask } from '../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../src/wire/records/owner-record.ts';
-import { Broken } from '../support/sim/ledger.ts';
+import { InvariantViolation } from '../support/sim/ledger.ts';
 import { replace } from '../support/sim/planted.ts';
 import { PoisonWorld } from '../support/sim/poison-world.ts';
 import { ScheduleWorld } from '../support/sim/schedule-world.ts';
@@ -50,7 +50,7 @@ const TIMEOUT_MS = 300_000;
 type Method = (...args: never[]) => unknown;
 
 /** The private members that planted bugs read or change. */
-interface Insides {
+interface Internals {
   incarnation: number;
   issued: number[];
   readonly options: { readonly journal: Journal; readonly state: ShardState };
@@ -76,9 +76,9 @@ const BUGS: Record<string, () => () => void> = {
       original(() => {});
     }),
   'the end of a task is not logged': () => replace(OwnerRecordWriter, 'finish', () => undefined),
-  'leases are not released when their session dies': () => replace(Owner, 'sessionGone', () => undefined),
+  'leases are not released when their session dies': () => replace(Owner, 'endSession', () => undefined),
   'a stale incarnation is accepted': () =>
-    replace(Session, 'connect', (self: Insides, original, args) => {
+    replace(Session, 'connect', (self: Internals, original, args) => {
       original(...args);
       self.incarnation = -1;
     }),
@@ -89,15 +89,15 @@ const BUGS: Record<string, () => () => void> = {
   'a lease that has ended can be completed again': () =>
     replace(
       LeaseTable,
-      'open',
-      (self: Insides, _, [lease]: [{ order: number; tag: number; slot: number }]) => {
+      'slotOfLive',
+      (self: Internals, _, [lease]: [{ order: number; tag: number; slot: number }]) => {
         const slot = self.state.find(lease.order, lease.tag, lease.slot);
         if (slot === NONE) throw new HubError('precondition', 'it has ended');
         return slot;
       },
     ),
   'a result is written in another record than the end of its task': () =>
-    replace(OutboxWriter, 'answer', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'sendResult', (self: Internals, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
         original(...args);
@@ -105,7 +105,7 @@ const BUGS: Record<string, () => () => void> = {
       });
     }),
   'a kept result is written in another record than the end of its task': () =>
-    replace(OutboxWriter, 'keep', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'keep', (self: Internals, original, args) => {
       const { journal } = self.options;
       const { record } = journal;
       record.copy = (task, entry) =>
@@ -150,7 +150,7 @@ const BUGS: Record<string, () => () => void> = {
       },
     ),
   'an outbox number is reused': () =>
-    replace(OutboxWriter, 'next', (self: Insides, original, [destination, now]: [number, number]) => {
+    replace(OutboxWriter, 'nextNumber', (self: Internals, original, [destination, now]: [number, number]) => {
       const before = self.options.state.outbox.issued(destination);
       if (self.issued[destination] !== undefined || before === 0) return original(destination, now);
       return (self.issued[destination] = before);
@@ -158,11 +158,11 @@ const BUGS: Record<string, () => () => void> = {
   'an outbox message is marked as forwarded before it is stored': () =>
     replace(OutboxRelay, 'pump', (self: { options: { forward: Method } }, original, args) => {
       const { forward } = self.options;
-      const hasty = (...[destination, source, parcels, done]: unknown[]): void => {
-        forward(...([destination, source, parcels, () => {}] as never[]));
+      const premature = (...[destination, source, messages, done]: unknown[]): void => {
+        forward(...([destination, source, messages, () => {}] as never[]));
         (done as () => void)();
       };
-      Object.assign(self, { options: { ...self.options, forward: hasty } });
+      Object.assign(self, { options: { ...self.options, forward: premature } });
       original(...args);
       Object.assign(self, { options: { ...self.options, forward } });
     }),
@@ -172,24 +172,24 @@ const BUGS: Record<string, () => () => void> = {
     ),
   'a refused publish is stored': () => {
     let appends = 0;
-    const lying = replace(
+    const restoreAppend = replace(
       TappedLog,
       'append',
       (_, original, [shard, append, done]: [number, Append, Method]) => {
-        const lies = append.subject === 'tasks' && ++appends % 20 === 0;
-        const lie = (): unknown => done(...([new HubError('exhausted', 'it is full'), 0] as never[]));
-        original(shard, append, lies ? lie : done);
+        const refuses = append.subject === 'tasks' && ++appends % 20 === 0;
+        const refuse = (): unknown => done(...([new HubError('exhausted', 'it is full'), 0] as never[]));
+        original(shard, append, refuses ? refuse : done);
       },
     );
     // Otherwise the owner would report the tasks as known.
-    const unasked = replace(
+    const restoreCheck = replace(
       DuplicateCheck,
-      'ask',
+      'check',
       (_, _original, [, , answer]: [number, Uint32Array, Method]) => answer(...([undefined, []] as never[])),
     );
     return () => {
-      lying();
-      unasked();
+      restoreAppend();
+      restoreCheck();
     };
   },
   'a replay skips the last record': () =>
@@ -200,8 +200,8 @@ const BUGS: Record<string, () => () => void> = {
         const { last } = self.extent(shard);
         const skipping: LogReader = {
           ...reader,
-          record: (sequence, subject, bytes) => {
-            if (sequence !== last) reader.record(sequence, subject, bytes);
+          onRecord: (sequence, subject, bytes) => {
+            if (sequence !== last) reader.onRecord(sequence, subject, bytes);
           },
         };
         return original(shard, from, skipping);
@@ -228,7 +228,7 @@ const BUGS: Record<string, () => () => void> = {
       original(mailboxes.slice(1), ...rest),
     ),
   'redriven dead letters keep their attempts': () =>
-    replace(StateMachine, 'revive', (self: Insides, original, [order, tag, hint]: number[]) => {
+    replace(StateMachine, 'redrive', (self: Internals, original, [order, tag, hint]: number[]) => {
       const slot = self.state.find(order!, tag!, hint);
       const attempts = slot === NONE ? 0 : self.state.tasks.attempts[slot]!;
       original(order, tag, hint);
@@ -237,9 +237,9 @@ const BUGS: Record<string, () => () => void> = {
   'a pending broadcast is dropped after a restart': () =>
     replace(
       Broadcasts,
-      'waited',
-      (self: { readonly options: { readonly endings: Transitions } }, _, [slot]: [number]) =>
-        self.options.endings.finishSilently(slot, Outcome.delivered, 0),
+      'graceElapsed',
+      (self: { readonly options: { readonly transitions: Transitions } }, _, [slot]: [number]) =>
+        self.options.transitions.finishSilently(slot, Outcome.delivered, 0),
     ),
   'the outcomes of tasks are lost in a truncation': () =>
     replace(Dedup, 'importRing', (_, original, [ring]: [Uint8Array]) =>
@@ -273,7 +273,7 @@ const POISON: typeof BUGS = {
 /** Bugs that only show with schedules. */
 const SCHEDULES: typeof BUGS = {
   'a run is written in another record than the next due time': () =>
-    replace(OutboxWriter, 'send', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'send', (self: Internals, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
         original(...args);
@@ -281,8 +281,8 @@ const SCHEDULES: typeof BUGS = {
       });
     }),
   'a replay restores a replaced schedule': () =>
-    replace(StateMachine, 'isOutdated', (self: { readonly applied: object }, original, args) => {
-      const isReplay = self.applied.constructor === Object;
+    replace(StateMachine, 'isOutdated', (self: { readonly listener: object }, original, args) => {
+      const isReplay = self.listener.constructor === Object;
       return !isReplay && original(...args);
     }),
   'a run does not wait for the end of the last one': () => replace(Schedules, 'isLive', () => false),
@@ -295,21 +295,25 @@ const THROTTLES: typeof BUGS = {
   'an aborted handler keeps its slot in the throttle after it has returned': () =>
     replace(Throttling, 'settled', () => undefined),
   'an aborted handler that never returns keeps its slot in the throttle forever': () =>
-    replace(Throttling, 'aborted', (self: { stopping: Map<string, { grace: Timer }> }, original, args) => {
-      original(...args);
-      for (const { grace } of self.stopping.values()) grace.cancel();
-    }),
+    replace(
+      Throttling,
+      'aborted',
+      (self: { abortedLeases: Map<string, { grace: Timer }> }, original, args) => {
+        original(...args);
+        for (const { grace } of self.abortedLeases.values()) grace.cancel();
+      },
+    ),
 };
 
 /**
  * The first invariant violation that a seed detects. Other errors come from the planted code, which may be outdated.
  */
-function firstFound(Life: new (seed: number) => { run(): void }): Broken | undefined {
+function firstFound(WorldClass: new (seed: number) => { run(): void }): InvariantViolation | undefined {
   for (let seed = 1; seed <= SEEDS; seed++) {
     try {
-      new Life(seed).run();
+      new WorldClass(seed).run();
     } catch (error) {
-      if (error instanceof Broken) return error;
+      if (error instanceof InvariantViolation) return error;
       throw error;
     }
   }

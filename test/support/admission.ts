@@ -13,7 +13,7 @@ import { NamespaceMapper } from '../../src/wire/native/namespace-mapper.ts';
 const permissions = Permissions.of(ANONYMOUS, undefined);
 
 /** A caller that may do everything, for tests that are not about authorization. */
-export const ANYBODY: Caller = {
+export const UNRESTRICTED_CALLER: Caller = {
   names: NamespaceMapper.of(''),
   isolated: false,
   principal: ANONYMOUS,

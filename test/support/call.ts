@@ -46,7 +46,7 @@ export class TestCall extends EventEmitter {
   }
 
   /** Sends a request message, unless the call is paused. */
-  say(message: unknown): void {
+  send(message: unknown): void {
     if (!this.paused) this.emit('data', message);
   }
 

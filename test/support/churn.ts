@@ -21,7 +21,7 @@ export interface Churn {
 }
 
 /** Assigns shards to brokers that join, drain, die and are replaced, as the coordinator of a cluster does. */
-class Deal {
+class AssignmentRecorder {
   readonly steps: Step[] = [];
   private readonly shards: number;
   private members: Assignable[] = [];
@@ -37,18 +37,16 @@ class Deal {
 
   /** Brokers join at the same time. */
   join(ids: readonly string[], version = '1.0.0'): void {
-    this.become([...this.members, ...ids.map((id) => ({ id, version, draining: false }))]);
+    this.apply([...this.members, ...ids.map((id) => ({ id, version, draining: false }))]);
   }
 
   /** Brokers disappear at the same time. */
   lose(ids: readonly string[]): void {
-    this.become(this.members.filter(({ id }) => !ids.includes(id)));
+    this.apply(this.members.filter(({ id }) => !ids.includes(id)));
   }
 
-  drain(gone: string): void {
-    this.become(
-      this.members.map((member) => ({ ...member, draining: member.draining || member.id === gone })),
-    );
+  drain(id: string): void {
+    this.apply(this.members.map((member) => ({ ...member, draining: member.draining || member.id === id })));
   }
 
   /** Discards the steps so far, which were only set-up. */
@@ -56,7 +54,7 @@ class Deal {
     this.steps.length = 0;
   }
 
-  private become(members: readonly Assignable[]): void {
+  private apply(members: readonly Assignable[]): void {
     const before = this.now;
     const after = assign(before, members, { shards: this.shards });
     const changed = after.owners.filter((owner, shard) => owner !== before.owners[shard]);
@@ -85,66 +83,66 @@ const named = (from: number, to: number): string[] =>
 
 /** The deterministic churn scenarios for a cluster of this size. */
 export function churns(brokers: number, shards: number): readonly Churn[] {
-  const ways: Record<string, (deal: Deal) => void> = {
-    'grows from one broker, one at a time': (deal) => {
-      deal.join(named(0, 1));
-      deal.begin();
-      for (let count = 1; count < brokers; count++) deal.join(named(count, count + 1));
+  const scenarios: Record<string, (recorder: AssignmentRecorder) => void> = {
+    'grows from one broker, one at a time': (recorder) => {
+      recorder.join(named(0, 1));
+      recorder.begin();
+      for (let count = 1; count < brokers; count++) recorder.join(named(count, count + 1));
     },
-    'all come at once': (deal) => {
-      deal.join(named(0, 1));
-      deal.begin();
-      deal.join(named(1, brokers));
+    'all come at once': (recorder) => {
+      recorder.join(named(0, 1));
+      recorder.begin();
+      recorder.join(named(1, brokers));
     },
-    'shrinks to half, each drained first': (deal) => {
-      deal.join(named(0, brokers));
-      deal.begin();
+    'shrinks to half, each drained first': (recorder) => {
+      recorder.join(named(0, brokers));
+      recorder.begin();
       for (const id of named(brokers / 2, brokers).toReversed()) {
-        deal.drain(id);
-        deal.lose([id]);
+        recorder.drain(id);
+        recorder.lose([id]);
       }
     },
-    'a third dies at once (a zone), and comes back': (deal) => {
-      deal.join(named(0, brokers));
-      deal.begin();
+    'a third dies at once (a zone), and comes back': (recorder) => {
+      recorder.join(named(0, brokers));
+      recorder.begin();
       const zone = named(0, brokers).filter((_, index) => index % 3 === 0);
-      deal.lose(zone);
-      deal.join(zone);
+      recorder.lose(zone);
+      recorder.join(zone);
     },
-    'one dies and comes back, ten times': (deal) => {
-      deal.join(named(0, brokers));
-      deal.begin();
+    'one dies and comes back, ten times': (recorder) => {
+      recorder.join(named(0, brokers));
+      recorder.begin();
       for (let time = 0; time < 10; time++) {
-        deal.lose(named(7, 8));
-        deal.join(named(7, 8));
+        recorder.lose(named(7, 8));
+        recorder.join(named(7, 8));
       }
     },
-    'a rolling update: each is drained, goes, and comes back newer': (deal) => {
-      deal.join(named(0, brokers));
-      deal.begin();
+    'a rolling update: each is drained, goes, and comes back newer': (recorder) => {
+      recorder.join(named(0, brokers));
+      recorder.begin();
       for (const id of named(0, brokers).toReversed()) {
-        deal.drain(id);
-        deal.lose([id]);
-        deal.join([`${id}-new`], '1.1.0');
+        recorder.drain(id);
+        recorder.lose([id]);
+        recorder.join([`${id}-new`], '1.1.0');
       }
     },
-    '1,000 changes by chance': (deal) => {
-      deal.join(named(0, brokers));
-      deal.begin();
+    '1,000 changes by chance': (recorder) => {
+      recorder.join(named(0, brokers));
+      recorder.begin();
       const random = new SeededRandom(1);
       let next = brokers;
       for (let change = 0; change < 1000; change++) {
-        const { ids } = deal;
+        const { ids } = recorder;
         const any = ids[random.below(ids.length)]!;
         if (ids.length < brokers * 0.8 || (random.below(2) === 0 && ids.length < brokers * 1.2))
-          deal.join(named(next, ++next));
-        else deal.lose([any]);
+          recorder.join(named(next, ++next));
+        else recorder.lose([any]);
       }
     },
   };
-  return Object.entries(ways).map(([name, go]) => {
-    const deal = new Deal(shards);
-    go(deal);
-    return { name, steps: deal.steps };
+  return Object.entries(scenarios).map(([name, run]) => {
+    const recorder = new AssignmentRecorder(shards);
+    run(recorder);
+    return { name, steps: recorder.steps };
   });
 }

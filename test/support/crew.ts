@@ -6,8 +6,8 @@ import type { Ledger } from './ledger.ts';
 import type { SeededRandom } from './random.ts';
 
 /** The maximum number of unacknowledged tasks above which a crew stops publishing. */
-const OPEN = 400;
-const LANES: readonly Priority[] = ['low', 'high'];
+const MAX_UNACKNOWLEDGED = 400;
+const PRIORITIES: readonly Priority[] = ['low', 'high'];
 
 /**
  * Agents in one session that publish, work and receive results until they are stopped, and record everything in a
@@ -22,7 +22,7 @@ export class Crew {
   private readonly tasks = new TaskReader();
   private readonly lease = new Lease();
   private next = 0;
-  private onTheirWay = 0;
+  private unacknowledged = 0;
   private publishing = true;
   private publisher: Promise<void> = Promise.resolve();
 
@@ -44,13 +44,13 @@ export class Crew {
     shared: string,
     ledger: Ledger,
     random: SeededRandom,
-    shown: Pick<ConnectOptions, 'token' | 'tls'> = {},
+    credentials: Pick<ConnectOptions, 'token' | 'tls'> = {},
   ): Promise<Crew> {
     const hub = await connect({
       address,
       agent: name,
       publishTimeoutMs: 600_000,
-      ...shown,
+      ...credentials,
     });
     const crew = new Crew(name, hub, shared, ledger, random);
     await crew.attach();
@@ -63,7 +63,7 @@ export class Crew {
   }
 
   /** Stops publishing. Resolves when every publish has its outcome. */
-  async rest(): Promise<void> {
+  async stopPublishing(): Promise<void> {
     this.publishing = false;
     await this.publisher;
   }
@@ -111,7 +111,7 @@ export class Crew {
   private async publish(): Promise<void> {
     const batches = new Set<Promise<void>>();
     while (this.publishing) {
-      if (this.onTheirWay < OPEN && this.ledger.open < 2 * OPEN) {
+      if (this.unacknowledged < MAX_UNACKNOWLEDGED && this.ledger.open < 2 * MAX_UNACKNOWLEDGED) {
         const batch = this.publishBatch(1 + this.random.below(40)).finally(() => batches.delete(batch));
         batches.add(batch);
       }
@@ -125,13 +125,13 @@ export class Crew {
     const tasks = Array.from({ length: size }, () => {
       const id = `${this.name}-${this.next++}`;
       const to = this.mailboxes[random.below(this.mailboxes.length)]!;
-      const priority = LANES[random.below(LANES.length)]!;
+      const priority = PRIORITIES[random.below(PRIORITIES.length)]!;
       ledger.publish(`${to} ${priority}`, id);
       return { id, to, type: 'chaos', priority, payload: `do ${id}` };
     });
-    this.onTheirWay += size;
+    this.unacknowledged += size;
     const { outcomes } = await hub.publishBatch(tasks);
-    this.onTheirWay -= size;
+    this.unacknowledged -= size;
     for (const { id, error } of outcomes) {
       if (error === undefined) ledger.acknowledge(id);
       else if (error.code === 'exhausted') ledger.refuse(id);

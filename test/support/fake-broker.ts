@@ -25,7 +25,7 @@ import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 
 /** Which frames the broker answers automatically. A test turns off those that it answers itself. */
-export interface Manners {
+export interface AutoReplies {
   welcome: boolean;
   resumed: boolean;
   attached: boolean;
@@ -48,18 +48,18 @@ export class FakeLink implements Link {
   /** The requests of the unary calls. */
   readonly calls: object[] = [];
   private readonly events: LinkEvents;
-  private readonly heard: (frame: ClientFrame, link: FakeLink) => void;
+  private readonly onFrame: (frame: ClientFrame, link: FakeLink) => void;
 
-  constructor(address: string, events: LinkEvents, heard: (frame: ClientFrame, link: FakeLink) => void) {
+  constructor(address: string, events: LinkEvents, onFrame: (frame: ClientFrame, link: FakeLink) => void) {
     this.address = address;
     this.events = events;
-    this.heard = heard;
+    this.onFrame = onFrame;
   }
 
   write(bytes: Buffer): boolean {
     const frame = fromBinary(ClientFrameSchema, bytes);
     this.frames.push(frame);
-    this.heard(frame, this);
+    this.onFrame(frame, this);
     return this.writable;
   }
 
@@ -83,7 +83,7 @@ export class FakeLink implements Link {
   }
 
   /** Sends a frame to the client. */
-  say(frame: MessageInitShape<typeof ServerFrameSchema>): void {
+  send(frame: MessageInitShape<typeof ServerFrameSchema>): void {
     this.events.frame(Buffer.from(toBinary(ServerFrameSchema, create(ServerFrameSchema, frame))));
   }
 
@@ -127,11 +127,11 @@ export class FakeLink implements Link {
     task: MessageInitShape<typeof TaskSchema>,
     attempt = 1,
   ): void {
-    this.say({ delivery: [{ attachment, lease, attempt, acceptedAtMs: 7n, task }] });
+    this.send({ delivery: [{ attachment, lease, attempt, acceptedAtMs: 7n, task }] });
   }
 
   deliverResult(attachment: number, lease: Uint8Array, result: MessageInitShape<typeof ResultSchema>): void {
-    this.say({ delivery: [{ attachment, lease, attempt: 1, acceptedAtMs: 7n, result }] });
+    this.send({ delivery: [{ attachment, lease, attempt: 1, acceptedAtMs: 7n, result }] });
   }
 }
 
@@ -140,7 +140,7 @@ export class FakeBroker implements Transport {
   readonly clock = new VirtualClock();
   readonly links: FakeLink[] = [];
   readonly states: SessionState[] = [];
-  readonly manners: Manners = {
+  readonly autoReplies: AutoReplies = {
     welcome: true,
     resumed: true,
     attached: true,
@@ -216,28 +216,28 @@ export class FakeBroker implements Transport {
   }
 
   private answer(frame: ClientFrame, link: FakeLink): void {
-    const { manners } = this;
+    const { autoReplies } = this;
     const { hello } = frame;
     this.clock.soon(() => {
       if (link.destroyed) return;
-      if (hello && manners.welcome) {
+      if (hello && autoReplies.welcome) {
         const sessionId =
-          hello.sessionId === '' || !manners.resumed ? `s${this.links.length}` : hello.sessionId;
-        const resumed = hello.sessionId !== '' && manners.resumed;
-        link.say({
+          hello.sessionId === '' || !autoReplies.resumed ? `s${this.links.length}` : hello.sessionId;
+        const resumed = hello.sessionId !== '' && autoReplies.resumed;
+        link.send({
           welcome: { sessionId, resumed, heartbeatMs: 3000, graceMs: 10_000, limits: this.limits },
         });
       }
-      if (manners.attached && frame.attach.length > 0)
-        link.say({ attached: frame.attach.map(({ attachment }) => ({ attachment })) });
-      if (manners.published && frame.publish.length > 0) {
-        link.say({
+      if (autoReplies.attached && frame.attach.length > 0)
+        link.send({ attached: frame.attach.map(({ attachment }) => ({ attachment })) });
+      if (autoReplies.published && frame.publish.length > 0) {
+        link.send({
           publishAck: frame.publish.map(({ batch }) => ({ batch, durability: Durability.SYNCED })),
         });
       }
-      if (manners.settled && frame.settle.length > 0)
-        link.say({ settleAck: frame.settle.map(({ batch }) => ({ batch })) });
-      if (manners.heartbeat && frame.heartbeat) link.say({ heartbeat: frame.heartbeat });
+      if (autoReplies.settled && frame.settle.length > 0)
+        link.send({ settleAck: frame.settle.map(({ batch }) => ({ batch })) });
+      if (autoReplies.heartbeat && frame.heartbeat) link.send({ heartbeat: frame.heartbeat });
       if (frame.goodbye) link.break(new HubError('unavailable', 'goodbye'));
     });
   }

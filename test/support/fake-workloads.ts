@@ -7,7 +7,7 @@ import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import type { PlacementDocument } from '../../src/wire/documents/placement-document.ts';
 import type { KubeObject } from '../../operator/api/object.ts';
 import type { Kube } from '../../operator/kube/kube.ts';
-import type { DrainAnswer, PodObject } from '../../operator/plan/pod-view.ts';
+import type { DrainReport, PodObject } from '../../operator/plan/pod-view.ts';
 import { formatTime } from '../../operator/plan/format.ts';
 import type { PodAddress, BrokerClient } from '../../operator/controller/broker-client.ts';
 import { POD, STATEFUL_SET } from './kube-objects.ts';
@@ -161,18 +161,18 @@ export class FakeWorkloads implements BrokerClient {
     });
   }
 
-  drainStatus(address: PodAddress): Promise<DrainAnswer> {
+  drainStatus(address: PodAddress): Promise<DrainReport> {
     return this.#answer(address, (pod) => this.#drainOf(pod));
   }
 
-  drain(address: PodAddress): Promise<DrainAnswer> {
+  drain(address: PodAddress): Promise<DrainReport> {
     return this.#answer(address, (pod) => {
       pod.draining = true;
       return this.#drainOf(pod);
     });
   }
 
-  undrain(address: PodAddress): Promise<DrainAnswer> {
+  undrain(address: PodAddress): Promise<DrainReport> {
     return this.#answer(address, (pod) => {
       pod.draining = false;
       return this.#drainOf(pod);
@@ -203,7 +203,7 @@ export class FakeWorkloads implements BrokerClient {
     return this.#rules;
   }
 
-  #drainOf({ draining, sessions }: FakePod): DrainAnswer {
+  #drainOf({ draining, sessions }: FakePod): DrainReport {
     return { state: !draining ? 'serving' : sessions > 0 ? 'draining' : 'drained', sessions, activeTasks: 0 };
   }
 

@@ -1,4 +1,4 @@
-import type { Append, Extent, Fill, Log, Reading } from '../../src/log/log.ts';
+import type { Append, Extent, StoreUsage, Log, ReadHandle } from '../../src/log/log.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { type OutboxMessageFields, readOwner } from '../../src/wire/records/owner-record.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
@@ -46,7 +46,7 @@ export class HeldLog implements Log {
     this.next().done(new HubError(code, `the log says ${code}`), 0);
   }
 
-  read(): Reading {
+  read(): ReadHandle {
     return { stop() {} };
   }
 
@@ -56,11 +56,11 @@ export class HeldLog implements Log {
     return { first: 1, last: this.sequence, bytes: 0 };
   }
 
-  room(): number {
+  freeBytes(): number {
     return Infinity;
   }
 
-  fill(): Fill {
+  usage(): StoreUsage {
     return { taken: 0, limit: Infinity };
   }
 
@@ -104,8 +104,8 @@ function read(record: Uint8Array): { said: string[]; posted: OutboxMessageFields
     finish: note('finish'),
     drop: note('drop'),
     release: note('release'),
-    kill: note('kill'),
-    revive: note('revive'),
+    deadLetter: note('deadLetter'),
+    redrive: note('redrive'),
     repeat: note('repeat'),
     fanout: note('fanout'),
     copy: note('copy'),

@@ -1,5 +1,5 @@
 import { Replayer } from '../../src/broker/owner/replay.ts';
-import { IGNORED } from '../../src/broker/owner/state-machine.ts';
+import { NO_LISTENER } from '../../src/broker/owner/state-machine.ts';
 import { writeCheckpoint } from '../../src/broker/owner/checkpoint.ts';
 import { copySlot } from '../../src/broker/owner/compactor.ts';
 import { idKey } from '../../src/std/hash/id-hash.ts';
@@ -19,7 +19,7 @@ const KEY = idKey('history');
 const MAILBOXES = ['planner', 'coder', 'type:ocr'];
 const SESSIONS = ['00000000000000a1', '00000000000000b2'];
 /** The flags of requeued tasks: none, or those for one and for two lost workers. */
-const MARKS = [0, Flag.lost, Flag.lost | Flag.suspect];
+const REQUEUE_FLAGS = [0, Flag.lost, Flag.lost | Flag.suspect];
 const OUTCOMES = [1, 2, 3, 4, 5];
 
 interface Stored {
@@ -29,9 +29,9 @@ interface Stored {
 }
 
 /** A state, and the replayer that builds it from a shard's log. */
-interface Read {
+interface Replica {
   readonly state: ShardState;
-  readonly applier: Replayer;
+  readonly replayer: Replayer;
 }
 
 /**
@@ -42,25 +42,25 @@ export class History {
   /** The records that have not been truncated. */
   retained: Stored[] = [];
   /** Has applied every record since the beginning. */
-  readonly witness: Read;
-  private owner: Read;
+  readonly reference: Replica;
+  private owner: Replica;
   private epoch: Epoch = { revision: 0, counter: 1 };
   private duplicates: { order: number; tag: number }[] = [];
   private readonly random: SeededRandom;
-  private readonly known = new TextCache(64);
-  private readonly parcels = Array.from({ length: SHARDS }, () => 0);
+  private readonly textCache = new TextCache(64);
+  private readonly lastNumbers = Array.from({ length: SHARDS }, () => 0);
   /** The parts of the current checkpoint that are not written yet. */
   private parts: CheckpointPart[] = [];
   private sequence = 0;
   private now = 1_000_000;
-  private readonly knownIds: number;
+  private readonly dedupCapacity: number;
 
   constructor(seed: number) {
     this.random = new SeededRandom(seed);
-    this.knownIds = 1 << this.random.below(8);
-    this.witness = this.reader();
-    this.witness.applier.live(IGNORED);
-    this.owner = this.witness;
+    this.dedupCapacity = 1 << this.random.below(8);
+    this.reference = this.reader();
+    this.reference.replayer.goLive(NO_LISTENER);
+    this.owner = this.reference;
     this.takeOver();
   }
 
@@ -70,8 +70,8 @@ export class History {
     this.now += random.below(1000);
     const what = random.below(20);
     if (what < 8) this.tasks();
-    else if (what < 18) this.decisions();
-    else if (what === 18) this.cut();
+    else if (what < 18) this.appendOwnerRecord();
+    else if (what === 18) this.truncate();
     else this.takeOver();
   }
 
@@ -80,22 +80,22 @@ export class History {
     return this.read().state;
   }
 
-  private reader(): Read {
-    const state = new ShardState(SHARDS, this.knownIds);
-    return { state, applier: new Replayer(state, this.known, KEY) };
+  private reader(): Replica {
+    const state = new ShardState(SHARDS, this.dedupCapacity);
+    return { state, replayer: new Replayer(state, this.textCache, KEY) };
   }
 
-  private read(): Read {
+  private read(): Replica {
     const reader = this.reader();
-    for (const { sequence, subject, bytes } of this.retained) reader.applier.apply(sequence, subject, bytes);
+    for (const { sequence, subject, bytes } of this.retained) reader.replayer.apply(sequence, subject, bytes);
     return reader;
   }
 
   private append(subject: Subject, bytes: Uint8Array): void {
     const sequence = ++this.sequence;
     this.retained.push({ sequence, subject, bytes });
-    this.witness.applier.apply(sequence, subject, bytes);
-    if (this.owner !== this.witness) this.owner.applier.apply(sequence, subject, bytes);
+    this.reference.replayer.apply(sequence, subject, bytes);
+    if (this.owner !== this.reference) this.owner.replayer.apply(sequence, subject, bytes);
   }
 
   private tasks(): void {
@@ -104,8 +104,8 @@ export class History {
     for (let left = 1 + random.below(4); left > 0; left--) {
       if (random.chance(0.2)) this.forward(writer);
       else {
-        const mailbox = random.chance(0.1) ? '*' : this.one(MAILBOXES);
-        writer.add(mailbox, this.one(['', 'ocr']), this.head(mailbox), Buffer.from(`task ${left}`), 0, 6);
+        const mailbox = random.chance(0.1) ? '*' : this.pick(MAILBOXES);
+        writer.add(mailbox, this.pick(['', 'ocr']), this.head(mailbox), Buffer.from(`task ${left}`), 0, 6);
       }
     }
     this.append('tasks', writer.finish(random.uint32(), this.now));
@@ -114,8 +114,8 @@ export class History {
   /** Adds an outbox message from another shard, sometimes a duplicate of its last one. */
   private forward(writer: TasksRecordWriter): void {
     const source = this.random.below(SHARDS);
-    const again = this.parcels[source]! > 0 && this.random.chance(0.3);
-    const number = again ? this.parcels[source]! : ++this.parcels[source]!;
+    const again = this.lastNumbers[source]! > 0 && this.random.chance(0.3);
+    const number = again ? this.lastNumbers[source]! : ++this.lastNumbers[source]!;
     const hash = Uint32Array.of(number, source, 0, 99);
     const entry = encodeEntry(
       { ...this.head('planner'), kind: Kind.result, hash },
@@ -131,7 +131,7 @@ export class History {
     return {
       kind: mailbox === '*' ? Kind.broadcast : Kind.task,
       priority: random.below(5),
-      flags: random.chance(0.5) ? Flag.answers : 0,
+      flags: random.chance(0.5) ? Flag.wantsResult : 0,
       maxAttempts: 0,
       hash,
       originHigh: 0,
@@ -142,7 +142,7 @@ export class History {
   }
 
   /** Appends an owner record, which at random begins with a prologue: a checkpoint part or copies. */
-  private decisions(): void {
+  private appendOwnerRecord(): void {
     const { random } = this;
     const { state } = this.owner;
     const record = new OwnerRecordWriter();
@@ -151,13 +151,13 @@ export class History {
     if (part) record.checkpoint(...part);
     if (random.chance(0.2)) this.copyOldest(record);
     this.dropDuplicates(record);
-    for (const slot of state.tasks.slots()) if (random.chance(0.3)) this.decide(slot, record);
+    for (const slot of state.tasks.slots()) if (random.chance(0.3)) this.writeTransition(slot, record);
     const destination = random.below(SHARDS);
     if (random.chance(0.3)) this.post(destination, record);
     if (random.chance(0.3)) record.forwarded(destination, state.outbox.issued(destination));
-    if (random.chance(0.2)) record.expect(`id ${random.below(60)}`, this.one(MAILBOXES), 'ocr', 'planner');
+    if (random.chance(0.2)) record.expect(`id ${random.below(60)}`, this.pick(MAILBOXES), 'ocr', 'planner');
     if (random.chance(0.2))
-      record.resolved(`id ${random.below(60)}`, this.one(MAILBOXES), this.one(OUTCOMES));
+      record.resolved(`id ${random.below(60)}`, this.pick(MAILBOXES), this.pick(OUTCOMES));
     this.append('owner', record.finishRecord(random.uint32(), this.epoch, this.now, false));
   }
 
@@ -173,7 +173,7 @@ export class History {
     });
   }
 
-  private decide(slot: number, record: OwnerRecordWriter): void {
+  private writeTransition(slot: number, record: OwnerRecordWriter): void {
     const { random } = this;
     const { tasks, types } = this.owner.state;
     const name = [tasks.order[slot]!, tasks.tag[slot]!, slot] as const;
@@ -183,13 +183,14 @@ export class History {
       record.fanout(MAILBOXES.slice(random.below(2)), types.text(tasks.type[slot]!), this.copyOf(slot));
       record.finish(...name, 5);
     } else if (tasks.state[slot] === State.dead) {
-      if (what < 2) record.revive(...name);
+      if (what < 2) record.redrive(...name);
       else if (what === 2) record.finish(...name, 3);
-    } else if (what === 0) record.lease(this.one(SESSIONS), ...name, random.chance(0.3));
-    else if (what === 1) record.release(...name, deliveries, this.now, random.chance(0.5), this.one(MARKS));
+    } else if (what === 0) record.lease(this.pick(SESSIONS), ...name, random.chance(0.3));
+    else if (what === 1)
+      record.release(...name, deliveries, this.now, random.chance(0.5), this.pick(REQUEUE_FLAGS));
     else if (what === 2 && tasks.kind[slot] === Kind.task && !(tasks.flags[slot]! & Flag.once)) {
-      record.kill(...name, deliveries, 'attempts', `error ${slot}`, random.chance(0.5));
-    } else record.finish(...name, this.one(OUTCOMES));
+      record.deadLetter(...name, deliveries, 'attempts', `error ${slot}`, random.chance(0.5));
+    } else record.finish(...name, this.pick(OUTCOMES));
   }
 
   /** The entry for the copies of a broadcast, which are not retried. */
@@ -225,10 +226,10 @@ export class History {
   }
 
   /** Truncates the log as far as the state allows, after one more owner record. */
-  private cut(): void {
-    const cut = this.owner.state.truncationPoint();
-    this.decisions();
-    this.retained = this.retained.filter(({ sequence }) => sequence >= cut);
+  private truncate(): void {
+    const truncate = this.owner.state.truncationPoint();
+    this.appendOwnerRecord();
+    this.retained = this.retained.filter(({ sequence }) => sequence >= truncate);
   }
 
   /** A new owner replays the retained log and continues. The former owner may still append a record, which is void. */
@@ -243,18 +244,21 @@ export class History {
       'owner',
       new OwnerRecordWriter().finishRecord(this.random.uint32(), this.epoch, this.now, true),
     );
-    this.owner.applier.live({ ...IGNORED, duplicate: (order, tag) => this.duplicates.push({ order, tag }) });
-    if (this.random.chance(0.5)) this.late(former);
+    this.owner.replayer.goLive({
+      ...NO_LISTENER,
+      duplicate: (order, tag) => this.duplicates.push({ order, tag }),
+    });
+    if (this.random.chance(0.5)) this.appendStaleRecord(former);
   }
 
-  private late(epoch: Epoch): void {
+  private appendStaleRecord(epoch: Epoch): void {
     const record = new OwnerRecordWriter();
     const { tasks } = this.owner.state;
     for (const slot of tasks.slots()) record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, 1);
     this.append('owner', record.finishRecord(this.random.uint32(), epoch, this.now, false));
   }
 
-  private one<T>(of: readonly T[]): T {
+  private pick<T>(of: readonly T[]): T {
     return of[this.random.below(of.length)]!;
   }
 }

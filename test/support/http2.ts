@@ -172,10 +172,10 @@ export class RawConnection {
 
 /** An integer with a prefix whose other bits are zero (https://www.rfc-editor.org/rfc/rfc7541#section-5.1). */
 function integer(value: number, bits: number): Buffer {
-  const most = 2 ** bits - 1;
-  if (value < most) return Buffer.of(value);
-  const bytes = [most];
-  let rest = value - most;
+  const max = 2 ** bits - 1;
+  if (value < max) return Buffer.of(value);
+  const bytes = [max];
+  let rest = value - max;
   for (; rest >= 128; rest = Math.floor(rest / 128)) bytes.push((rest % 128) + 128);
   bytes.push(rest);
   return Buffer.from(bytes);

@@ -10,7 +10,7 @@ import { systemClock } from '../../src/std/system.ts';
 import type { Policy } from '../../src/auth/policy/policy.ts';
 
 /** The settings of a test's {@link Authenticator}. */
-export interface LockSettings {
+export interface AuthenticatorSettings {
   readonly tokens?: readonly string[];
   readonly adminTokens?: readonly string[];
   readonly issuers?: AuthenticatorOptions['issuers'];
@@ -19,7 +19,7 @@ export interface LockSettings {
 }
 
 /** An authenticator with these settings. */
-export function lockOf(settings: LockSettings): Authenticator {
+export function authenticatorOf(settings: AuthenticatorSettings): Authenticator {
   const { tokens = [], adminTokens = [], issuers = [], certificates = 'none', insecure = false } = settings;
   const agents = [listedTokens(tokens, 'agent')];
   const admins = [listedTokens(adminTokens, 'admin')];
@@ -34,10 +34,14 @@ export function lockOf(settings: LockSettings): Authenticator {
 }
 
 /** Access control with these settings and a policy. */
-export function doorOf(settings: LockSettings, policy?: Policy, logger: Logger = silent): AccessControl {
+export function accessControlOf(
+  settings: AuthenticatorSettings,
+  policy?: Policy,
+  logger: Logger = silent,
+): AccessControl {
   const metrics = new Metrics({ clock: systemClock, taskTypes: 1 });
   return new AccessControl({
-    authenticator: lockOf(settings),
+    authenticator: authenticatorOf(settings),
     audit: new Audit(logger, metrics, systemClock),
     policy: () => policy,
   });

@@ -2,12 +2,12 @@ import { NodeProcess } from '../../src/obs/process.ts';
 import { VirtualClock } from './clock.ts';
 
 /** The bytes of buffers that `act` leaves allocated. */
-export function keptBuffers(act: () => void): number {
+export function retainedBufferBytes(act: () => void): number {
   const probe = new NodeProcess(new VirtualClock());
   const used = (): number => {
     // The first collection frees buffers in the background, and the second one waits for that.
-    probe.collect();
-    probe.collect();
+    probe.collectGarbage();
+    probe.collectGarbage();
     return process.memoryUsage().arrayBuffers;
   };
   const before = used();

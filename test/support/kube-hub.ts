@@ -12,7 +12,7 @@ import { SeededRandom } from './random.ts';
 /** The namespace of the operator. */
 export const OPERATOR = 'operator';
 /** Timeout of all `kubectl` waits. */
-export const PATIENCE = '--timeout=280s';
+export const WAIT_TIMEOUT = '--timeout=280s';
 /** Resources of brokers and NATS servers: less than the defaults. */
 export const SMALL = { requests: { cpu: '200m', memory: '128Mi' }, limits: { memory: '512Mi' } };
 /** A cluster as a user would write it, but with fewer resources. */
@@ -49,7 +49,7 @@ const FLOW = 300;
 export const CRASH = { crash: true };
 
 /** Options of {@link install}. */
-export interface Installed {
+export interface InstallOptions {
   readonly chart?: string;
   readonly verb?: 'install' | 'upgrade';
   /** More values for `--set`, each after a comma. */
@@ -61,7 +61,7 @@ export interface Installed {
 /** Installs two operators from a chart, one active and one on standby, with the images of this machine. */
 export async function install(
   cluster: KubeCluster,
-  { chart = 'charts/agenthub', verb = 'install', set = '', spec }: Installed = {},
+  { chart = 'charts/agenthub', verb = 'install', set = '', spec }: InstallOptions = {},
 ): Promise<void> {
   const images = `image.tag=dev,natsImage=${NATS_IMAGE}`;
   const values = `cluster.enabled=${spec !== undefined},operator.replicas=2,${images}${set}`;
@@ -102,7 +102,7 @@ export class KubeHub {
   }
 
   async remove(): Promise<void> {
-    await this.cluster.kubectl('delete', 'namespace', NAMESPACE, PATIENCE);
+    await this.cluster.kubectl('delete', 'namespace', NAMESPACE, WAIT_TIMEOUT);
   }
 
   async apply(documents: string): Promise<void> {
@@ -118,14 +118,14 @@ export class KubeHub {
   /** Like `kubectl wait`. On failure, the error includes diagnostics. */
   async wait(...args: string[]): Promise<void> {
     try {
-      await this.kubectl('wait', PATIENCE, ...args);
+      await this.kubectl('wait', WAIT_TIMEOUT, ...args);
     } catch (error) {
-      throw new Error(await this.looksLike((error as Error).message), { cause: error });
+      throw new Error(await this.withDiagnostics((error as Error).message), { cause: error });
     }
   }
 
   /** Appends diagnostics of the cluster to an error message. */
-  private async looksLike(wrong: string): Promise<string> {
+  private async withDiagnostics(wrong: string): Promise<string> {
     const told = await Promise.allSettled([
       this.kubectl('describe', 'brokerclusters'),
       this.kubectl('get', 'pods', '--output', 'wide'),
@@ -168,7 +168,7 @@ export class KubeHub {
     const rolling = this.settled(3).finally(() => (rolled = true));
     while (!rolled) {
       const there = (await this.brokers()).length;
-      if (there < 2) throw new Error(await this.looksLike(`only ${there} brokers are there`));
+      if (there < 2) throw new Error(await this.withDiagnostics(`only ${there} brokers are there`));
       await sleep(500);
     }
     await rolling;
@@ -261,7 +261,7 @@ export class KubeHub {
       await flows();
       await happens();
       await flows();
-      await Promise.all(crews.map((crew) => crew.rest()));
+      await Promise.all(crews.map((crew) => crew.stopPublishing()));
       await until(() => ledger.missing().length === 0 || ledger.faults.length > 0);
       assert.deepEqual(ledger.faults, []);
       assert.equal(ledger.ended, ledger.acknowledged);

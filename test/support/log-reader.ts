@@ -17,17 +17,17 @@ export class Recorder implements LogReader {
   error: HubError | undefined;
   /** The number of records that it had received at `caughtUp`. */
   caughtUpAt: number | undefined;
-  onRecord: (sequence: number) => void = () => {};
+  afterRecord: (sequence: number) => void = () => {};
   /** The first contract violation. Some logs catch what a reader throws, so {@link until} throws it again. */
   #broken: Error | undefined;
   #waiting: { until: () => boolean; resolve: () => void }[] = [];
 
-  record(sequence: number, subject: Subject, bytes: Uint8Array): void {
+  onRecord(sequence: number, subject: Subject, bytes: Uint8Array): void {
     const last = this.seen.at(-1)?.sequence ?? 0;
     if (sequence <= last) this.#break(`record ${sequence} after ${last}`);
     if (this.error !== undefined) this.#break('a record after the end');
     this.seen.push({ sequence, subject, text: Buffer.from(bytes).toString('latin1') });
-    this.onRecord(sequence);
+    this.afterRecord(sequence);
     this.#check();
   }
 

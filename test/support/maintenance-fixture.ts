@@ -18,9 +18,9 @@ export const RETENTION: Retention = {
   resultsPerMailbox: 2,
 };
 /** Every checkpoint and copy is worth writing. */
-export const EAGER: Partial<CompactionPolicy> = { checkpointBytes: 1, checkpointShare: 0, wasteBytes: 1 };
+export const EAGER: Partial<CompactionPolicy> = { checkpointBytes: 1, checkpointShare: 0, garbageBytes: 1 };
 /** No checkpoint or copy is worth writing. */
-export const NEVER: Partial<CompactionPolicy> = { checkpointBytes: Infinity, wasteBytes: Infinity };
+export const NEVER: Partial<CompactionPolicy> = { checkpointBytes: Infinity, garbageBytes: Infinity };
 
 /** The owner of one shard, with its retention and compaction. */
 export class MaintenanceFixture {
@@ -29,18 +29,18 @@ export class MaintenanceFixture {
   private readonly metrics = new Metrics({ clock: this.clock, taskTypes: 1 });
   /** Callbacks that complete the pending forwards to the other shard. */
   readonly forwarding: (() => void)[] = [];
-  private readonly thrift: Partial<CompactionPolicy>;
+  private readonly compaction: Partial<CompactionPolicy>;
   private readonly number: number;
   owner: Owner;
   compactor: Compactor;
   private sweeper: RetentionSweeper;
   private results = 0;
 
-  constructor(thrift: Partial<CompactionPolicy>, number = 0) {
-    this.thrift = thrift;
+  constructor(compaction: Partial<CompactionPolicy>, number = 0) {
+    this.compaction = compaction;
     this.number = number;
     this.owner = this.start();
-    this.compactor = new Compactor(this.owner, this.log, this.clock, thrift);
+    this.compactor = new Compactor(this.owner, this.log, this.clock, compaction);
     this.sweeper = new RetentionSweeper(this.owner, this.clock, RETENTION);
   }
 
@@ -52,7 +52,7 @@ export class MaintenanceFixture {
         shard: this.number,
         log: this.log,
         metrics: this.metrics,
-        forward: (_destination, _source, _parcels, done) => this.forwarding.push(() => done(undefined)),
+        forward: (_destination, _source, _messages, done) => this.forwarding.push(() => done(undefined)),
         isAway: () => false,
       }),
     );
@@ -65,7 +65,7 @@ export class MaintenanceFixture {
   restart(): void {
     this.owner.stop();
     this.owner = this.start();
-    this.compactor = new Compactor(this.owner, this.log, this.clock, this.thrift);
+    this.compactor = new Compactor(this.owner, this.log, this.clock, this.compaction);
     this.sweeper = new RetentionSweeper(this.owner, this.clock, RETENTION);
   }
 
@@ -83,7 +83,7 @@ export class MaintenanceFixture {
   }
 
   /** Runs maintenance `count` times, a second apart. */
-  turns(count = 1): void {
+  maintain(count = 1): void {
     for (let turn = 0; turn < count; turn++) {
       this.sweeper.sweep();
       this.compactor.run();
@@ -103,8 +103,8 @@ export class MaintenanceFixture {
     this.clock.advance(100);
   }
 
-  kill(id: string, error = 'too late'): void {
-    this.owner.endings.expire(this.tasks.get(id)!, 'deadline', error, this.clock.now());
+  deadLetter(id: string, error = 'too late'): void {
+    this.owner.transitions.expire(this.tasks.get(id)!, 'deadline', error, this.clock.now());
     this.clock.advance(100);
   }
 

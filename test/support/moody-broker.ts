@@ -19,7 +19,7 @@ import { SeededRandom } from './random.ts';
 
 type Answer = MessageInitShape<typeof ServerFrameSchema>;
 
-interface No {
+interface Rejection {
   readonly code: number;
   readonly message: string;
   readonly retryAfterMs?: number;
@@ -51,24 +51,24 @@ interface Session {
   readonly attachments: Map<number, Attach>;
   /** The held items by lease, each with its attachment. */
   readonly leases: Map<string, { readonly item: Item; readonly attachment: number }>;
-  link: MoodyLink;
+  link: FaultyLink;
   welcomedAt: number;
   mismatches: number;
 }
 
 /** A connection with latency, which delivers nothing once it is broken. */
-class MoodyLink extends FakeLink {
+class FaultyLink extends FakeLink {
   readonly latency: number;
-  readonly broker: MoodyBroker;
+  readonly broker: FaultyBroker;
   broken = false;
   /** Whether the connection is open but drops all frames. */
   silent = false;
-  private readonly gathered: Answer[] = [];
+  private readonly buffered: Answer[] = [];
 
-  constructor(address: string, events: LinkEvents, broker: MoodyBroker) {
+  constructor(address: string, events: LinkEvents, broker: FaultyBroker) {
     super(address, events, (frame) => {
-      broker.watch(frame);
-      this.later(() => broker.hear(frame, this));
+      broker.checkFrame(frame);
+      this.later(() => broker.handleFrame(frame, this));
     });
     this.broker = broker;
     this.latency = broker.random.chance(0.5) ? 1 : broker.random.below(300);
@@ -86,15 +86,15 @@ class MoodyLink extends FakeLink {
 
   /** Sends all responses of one tick as one frame. */
   answers(frame: Answer): void {
-    this.gathered.push(frame);
-    if (this.gathered.length > 1) return;
+    this.buffered.push(frame);
+    if (this.buffered.length > 1) return;
     this.broker.clock.soon(() => {
-      const parts = this.gathered
+      const parts = this.buffered
         .splice(0)
         .map((one) => toBinary(ServerFrameSchema, create(ServerFrameSchema, one)));
       // Concatenated protobuf messages parse as one.
       const frame = fromBinary(ServerFrameSchema, Buffer.concat(parts));
-      this.later(() => this.say(frame));
+      this.later(() => this.send(frame));
     });
   }
 
@@ -116,7 +116,7 @@ class MoodyLink extends FakeLink {
         late.cancel();
         const no = this.broker.refusal();
         if (no) return reject(errorOfRefusal(create(RefusalSchema, no)));
-        const answer = this.broker.look(method.name, request as { taskId?: string });
+        const answer = this.broker.handleCall(method.name, request as { taskId?: string });
         if (answer === undefined) reject(new HubError('not_found', 'no such task'));
         else resolve(create(method.output, answer as MessageInitShape<O>));
       });
@@ -128,7 +128,7 @@ class MoodyLink extends FakeLink {
  * A broker model with random faults: it refuses, delays, goes silent, redirects clients, and forgets sessions. It
  * records protocol violations by the client.
  */
-export class MoodyBroker extends FakeBroker {
+export class FaultyBroker extends FakeBroker {
   readonly random: SeededRandom;
   readonly faults: string[] = [];
   /** The probability of a fault, from 0 to 1. */
@@ -151,17 +151,17 @@ export class MoodyBroker extends FakeBroker {
   }
 
   override open(address: string, events: LinkEvents): Link {
-    const link = new MoodyLink(address, events, this);
+    const link = new FaultyLink(address, events, this);
     this.links.push(link);
-    if (this.isOff() || (address !== 'broker:1' && this.random.chance(0.5)))
+    if (this.shouldFail() || (address !== 'broker:1' && this.random.chance(0.5)))
       link.later(() => link.break(new HubError('unavailable', 'nobody listens here')));
     return link;
   }
 
   /** Injects one random broker or network fault. */
-  trouble(): void {
+  injectFault(): void {
     const { random } = this;
-    const link = this.links.at(-1) as MoodyLink | undefined;
+    const link = this.links.at(-1) as FaultyLink | undefined;
     if (link === undefined || link.gone) return;
     const what = random.below(9);
     if (what < 2) link.break(new HubError('unavailable', 'cut'));
@@ -186,15 +186,15 @@ export class MoodyBroker extends FakeBroker {
     }
   }
 
-  refusal(): No | undefined {
-    if (!this.isOff()) return undefined;
+  refusal(): Rejection | undefined {
+    if (!this.shouldFail()) return undefined;
     const { random } = this;
     const code = CODES[random.below(CODES.length)]!;
     const retryAfterMs = random.chance(0.5) ? 0 : 1 + random.below(3_000);
     return { code: ERRORS[code].grpc, message: `a mood: ${code}`, retryAfterMs };
   }
 
-  look(method: string, { taskId = '' }: { taskId?: string }): object | undefined {
+  handleCall(method: string, { taskId = '' }: { taskId?: string }): object | undefined {
     if (method === 'ListTasks') return {};
     const item = this.known.get(taskId);
     if (method === 'CancelTask') return { outcome: this.cancel(item) };
@@ -204,7 +204,7 @@ export class MoodyBroker extends FakeBroker {
   }
 
   /** Checks a frame as it leaves the client. */
-  watch({ settle }: ClientFrame): void {
+  checkFrame({ settle }: ClientFrame): void {
     for (const { batch, settlements } of settle) {
       for (const { lease, verdict } of settlements) {
         const key = keyOf(lease);
@@ -220,7 +220,7 @@ export class MoodyBroker extends FakeBroker {
     }
   }
 
-  hear(frame: ClientFrame, link: MoodyLink): void {
+  handleFrame(frame: ClientFrame, link: FaultyLink): void {
     if (link.silent) return;
     if (frame.hello) this.welcomed(frame.hello, frame.attach, link);
     const session = [...this.sessions.values()].find((one) => one.link === link);
@@ -235,7 +235,7 @@ export class MoodyBroker extends FakeBroker {
         return [];
       });
       const ack = { publishAck: [{ batch, durability: Durability.SYNCED, refused }] };
-      this.clock.after(this.isOff() ? this.random.below(40_000) : 0, () => link.answers(ack));
+      this.clock.after(this.shouldFail() ? this.random.below(40_000) : 0, () => link.answers(ack));
     }
     for (const { batch, settlements } of frame.settle) {
       const refused = settlements.flatMap((settlement, index) => {
@@ -325,11 +325,11 @@ export class MoodyBroker extends FakeBroker {
     return this.known.get(taskId)?.outcome === Outcome.SUCCEEDED;
   }
 
-  private isOff(): boolean {
+  private shouldFail(): boolean {
     return this.mood > 0 && this.random.chance(this.mood);
   }
 
-  private welcomed(hello: Hello, attaches: readonly Attach[], link: MoodyLink): void {
+  private welcomed(hello: Hello, attaches: readonly Attach[], link: FaultyLink): void {
     const former = this.sessions.get(hello.sessionId);
     const session: Session = former ?? {
       id: `s${++this.sessionCount}`,
@@ -356,7 +356,7 @@ export class MoodyBroker extends FakeBroker {
   }
 
   /** Reconciles leases: requeues those that the client does not list, and aborts those that it has lost. */
-  private compare(session: Session, leases: readonly Uint8Array[], link: MoodyLink): void {
+  private compare(session: Session, leases: readonly Uint8Array[], link: FaultyLink): void {
     const listed = new Set(leases.map(keyOf));
     for (const [lease, { item }] of session.leases) {
       if (listed.has(lease)) continue;
@@ -366,7 +366,7 @@ export class MoodyBroker extends FakeBroker {
     for (const lease of leases) if (!session.leases.has(keyOf(lease))) this.abort(lease, link);
   }
 
-  private abort(lease: Uint8Array, link: MoodyLink): void {
+  private abort(lease: Uint8Array, link: FaultyLink): void {
     link.answers({ abort: [{ lease, reason: 'a mood' }] });
     // Buffered responses may still be sent.
     this.clock.soon(() =>
@@ -376,7 +376,7 @@ export class MoodyBroker extends FakeBroker {
     );
   }
 
-  private attached(session: Session, attach: Attach, link: MoodyLink): void {
+  private attached(session: Session, attach: Attach, link: FaultyLink): void {
     const { attachment } = attach;
     const refusal = this.refusal();
     if (refusal) session.attachments.delete(attachment);
@@ -407,7 +407,7 @@ export class MoodyBroker extends FakeBroker {
     return item;
   }
 
-  private settled(session: Session, { lease, verdict }: Settlement): No | undefined {
+  private settled(session: Session, { lease, verdict }: Settlement): Rejection | undefined {
     const key = keyOf(lease);
     const held = session.leases.get(key);
     if (held === undefined) return { code: ERRORS.precondition.grpc, message: 'too late' };

@@ -7,13 +7,13 @@ import type { TaskHandle } from '../../src/client/publisher.ts';
 import type { TaskContext, Worker } from '../../src/client/worker.ts';
 import type { Clock, Timer } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
-import { MoodyBroker } from './moody-broker.ts';
+import { FaultyBroker } from './moody-broker.ts';
 import { SeededRandom } from './random.ts';
 
 const MAILBOXES = ['a', 'b', 'c'];
 
 /** A clock that tracks pending timers. */
-class Watched implements Clock {
+class TimerTrackingClock implements Clock {
   readonly timers = new Map<Timer, string>();
   private readonly clock: Clock;
 
@@ -50,11 +50,11 @@ class Watched implements Clock {
 }
 
 /** A program that calls the whole Hub API at random, against a {@link FaultyBroker}. */
-export class MoodyProgram {
-  readonly broker: MoodyBroker;
+export class RandomProgram {
+  readonly broker: FaultyBroker;
   readonly faults: string[];
   private readonly random: SeededRandom;
-  private readonly clock: Watched;
+  private readonly clock: TimerTrackingClock;
   private readonly pending = new Map<object, string>();
   private readonly workers: (Worker | BatchWorker)[] = [];
   private readonly closing = new Set<Worker | BatchWorker>();
@@ -65,9 +65,9 @@ export class MoodyProgram {
 
   constructor(seed: number) {
     this.random = new SeededRandom(seed);
-    this.broker = new MoodyBroker(seed + 1_000_000);
+    this.broker = new FaultyBroker(seed + 1_000_000);
     this.faults = this.broker.faults;
-    this.clock = new Watched(this.broker.clock);
+    this.clock = new TimerTrackingClock(this.broker.clock);
   }
 
   /** Returns the violations. */
@@ -80,7 +80,7 @@ export class MoodyProgram {
     const steps = random.below(80);
     for (let step = 0; step < steps; step++) {
       this.act();
-      if (random.chance(0.15)) broker.trouble();
+      if (random.chance(0.15)) broker.injectFault();
       if (random.chance(0.5)) await broker.pass(random.below(random.chance(0.1) ? 20_000 : 500));
       broker.deliver();
     }
@@ -123,7 +123,7 @@ export class MoodyProgram {
       broker.links.at(-1)!.frames.findLast(({ heartbeat }) => heartbeat)?.heartbeat ?? {};
     if (inFlight !== broker.inFlight) this.faults.push(`holds ${inFlight} leases, of ${broker.inFlight}`);
     if (inFlight !== 0) this.faults.push(`holds ${inFlight} leases at rest`);
-    this.faults.push(...leftIn(hub));
+    this.faults.push(...leaksIn(hub));
   }
 
   private get isOver(): boolean {
@@ -301,10 +301,10 @@ export class MoodyProgram {
 
 /** The collections that an idle Hub may keep: bounded caches and its configuration. */
 const KEPT =
-  /(^|\.)(options|transport|clock|link|named|settled|givenUp|unreachable|workers|inboxes|states|reader)$/;
+  /(^|\.)(options|transport|clock|link|chosenIds|settled|abandoned|avoidedUntil|workers|inboxes|states|reader)$/;
 
 /** Collections within a Hub that are not empty, by their path. */
-function leftIn(hub: Hub): string[] {
+function leaksIn(hub: Hub): string[] {
   const left: string[] = [];
   const seen = new Set<unknown>();
   const look = (value: unknown, path: string): void => {

@@ -27,10 +27,10 @@ export function natsOperator(jetstream: object = UNLIMITED): {
   ];
   const unlimited = { subs: -1, data: -1, payload: -1 };
   const limits = { ...unlimited, imports: -1, exports: -1, wildcards: true, conn: -1, leaf: -1 };
-  const ofOperator = said(operator, operator, { type: 'operator' });
-  const ofSystem = said(operator, system, { type: 'account', limits });
-  const ofAccount = said(operator, account, { type: 'account', limits: { ...limits, ...jetstream } });
-  const ofUser = said(account, user, { type: 'user', ...unlimited });
+  const ofOperator = signedJwt(operator, operator, { type: 'operator' });
+  const ofSystem = signedJwt(operator, system, { type: 'account', limits });
+  const ofAccount = signedJwt(operator, account, { type: 'account', limits: { ...limits, ...jetstream } });
+  const ofUser = signedJwt(account, user, { type: 'user', ...unlimited });
   const seed = Buffer.from(user.getSeed()).toString();
   return {
     config: `operator: ${ofOperator}
@@ -43,7 +43,7 @@ export function natsOperator(jetstream: object = UNLIMITED): {
 }
 
 /** A JWT with claims about `subject`, signed by `issuer`. */
-function said(issuer: Key, subject: Key, nats: object): string {
+function signedJwt(issuer: Key, subject: Key, nats: object): string {
   const claims = {
     jti: randomUUID(),
     iat: Math.floor(Date.now() / 1000),

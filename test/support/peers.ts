@@ -8,9 +8,9 @@ import { HubError, toHubError } from '../../src/std/errors.ts';
 const NOTHING = Buffer.alloc(0);
 
 /** Brokers in one process with RPC between them. The test decides which one serves each shard. */
-export class Neighbourhood {
+export class FakeCluster {
   readonly claims = new Map<number, Claim>();
-  readonly neighbours = new Map<string, Neighbour>();
+  readonly neighbours = new Map<string, FakePeer>();
   readonly clock: Clock;
   /** The pools. All brokers belong to `default`. */
   pools: Pools = [];
@@ -20,8 +20,8 @@ export class Neighbourhood {
   }
 
   /** Adds a broker. */
-  add(id: string): Neighbour {
-    const neighbour = new Neighbour(id, this);
+  add(id: string): FakePeer {
+    const neighbour = new FakePeer(id, this);
     this.neighbours.set(id, neighbour);
     return neighbour;
   }
@@ -41,8 +41,8 @@ export class Neighbourhood {
   }
 }
 
-/** One of the brokers of a {@link Neighbourhood}. */
-export class Neighbour implements Peers {
+/** One of the brokers of a {@link FakeCluster}. */
+export class FakePeer implements Peers {
   readonly id: string;
   readonly owners = new Map<number, object>();
   /** Whether the others can reach it. */
@@ -53,18 +53,18 @@ export class Neighbour implements Peers {
   readonly heard: string[] = [];
   readonly cluster: Cluster;
   private readonly answerers = new Map<string, RpcHandler>();
-  private readonly hood: Neighbourhood;
+  private readonly hood: FakeCluster;
 
-  constructor(id: string, hood: Neighbourhood) {
+  constructor(id: string, hood: FakeCluster) {
     this.id = id;
     this.hood = hood;
-    const live = (): Neighbour[] => [...hood.neighbours.values()].filter((one) => one.live);
+    const live = (): FakePeer[] => [...hood.neighbours.values()].filter((one) => one.live);
     this.cluster = {
       self: id,
       members: () => live().map((one) => memberOf(one.id)),
       isLive: (broker: string) => live().some((one) => one.id === broker),
-      vitals: () => undefined as LoadReport | undefined,
-      heardSince: () => -Infinity,
+      loadReport: () => undefined as LoadReport | undefined,
+      reachableSince: () => -Infinity,
       layout: () => ({ pools: hood.pools, rules: NO_RULES }),
       assigned: () => undefined,
       claim: (shard: number) => hood.claims.get(shard),
@@ -76,11 +76,11 @@ export class Neighbour implements Peers {
     return this.owners.get(shard);
   }
 
-  answer(question: string, answerer: RpcHandler): void {
+  handle(question: string, answerer: RpcHandler): void {
     this.answerers.set(question, answerer);
   }
 
-  ask(
+  call(
     broker: string,
     question: string,
     request: Uint8Array,

@@ -71,10 +71,9 @@ export class Prometheus {
   /** The values of a query between two Unix times in seconds, one per second. */
   async range(query: string, start: number, end: number): Promise<Series[]> {
     const parameters = { query, start: String(start), end: String(end), step: '1' };
-    const { result } = await this.ask<{ result: { metric: Series['labels']; values: [number, string][] }[] }>(
-      'query_range',
-      parameters,
-    );
+    const { result } = await this.request<{
+      result: { metric: Series['labels']; values: [number, string][] }[];
+    }>('query_range', parameters);
     return result.map(({ metric, values }) => ({
       labels: metric,
       values: values.map(([at, value]) => [at, Number(value)] as const),
@@ -83,7 +82,7 @@ export class Prometheus {
 
   /** The current value of an expression; `undefined` if it has none. */
   async value(query: string): Promise<number | undefined> {
-    const { result } = await this.ask<{ result: { value: [number, string] }[] }>('query', { query });
+    const { result } = await this.request<{ result: { value: [number, string] }[] }>('query', { query });
     return result[0] === undefined ? undefined : Number(result[0].value[1]);
   }
 
@@ -100,11 +99,11 @@ export class Prometheus {
     rmSync(this.dir, { recursive: true, force: true });
   }
 
-  private async ask<T>(what: string, parameters: Readonly<Record<string, string>>): Promise<T> {
+  private async request<T>(what: string, parameters: Readonly<Record<string, string>>): Promise<T> {
     const response = await fetch(`${this.url}/api/v1/${what}?${new URLSearchParams(parameters).toString()}`);
-    const answer = (await response.json()) as { status: string; data: T; error?: string };
-    if (answer.status !== 'success') throw new Error(`${parameters['query']}: ${answer.error}`);
-    return answer.data;
+    const body = (await response.json()) as { status: string; data: T; error?: string };
+    if (body.status !== 'success') throw new Error(`${parameters['query']}: ${body.error}`);
+    return body.data;
   }
 
   private async ready(): Promise<boolean> {

@@ -21,7 +21,7 @@ export function count(field: number, value: number | bigint): Buffer {
 }
 
 /** Two bytes that are not valid UTF-8. */
-export const NO_TEXT = Buffer.of(0xc3, 0x28);
+export const INVALID_UTF8 = Buffer.of(0xc3, 0x28);
 
 /** Messages that every decoder must refuse, whatever their type. */
 export const MALFORMED: readonly (readonly [string, Buffer])[] = [

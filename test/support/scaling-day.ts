@@ -11,7 +11,7 @@ export interface Moment {
   /** Tasks per second, in all shards together. */
   readonly load: number;
   /** Whether the brokers report their load to the operator. */
-  readonly told: boolean;
+  readonly reporting: boolean;
 }
 
 /** A moment, and the autoscaler's decision at that time. */
@@ -26,12 +26,12 @@ export interface Decided extends Moment {
 const MIDNIGHT = 1_767_225_600_000;
 const MINUTE_MS = 60_000;
 /** Decisions per minute, as with `intervalSeconds: 15`. */
-const LOOKS = 4;
+const DECISIONS_PER_MINUTE = 4;
 
 /** The load of an office day: a slow morning, a busy noon, a two-minute burst, a network outage, an evening batch. */
 export function officeDay(): Moment[] {
-  return Array.from({ length: 24 * 60 * LOOKS }, (_, look) => {
-    const minute = look / LOOKS;
+  return Array.from({ length: 24 * 60 * DECISIONS_PER_MINUTE }, (_, index) => {
+    const minute = index / DECISIONS_PER_MINUTE;
     const hour = minute / 60;
     const bell = (at: number, width: number, height: number): number =>
       height * Math.exp(-(((hour - at) / width) ** 2));
@@ -39,7 +39,7 @@ export function officeDay(): Moment[] {
     const burst = minute >= 510 && minute < 512 ? 150_000 : 0;
     const batch = hour >= 20 && hour < 21.5 ? 120_000 : 0;
     const load = (8000 + bell(11, 2, 170_000) + bell(15.5, 1.8, 210_000)) * wobble + burst + batch;
-    return { minute, load: Math.round(load), told: !(hour >= 17.5 && hour < 18.25) };
+    return { minute, load: Math.round(load), reporting: !(hour >= 17.5 && hour < 18.25) };
   });
 }
 
@@ -53,7 +53,7 @@ export function replay(
   let history: ScalingStatus | undefined;
   let spread = UNASSIGNED;
   let receivedAt = 0;
-  let heard: readonly Capacity[] = [];
+  let reports: readonly Capacity[] = [];
   return day.map((moment) => {
     const now = MIDNIGHT + Math.round(moment.minute * MINUTE_MS);
     const members = Array.from({ length: current }, (_, at) => ({
@@ -63,7 +63,7 @@ export function replay(
     }));
     spread = assign(spread, members, { shards: pool.shards });
     const documents = members.map(({ id }) => documentOf(id, spread.owners, moment.load / pool.shards, now));
-    if (moment.told) [heard, receivedAt] = [documents, now];
+    if (moment.reporting) [reports, receivedAt] = [documents, now];
     const decision = decideScale({
       now,
       spec,
@@ -74,7 +74,7 @@ export function replay(
         pod: id,
         ready: true,
         readySince: 0,
-        document: heard.find(({ broker }) => broker === id),
+        document: reports.find(({ broker }) => broker === id),
         receivedAt,
       })),
     });

@@ -88,11 +88,11 @@ export class ScriptedKube implements Kube {
           with: args,
           answer: (value) => {
             resolve(value);
-            return turn();
+            return flushPromises();
           },
           fail: (error) => {
             reject(error);
-            return turn();
+            return flushPromises();
           },
         });
       });
@@ -100,7 +100,7 @@ export class ScriptedKube implements Kube {
 }
 
 /** Runs all pending promise callbacks. */
-export async function turn(): Promise<void> {
+export async function flushPromises(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 

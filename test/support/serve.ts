@@ -21,7 +21,7 @@ export class CliProcess {
   stdout = '';
   stderr = '';
   private readonly child: ChildProcess;
-  private heard: (() => void)[] = [];
+  private waiters: (() => void)[] = [];
 
   constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
     const { PATH = '' } = process.env;
@@ -62,16 +62,16 @@ export class CliProcess {
   }
 
   /** Resolves with the standard output as soon as it contains `text`. Rejects if the process ends first. */
-  async says(text: string): Promise<string> {
+  async waitForOutput(text: string): Promise<string> {
     while (!this.stdout.includes(text)) {
       if (!this.running) throw new Error(`the process has ended without saying ${text}: ${this.stderr}`);
-      await new Promise<void>((resolve) => this.heard.push(resolve));
+      await new Promise<void>((resolve) => this.waiters.push(resolve));
     }
     return this.stdout;
   }
 
   private wake(): void {
-    for (const resolve of this.heard.splice(0)) resolve();
+    for (const resolve of this.waiters.splice(0)) resolve();
   }
 }
 
@@ -93,7 +93,7 @@ export class ServeProcess extends CliProcess {
 
   /** Resolves when the broker is ready. Rejects if it exits first. */
   async ready(): Promise<this> {
-    const { grpc, http } = JSON.parse(await this.says('\n')) as { grpc: string; http: string };
+    const { grpc, http } = JSON.parse(await this.waitForOutput('\n')) as { grpc: string; http: string };
     this.grpc = grpc;
     this.http = http;
     return this;

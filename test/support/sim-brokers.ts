@@ -16,13 +16,13 @@ import { Namespaces } from '../../src/auth/policy/namespaces.ts';
 import type { ServerFrame } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
-import { ANYBODY, createAcceptor } from './admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from './admission.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 import { SimBus } from './sim-bus.ts';
 import { SimStore } from './sim-store.ts';
 
-type Saying = MessageInitShape<typeof ClientFrameSchema>;
+type ClientFrameInit = MessageInitShape<typeof ClientFrameSchema>;
 
 /** The grace period of sessions, in milliseconds. */
 export const GRACE_MS = 10_000;
@@ -77,7 +77,7 @@ export class SimBrokers {
 /** One of the brokers of {@link SimBrokers}. */
 export class SimBroker {
   readonly broker: Broker;
-  readonly door: SessionAcceptor;
+  readonly acceptor: SessionAcceptor;
   /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
 
@@ -89,16 +89,16 @@ export class SimBroker {
         store: store.end(clock),
         member: { id, address: id, version: '1.0.0', level: 1 },
         shards: log.shards,
-        vitals: () => ({
-          ...this.broker.occupancy.vitals(),
-          ...tenants.vitals(),
+        loadReport: () => ({
+          ...this.broker.capacity.loadReport(),
+          ...namespaceQuotas.loadReport(),
           loadScore: 0,
           agents: 0,
           sessions: 0,
           tasksPerSecond: 0,
         }),
       }),
-      links: (edge, owner) => new Links(parts, { edge, owner }),
+      links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
       log,
       clock,
@@ -134,9 +134,9 @@ export class SimBroker {
         throw error;
       },
     });
-    const tenants = new NamespaceQuotas({ broker: this.broker, clock, namespaces: () => namespaces });
-    this.door = createAcceptor({
-      namespaceQuotas: tenants,
+    const namespaceQuotas = new NamespaceQuotas({ broker: this.broker, clock, namespaces: () => namespaces });
+    this.acceptor = createAcceptor({
+      namespaceQuotas,
       broker: this.broker,
       clock,
       random,
@@ -159,27 +159,27 @@ export class SimBroker {
   }
 
   /** Connects a client, which sends this frame first. */
-  connect(first: Saying, admission = ANYBODY): SimClient {
-    return new SimClient(this.door, first, admission);
+  connect(first: ClientFrameInit, caller = UNRESTRICTED_CALLER): SimClient {
+    return new SimClient(this.acceptor, first, caller);
   }
 }
 
 /** A client's connection: sends the frames that the test gives it, and records the frames that it receives. */
 export class SimClient {
-  readonly told: ServerFrame[] = [];
+  readonly received: ServerFrame[] = [];
   error: HubError | undefined;
   ended = false;
   /** Whether it reads what it receives. */
   reads = true;
   private readonly connection: Connection;
 
-  constructor(door: SessionAcceptor, first: Saying, admission: Caller) {
-    this.connection = door.accept(
+  constructor(acceptor: SessionAcceptor, first: ClientFrameInit, caller: Caller) {
+    this.connection = acceptor.accept(
       {
         peer: 'test',
         busy: false,
         write: (frame) => {
-          this.told.push(fromBinary(ServerFrameSchema, Buffer.from(frame)));
+          this.received.push(fromBinary(ServerFrameSchema, Buffer.from(frame)));
           return this.reads;
         },
         end: (error) => {
@@ -187,24 +187,24 @@ export class SimClient {
           this.ended = true;
         },
       },
-      admission,
+      caller,
     );
-    this.say(first);
+    this.send(first);
   }
 
-  say(frame: Saying): void {
-    this.sayBytes(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
+  send(frame: ClientFrameInit): void {
+    this.sendBytes(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
   }
 
   /** Sends a serialized frame unchanged, so that its fields can be in any order. */
-  sayBytes(frame: Buffer): void {
+  sendBytes(frame: Buffer): void {
     if (this.ended) return;
     try {
       this.connection.receive(frame);
     } catch (error) {
       this.error = toHubError(error);
       this.ended = true;
-      this.connection.gone();
+      this.connection.closed();
     }
   }
 
@@ -215,38 +215,38 @@ export class SimClient {
   }
 
   /** Whether the broker is reading from this connection. */
-  get heard(): boolean {
-    return !this.connection.behind;
+  get isBeingRead(): boolean {
+    return !this.connection.isBacklogged;
   }
 
   /** Breaks the connection. */
-  cut(): void {
+  disconnect(): void {
     this.ended = true;
-    this.connection.gone();
+    this.connection.closed();
   }
 
   get welcome() {
-    return this.told.flatMap(({ welcome }) => welcome ?? [])[0];
+    return this.received.flatMap(({ welcome }) => welcome ?? [])[0];
   }
 
   get deliveries() {
-    return this.told.flatMap(({ delivery }) => delivery);
+    return this.received.flatMap(({ delivery }) => delivery);
   }
 
   get aborted() {
-    return this.told.flatMap(({ abort }) => abort);
+    return this.received.flatMap(({ abort }) => abort);
   }
 
   get settleAcks() {
-    return this.told.flatMap(({ settleAck }) => settleAck);
+    return this.received.flatMap(({ settleAck }) => settleAck);
   }
 
   get attached() {
-    return this.told.flatMap(({ attached }) => attached);
+    return this.received.flatMap(({ attached }) => attached);
   }
 
   /** The broker's latest heartbeat, which counts the leases that the client holds. */
-  get counted() {
-    return this.told.flatMap(({ heartbeat }) => heartbeat ?? []).at(-1);
+  get lastHeartbeat() {
+    return this.received.flatMap(({ heartbeat }) => heartbeat ?? []).at(-1);
   }
 }

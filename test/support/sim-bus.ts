@@ -1,4 +1,4 @@
-import type { Bus, Heard } from '../../src/cluster/bus.ts';
+import type { Bus, BusSubscription } from '../../src/cluster/bus.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import type { SeededRandom } from './random.ts';
 
@@ -101,7 +101,7 @@ export class SimBusEnd implements Bus {
     if (this.connected) this.#bus.send(this, { subject, bytes: Buffer.from(bytes) });
   }
 
-  subscribe(subject: string, heard: (bytes: Buffer) => void): Heard {
+  subscribe(subject: string, heard: (bytes: Buffer) => void): BusSubscription {
     const subscription = { subject, heard };
     this.#subscriptions.add(subscription);
     return { stop: () => void this.#subscriptions.delete(subscription) };

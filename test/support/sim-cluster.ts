@@ -6,7 +6,7 @@ import { silent } from '../../src/std/logger.ts';
 import { readAssignment } from '../../src/wire/documents/cluster-documents.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
-import { Life } from './sim/life.ts';
+import { ProcessClock } from './sim/life.ts';
 import type { SimBusEnd } from './sim-bus.ts';
 import { SimBus } from './sim-bus.ts';
 import type { SimStoreEnd } from './sim-store.ts';
@@ -87,7 +87,7 @@ export class SimCluster {
 /** One of the brokers of a {@link SimCluster}. */
 export class SimMember implements ClusterListener {
   readonly id: string;
-  readonly life: Life;
+  readonly life: ProcessClock;
   readonly bus: SimBusEnd;
   readonly store: SimStoreEnd;
   readonly cluster: Membership;
@@ -102,7 +102,7 @@ export class SimMember implements ClusterListener {
 
   constructor(world: SimCluster, id: string, options: Partial<MembershipOptions['member']>) {
     this.id = id;
-    this.life = new Life(world.clock);
+    this.life = new ProcessClock(world.clock);
     this.bus = world.bus.end(id, this.life.steady);
     this.store = world.store.end(this.life.steady);
     this.cluster = new Membership({
@@ -113,7 +113,7 @@ export class SimMember implements ClusterListener {
       logger: silent,
       member: { id, address: `${id}:50051`, version: '1.0.0', level: 1, ...options },
       shards: world.shards,
-      vitals: () => this.vitals,
+      loadReport: () => this.vitals,
     });
     this.cluster.start(this, (error) => {
       this.error = error;
@@ -141,15 +141,15 @@ export class SimMember implements ClusterListener {
     this.react.membersChanged?.();
   }
 
-  wanted(shard: number, by: string): void {
+  handoverRequested(shard: number, by: string): void {
     this.told.push(`wanted ${shard} by ${by}`);
-    this.react.wanted?.(shard, by);
+    this.react.handoverRequested?.(shard, by);
   }
 
-  outgrown(error: HubError): void {
+  levelExceeded(error: HubError): void {
     this.told.push('outgrown');
     this.error = error;
-    this.react.outgrown?.(error);
+    this.react.levelExceeded?.(error);
   }
 
   /** The ids of the brokers that it considers live. */

@@ -1,5 +1,5 @@
-import type { Heard } from '../../src/cluster/bus.ts';
-import type { Store, Stored } from '../../src/cluster/store.ts';
+import type { BusSubscription } from '../../src/cluster/bus.ts';
+import type { Store, StoredDocument } from '../../src/cluster/store.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
 import type { SeededRandom } from './random.ts';
@@ -7,7 +7,7 @@ import type { SeededRandom } from './random.ts';
 /** The timeout of a call, in milliseconds. */
 const PATIENCE_MS = 2000;
 
-type Changed = (key: string, stored: Stored | undefined) => void;
+type Changed = (key: string, stored: StoredDocument | undefined) => void;
 
 /** The cluster's store, behind a network that a test can delay or break. */
 export class SimStore {
@@ -23,14 +23,14 @@ export class SimStore {
   staleReads = 0;
   /** The probability of a concurrent write just before a change. */
   rivals = 0;
-  readonly entries = new Map<string, Stored>();
+  readonly entries = new Map<string, StoredDocument>();
   /** Number of writes and removals. */
   writes = 0;
   readonly #clock: Clock;
   readonly #random: SeededRandom;
   readonly #ends = new Set<SimStoreEnd>();
   /** The previous values of the keys. */
-  readonly #former = new Map<string, Stored | undefined>();
+  readonly #former = new Map<string, StoredDocument | undefined>();
   #revision = 0;
 
   constructor(clock: Clock, random: SeededRandom, delayMs: () => number = () => 0.5 + random.float()) {
@@ -59,7 +59,7 @@ export class SimStore {
   }
 
   /** The current content, for {@link restore}. */
-  keep(): { readonly entries: ReadonlyMap<string, Stored>; readonly revision: number } {
+  keep(): { readonly entries: ReadonlyMap<string, StoredDocument>; readonly revision: number } {
     return { entries: new Map(this.entries), revision: this.#revision };
   }
 
@@ -86,7 +86,7 @@ export class SimStore {
   }
 
   /** @internal For ends only. */
-  read(key: string): Stored | undefined {
+  read(key: string): StoredDocument | undefined {
     const stale = this.staleReads > 0 && this.#former.has(key) && this.#random.chance(this.staleReads);
     return stale ? this.#former.get(key) : this.entries.get(key);
   }
@@ -143,7 +143,7 @@ export class SimStoreEnd implements Store {
     );
   }
 
-  watch(changed: Changed, ready: () => void): Heard {
+  watch(changed: Changed, ready: () => void): BusSubscription {
     const watch = new SimWatch(this.#store, this.#clock, changed, ready);
     this.#watches.add(watch);
     if (this.connected) watch.giveAll();
@@ -166,7 +166,7 @@ export class SimStoreEnd implements Store {
   }
 
   /** @internal For the store only. */
-  changed(key: string, stored: Stored | undefined): void {
+  changed(key: string, stored: StoredDocument | undefined): void {
     if (this.connected) for (const watch of this.#watches) watch.plan(() => watch.give(key, stored));
   }
 
@@ -203,7 +203,7 @@ class SimWatch {
     });
   }
 
-  give(key: string, stored: Stored | undefined): void {
+  give(key: string, stored: StoredDocument | undefined): void {
     if (this.#stopped) return;
     if (stored) this.#given.add(key);
     else this.#given.delete(key);

@@ -1,10 +1,10 @@
-import type { Append, Log, LogReader, Reading } from '../../src/log/log.ts';
+import type { Append, Log, LogReader, ReadHandle } from '../../src/log/log.ts';
 import type { MemoryLog } from '../../src/log/memory.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import type { HubError } from '../../src/std/errors.ts';
 
 /** The log as a suspended broker sees it: new records are delivered when it resumes. */
-export class SleepyLog implements Log {
+export class SuspendableLog implements Log {
   readonly durability = 'memory';
   readonly generation: string;
   readonly shards = 1;
@@ -26,10 +26,10 @@ export class SleepyLog implements Log {
     this.log.append(shard, append, done);
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
     const later = (run: () => void): void => void (this.asleep ? this.late.push(run) : run());
     return this.log.read(shard, from, {
-      record: (...record) => later(() => reader.record(...record)),
+      onRecord: (...record) => later(() => reader.onRecord(...record)),
       caughtUp: () => later(() => reader.caughtUp()),
       failed: (error) => later(() => reader.failed(error)),
     });
@@ -46,7 +46,7 @@ export class SleepyLog implements Log {
     return this.log.extent(shard);
   }
 
-  room(): number {
+  freeBytes(): number {
     return Infinity;
   }
 
@@ -54,7 +54,7 @@ export class SleepyLog implements Log {
     this.clock.soon(() => done(undefined, this.log.extent(shard).last));
   }
 
-  fill() {
+  usage() {
     return { taken: 0, limit: Infinity };
   }
 

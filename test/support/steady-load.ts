@@ -13,7 +13,7 @@ export interface SteadyLoad {
 }
 
 /** Has `requester` publish tasks, and `worker` complete them, until the load is stopped. */
-export async function steadyLoad(asker: Hub, worker: Hub): Promise<SteadyLoad> {
+export async function steadyLoad(requester: Hub, worker: Hub): Promise<SteadyLoad> {
   for (let index = 0; index < MAILBOXES; index++) {
     await worker.work(`w${index}`, (task) => task.text(), { concurrency: MAILBOXES });
   }
@@ -22,7 +22,7 @@ export async function steadyLoad(asker: Hub, worker: Hub): Promise<SteadyLoad> {
   const run = async (lane: number): Promise<void> => {
     for (let count = 0; !stopped; count++) {
       const payload = `${lane}-${count}`;
-      const result = await asker.request({ to: `w${lane % MAILBOXES}`, payload });
+      const result = await requester.request({ to: `w${lane % MAILBOXES}`, payload });
       expect(result.text()).toBe(payload);
       done++;
     }

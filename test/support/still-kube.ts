@@ -4,7 +4,7 @@ import type { Kube, KubeType, WatchHandler } from '../../operator/kube/kube.ts';
 import { ScriptedKube } from './scripted-kube.ts';
 
 /** An API server whose objects never change. Kinds can be installed and uninstalled. */
-export class StillKube extends ScriptedKube {
+export class StaticKube extends ScriptedKube {
   readonly #objects: readonly KubeObject[];
   readonly #unknown = new Set<string>();
   readonly #watched = new Map<string, WatchHandler<KubeObject>>();

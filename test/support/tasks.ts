@@ -55,8 +55,8 @@ export function taskRecord(accepted: number, ...tasks: readonly Uint8Array[]): B
 }
 
 /** A tasks record with one task in a partition of its capability. */
-export function partRecord(part: string, accepted: number, task: Uint8Array): Buffer {
-  return recordIn(part, accepted, [task]);
+export function partitionRecord(partition: string, accepted: number, task: Uint8Array): Buffer {
+  return recordIn(partition, accepted, [task]);
 }
 
 /** A tasks record with one task that `session` has published, and that has these additional flags. */

@@ -8,19 +8,19 @@ import { until } from './inbox.ts';
 
 const ACME = 'token-of-acme-inc';
 const GLOBEX = 'token-of-globex-corp';
-const NOBODY = 'token-of-the-default-one';
+const DEFAULT_TOKEN = 'token-of-the-default-one';
 
 /** Tokens of two namespaces, of the default one, and of an administrator. */
 export const TOKENS = {
   ACME,
   GLOBEX,
-  NOBODY,
+  NOBODY: DEFAULT_TOKEN,
   ROOT: 'token-of-the-administrator',
   /** The lines of a token file. */
   lines: [
     `${ACME} agent namespace=acme`,
     `${GLOBEX} agent namespace=globex`,
-    `${NOBODY} agent`,
+    `${DEFAULT_TOKEN} agent`,
     'token-of-the-admin-of-acme boss namespace=acme',
   ].join('\n'),
 };
@@ -34,8 +34,8 @@ export function as(token: string): Record<string, string> {
  * Checks that two namespaces and the default one can do the same things at the same time, with the same names and ids,
  * and that each sees only its own. `near` and `far` may be two brokers of one cluster.
  */
-export async function twoTenants(near: TestBroker, far: TestBroker): Promise<void> {
-  const tenants = [ACME, GLOBEX, NOBODY];
+export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker): Promise<void> {
+  const tenants = [ACME, GLOBEX, DEFAULT_TOKEN];
   const payloadOf = (token: string): Uint8Array => Buffer.from(`secret of ${token}`);
   const textOf = (payload: Uint8Array | undefined): string => Buffer.from(payload ?? []).toString();
   const parties = await Promise.all(

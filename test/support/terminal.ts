@@ -5,7 +5,7 @@ import type { Interruption, Terminal } from '../../src/cli/terminal.ts';
 import { systemClock } from '../../src/std/system.ts';
 
 /** What a command has written, and its exit code. */
-export interface Said {
+export interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -14,8 +14,8 @@ export interface Said {
 /** A terminal without a user, which runs commands in this process. */
 export class TestTerminal implements Terminal {
   readonly stdin: Readable;
-  readonly stdout = new Paper();
-  readonly stderr = new Paper();
+  readonly stdout = new TextSink();
+  readonly stderr = new TextSink();
   readonly env: Readonly<Record<string, string>>;
   private readonly controller = new AbortController();
 
@@ -34,14 +34,14 @@ export class TestTerminal implements Terminal {
   }
 
   /** Runs a command, and resolves when it has ended. */
-  async run(...args: readonly string[]): Promise<Said> {
+  async run(...args: readonly string[]): Promise<CommandResult> {
     const code = await run(args, new Cli(this, systemClock, '0.0.0'));
     return { code, stdout: this.stdout.text, stderr: this.stderr.text };
   }
 }
 
 /** Collects everything that is written to it. */
-class Paper extends Writable {
+class TextSink extends Writable {
   text = '';
 
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {

@@ -16,7 +16,7 @@ import type { TaskFields } from '../../src/wire/native/task.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from './clock.ts';
 import { ownerOptions } from './owner.ts';
-import { Neighbourhood } from './peers.ts';
+import { FakeCluster } from './peers.ts';
 import { SeededRandom } from './random.ts';
 import { batchOf, taskBytes } from './tasks.ts';
 
@@ -36,13 +36,13 @@ export interface Found {
 }
 
 /** Two pools with an owner for each shard, and an ingress. */
-export class Town {
+export class PoolsFixture {
   readonly clock = new VirtualClock();
   readonly log = new MemoryLog({ clock: this.clock, shards: SHARDS });
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
   /** The shard maps of the gateway and of the owners. Either may learn of a change first. */
-  readonly edge = this.atlas();
-  readonly owned = this.atlas();
+  readonly gatewayMap = this.shardMap();
+  readonly ownerMap = this.shardMap();
   readonly ingress: Ingress;
   readonly owners: Owner[] = [];
   private version = 0;
@@ -51,19 +51,19 @@ export class Town {
     const { clock, log, metrics } = this;
     this.ingress = new Ingress({
       log,
-      atlas: this.edge,
+      shardMap: this.gatewayMap,
       clock,
       random: new SeededRandom(1),
       metrics,
-      known: new TextCache(64),
+      textCache: new TextCache(64),
       taskBytes: 1000,
       batchTasks: 1000,
       level: () => 2,
       checkDuplicates: (_shard, _entries, done) => done([]),
-      fullness: {
+      capacity: {
         logFull: () => undefined,
         full: () => undefined,
-        known: (_shard, hashes, answer) =>
+        duplicateCheck: (_shard, hashes, answer) =>
           answer(
             undefined,
             Array.from(hashes, () => false),
@@ -76,7 +76,7 @@ export class Town {
     for (let shard = 0; shard < SHARDS; shard++) this.start(shard);
   }
 
-  private atlas(): ShardMap {
+  private shardMap(): ShardMap {
     return new ShardMap({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
   }
 
@@ -89,10 +89,11 @@ export class Town {
         shard,
         clock,
         log,
-        atlas: this.owned,
+        shardMap: this.ownerMap,
         random: new SeededRandom(shard),
         metrics,
-        forward: (destination, source, parcels, done) => ingress.forward(destination, source, parcels, done),
+        forward: (destination, source, messages, done) =>
+          ingress.forward(destination, source, messages, done),
         isAway: () => false,
       }),
     );
@@ -103,12 +104,12 @@ export class Town {
 
   publish(...tasks: readonly Partial<TaskFields>[]): void {
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
-    const ticket = new BatchAck(tasks.length, () => {});
+    const ack = new BatchAck(tasks.length, () => {});
     this.ingress.publish(bytes, ranges, {
       origin: '',
       namespace: '',
       guard: () => undefined,
-      ticket,
+      ack,
       assigned() {},
       recipients() {},
     });
@@ -116,28 +117,28 @@ export class Town {
   }
 
   /** Changes the placement rules, first for the gateway or first for the owners. */
-  place(rules: readonly PlacementRule[], edgeFirst: boolean, between: () => void = () => {}): void {
+  place(rules: readonly PlacementRule[], gatewayFirst: boolean, between: () => void = () => {}): void {
     const layout = { pools: POOLS, rules: { version: ++this.version, defaultPool: 'default', rules } };
     const changes = [
-      () => this.edge.change(layout),
+      () => this.gatewayMap.change(layout),
       () => {
-        this.owned.change(layout);
-        for (const owner of this.owners) owner.mover.review();
+        this.ownerMap.change(layout);
+        for (const owner of this.owners) owner.migrator.scanAll();
       },
     ];
-    for (const change of edgeFirst ? changes : changes.reverse()) {
+    for (const change of gatewayFirst ? changes : changes.reverse()) {
       change();
       between();
     }
   }
 
   /** Dead-letters a task, as retention would. */
-  kill(id: string): void {
+  deadLetter(id: string): void {
     for (const owner of this.owners) {
       const { tasks } = owner.state;
       for (const slot of [...tasks.slots()])
         if (fieldsOf(owner.state, slot).id === id)
-          owner.endings.expire(slot, 'retention', 'nobody took it', this.clock.now());
+          owner.transitions.expire(slot, 'retention', 'nobody took it', this.clock.now());
     }
     this.clock.advance(5);
   }
@@ -148,35 +149,35 @@ export class Town {
       const { tasks } = owner.state;
       for (const slot of [...tasks.slots()])
         if (fieldsOf(owner.state, slot).id === id)
-          owner.endings.succeed(slot, 'ann', undefined, this.clock.now());
+          owner.transitions.succeed(slot, 'ann', undefined, this.clock.now());
     }
     this.clock.advance(5);
   }
 
   /** Cancels a task through the gateway, and returns the outcome. */
   cancel(mailbox: string, id: string): CancelOutcome | undefined {
-    const { clock, edge, owners } = this;
-    const { cluster } = new Neighbourhood(clock).add('a');
+    const { clock, gatewayMap, owners } = this;
+    const { cluster } = new FakeCluster(clock).add('a');
     const shards = { count: SHARDS, owner: (shard: number) => owners[shard] };
     const cancellations = new Cancellations(new Router({ cluster, peers: undefined, clock, shards }), {
-      atlas: edge,
+      shardMap: gatewayMap,
       shards,
-      mailboxOf: (whole) => {
+      mailboxOf: (base) => {
         const hash = new Uint32Array(4);
-        taskHash(owners[0]!.idKey, whole, id, hash);
-        return edge.partitionOf(whole, hash[1]!);
+        taskHash(owners[0]!.idKey, base, id, hash);
+        return gatewayMap.partitionOf(base, hash[1]!);
       },
-      shardOf: (at) => edge.shardOf(at),
+      shardOf: (at) => gatewayMap.shardOf(at),
     });
-    let said: CancelOutcome | undefined;
-    cancellations.cancel(mailbox, id, '', (_error, outcome) => (said = outcome));
+    let result: CancelOutcome | undefined;
+    cancellations.cancel(mailbox, id, '', (_error, outcome) => (result = outcome));
     clock.advance(1000);
-    return said;
+    return result;
   }
 
   settle(): void {
     for (let turn = 0; turn < 4; turn++) {
-      for (const owner of this.owners) owner.mover.reconsider();
+      for (const owner of this.owners) owner.migrator.reconsider();
       this.clock.advance(1000);
     }
   }

@@ -3,9 +3,9 @@ import type { Consumer, Sink } from '../../src/broker/owner/consumer.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import type { TaskFields } from '../../src/wire/native/task-scan.ts';
-import { taskFacts } from '../../src/wire/native/task-scan.ts';
-import type { LeaseName } from '../../src/wire/native/lease.ts';
-import { nameOf } from '../../src/wire/native/lease.ts';
+import { readTaskFields } from '../../src/wire/native/task-scan.ts';
+import type { LeaseId } from '../../src/wire/native/lease.ts';
+import { copyLeaseId } from '../../src/wire/native/lease.ts';
 import { VirtualClock } from './clock.ts';
 import { ownerOptions } from './owner.ts';
 import { taskBytes, taskRecord } from './tasks.ts';
@@ -16,7 +16,7 @@ const MAILBOX = 'type:ask';
 /** A session with workers for one capability, and the owner of its mailbox. */
 export class Workforce {
   /** The leases that the session holds, oldest first. */
-  readonly leases: LeaseName[] = [];
+  readonly leases: LeaseId[] = [];
   /** All delivered tasks, in order. */
   readonly delivered: TaskFields[] = [];
   readonly workers: Consumer[] = [];
@@ -29,13 +29,13 @@ export class Workforce {
     client: '',
     ready: () => true,
     deliver: ({ lease, bytes, start, end }) => {
-      this.leases.push(nameOf(lease!));
-      this.delivered.push(taskFacts(bytes.subarray(start, end)));
+      this.leases.push(copyLeaseId(lease!));
+      this.delivered.push(readTaskFields(bytes.subarray(start, end)));
     },
     leaseKept() {},
     leaseEnded() {},
     abort() {},
-    tell() {},
+    sendProgress() {},
   };
   private published = 0;
 
@@ -63,9 +63,9 @@ export class Workforce {
   }
 
   complete(index: number): void {
-    const { holders, endings } = this.owner;
+    const { leaseTable, transitions } = this.owner;
     for (const lease of this.leases.splice(index, 1))
-      endings.succeed(holders.held(lease, SESSION), '', undefined, this.clock.now());
+      transitions.succeed(leaseTable.slotOfHeld(lease, SESSION), '', undefined, this.clock.now());
     this.owner.settled(() => {});
   }
 
@@ -80,8 +80,8 @@ export class Workforce {
 
   /** The executor of each lease, according to the owner. */
   executors(): string[] {
-    const { holders } = this.owner;
-    return this.leases.map((lease) => holders.executor(holders.held(lease, SESSION)));
+    const { leaseTable } = this.owner;
+    return this.leases.map((lease) => leaseTable.executor(leaseTable.slotOfHeld(lease, SESSION)));
   }
 
   private serve(): Owner {

@@ -7,19 +7,19 @@ const ROOT = join(import.meta.dirname, '../..');
 const file = readFileSync(join(ROOT, 'Dockerfile'), 'utf8');
 const [, image = ''] = file.split(/^FROM .+\n/m).slice(1);
 
-function said(instruction: string): string[] {
+function argumentsOf(instruction: string): string[] {
   return [...image.matchAll(new RegExp(`^${instruction} (.+)$`, 'gm'))].map(([, text = '']) => text);
 }
 
 describe('the Dockerfile', () => {
   test('starts the same programs, in the same way, as the image that tests run on Kubernetes', () => {
     const { Entrypoint, Cmd, Env, User, WorkingDir } = AGENTHUB_CONFIG;
-    expect(said('ENTRYPOINT').map((text) => JSON.parse(text) as unknown)).toEqual([Entrypoint]);
+    expect(argumentsOf('ENTRYPOINT').map((text) => JSON.parse(text) as unknown)).toEqual([Entrypoint]);
     // No Node options: the broker sets its V8 flags itself.
     expect(Entrypoint).toEqual(['node', 'dist/cli/main.js']);
-    expect(said('CMD').map((text) => JSON.parse(text) as unknown)).toEqual([Cmd]);
-    expect(said('USER')).toEqual([User]);
-    expect(said('WORKDIR')).toEqual([WorkingDir]);
-    expect(said('ENV')).toEqual(Env.filter((variable) => !variable.startsWith('PATH=')));
+    expect(argumentsOf('CMD').map((text) => JSON.parse(text) as unknown)).toEqual([Cmd]);
+    expect(argumentsOf('USER')).toEqual([User]);
+    expect(argumentsOf('WORKDIR')).toEqual([WorkingDir]);
+    expect(argumentsOf('ENV')).toEqual(Env.filter((variable) => !variable.startsWith('PATH=')));
   });
 });

@@ -5,19 +5,24 @@ import { configKeys } from '../../src/config/keys.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 /** Generated pages. Only their links are checked here. */
-const WRITTEN = new Set(['docs/brokercluster.md', 'docs/cli.md', 'docs/configuration.md', 'docs/metrics.md']);
+const GENERATED = new Set([
+  'docs/brokercluster.md',
+  'docs/cli.md',
+  'docs/configuration.md',
+  'docs/metrics.md',
+]);
 
 const pages = globSync(['*.md', 'docs/**/*.md', 'src/README.md'], { cwd: ROOT }).map((path) => ({
   path,
   text: read(path),
 }));
-const handwritten = pages.filter(({ path }) => !WRITTEN.has(path) && !path.startsWith('docs/benchmarks/'));
+const handwritten = pages.filter(({ path }) => !GENERATED.has(path) && !path.startsWith('docs/benchmarks/'));
 
 describe('the documentation', () => {
   test('every link has a target', () => {
     const broken = pages.flatMap(({ path, text }) =>
       linksOf(text)
-        .filter((link) => !leadsSomewhere(path, link))
+        .filter((link) => !hasTarget(path, link))
         .map((link) => `${path}: ${link}`),
     );
     expect(broken).toEqual([]);
@@ -46,12 +51,12 @@ describe('the documentation', () => {
     const commands = (read('docs/cli.md').match(/^## agenthub .+$/gm) ?? []).map((line) =>
       line.split(' ').slice(2),
     );
-    const knows = (noun: string, verb: string | undefined): boolean =>
+    const exists = (noun: string, verb: string | undefined): boolean =>
       commands.some(
         ([first, second]) =>
           first === noun && (second === undefined || verb === undefined || second === verb),
       );
-    expect(unknown(/(?<![\w/])agenthub ([a-z]+)(?: ([a-z]+)\b)?/g, knows)).toEqual([]);
+    expect(unknown(/(?<![\w/])agenthub ([a-z]+)(?: ([a-z]+)\b)?/g, exists)).toEqual([]);
   });
 
   test('every documented configuration key exists', () => {
@@ -118,7 +123,7 @@ function targetOf(path: string, link: string): string {
   return file === '' ? path : relative(ROOT, join(ROOT, dirname(path), file));
 }
 
-function leadsSomewhere(path: string, link: string): boolean {
+function hasTarget(path: string, link: string): boolean {
   const target = targetOf(path, link);
   const anchor = link.split('#')[1];
   if (!existsSync(join(ROOT, target))) return false;
@@ -139,11 +144,11 @@ function anchorsOf(text: string): Set<string> {
 }
 
 /** The matches of `pattern` in the code of handwritten pages for which `exists` returns false. */
-function unknown(pattern: RegExp, knows: (...names: [string, string | undefined]) => boolean): string[] {
+function unknown(pattern: RegExp, exists: (...names: [string, string | undefined]) => boolean): string[] {
   return handwritten.flatMap(({ path, text }) =>
     codeOf(text).flatMap((code) =>
       [...code.matchAll(pattern)]
-        .filter(([, first = '', second]) => !knows(first, second))
+        .filter(([, first = '', second]) => !exists(first, second))
         .map(([match]) => `${path}: ${match}`),
     ),
   );

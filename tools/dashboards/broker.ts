@@ -1,17 +1,17 @@
-import { CLUSTER, lines, percentiles, quiet } from './dashboard.ts';
+import { CLUSTER, timeSeries, percentiles, mayBeZero } from './dashboard.ts';
 import type { Dashboard } from './dashboard.ts';
 
 /** A single broker in depth. */
 export const broker: Dashboard = {
   uid: 'agenthub-broker',
   title: 'AgentHub: one broker',
-  about: 'Throughput, latency, log, clients and process metrics of one broker.',
+  description: 'Throughput, latency, log, clients and process metrics of one broker.',
   variables: [...CLUSTER, { label: 'instance', metric: 'agenthub_shards_owned', many: false }],
   rows: [
     {
       title: 'Tasks',
       panels: [
-        lines(
+        timeSeries(
           'Tasks and results',
           'ops',
           'Incoming and outgoing messages per second.',
@@ -20,19 +20,19 @@ export const broker: Dashboard = {
           { expr: 'sum(rate(agenthub_results_total{$of}[$rate]))', legend: 'results' },
           { expr: 'sum(rate(agenthub_progress_total{$of}[$rate]))', legend: 'progress' },
         ),
-        lines(
+        timeSeries(
           'Processing time',
           's',
           'From the delivery of a task until its worker settles it.',
           ...percentiles('agenthub_task_duration_seconds'),
         ),
-        lines(
+        timeSeries(
           'Routing latency',
           's',
           'From a publish to the first delivery, including the wait for a free worker.',
           ...percentiles('agenthub_routing_latency_seconds'),
         ),
-        lines('Credit', 'short', 'Waiting tasks without free credit mean that all workers are busy.', {
+        timeSeries('Credit', 'short', 'Waiting tasks without free credit mean that all workers are busy.', {
           expr: 'sum by (state) (agenthub_credit{$of})',
           legend: '{{state}}',
         }),
@@ -41,42 +41,42 @@ export const broker: Dashboard = {
     {
       title: 'Log',
       panels: [
-        lines(
+        timeSeries(
           'Task append latency',
           's',
           'Part of every acknowledgement.',
           ...percentiles('agenthub_log_append_latency_seconds'),
         ),
-        lines(
+        timeSeries(
           'Transition append latency',
           's',
           'Leases and completions.',
           ...percentiles('agenthub_log_decision_latency_seconds'),
         ),
-        lines(
+        timeSeries(
           'Append batch size',
           'short',
           'Tasks per append; grows with the load.',
           ...percentiles('agenthub_log_batch_tasks'),
         ),
-        lines('Bytes appended', 'Bps', 'Tasks and transitions.', {
+        timeSeries('Bytes appended', 'Bps', 'Tasks and transitions.', {
           expr: 'sum(rate(agenthub_log_append_bytes_total{$of}[$rate]))',
           legend: 'appended',
         }),
-        lines('Log size', 'bytes', 'Total of the shards that this broker owns.', {
+        timeSeries('Log size', 'bytes', 'Total of the shards that this broker owns.', {
           expr: 'sum(agenthub_log_bytes{$of})',
           legend: 'bytes',
         }),
-        lines('Log usage', 'percentunit', 'Tasks are refused above 75 %.', {
+        timeSeries('Log usage', 'percentunit', 'Tasks are refused above 75 %.', {
           expr: 'max(agenthub_log_fill_ratio{$of})',
           legend: 'used',
         }),
-        lines('Failed appends', 'ops', 'By error code; unavailable is retried.', {
+        timeSeries('Failed appends', 'ops', 'By error code; unavailable is retried.', {
           expr: 'sum by (reason) (rate(agenthub_log_append_failures_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
-        quiet(
-          lines(
+        mayBeZero(
+          timeSeries(
             'Apply lag',
             'short',
             'Stored records that are not applied yet. A growing lag means that the broker is overloaded.',
@@ -86,7 +86,7 @@ export const broker: Dashboard = {
             },
           ),
         ),
-        lines(
+        timeSeries(
           'Replay time',
           's',
           'Time to replay the log of a shard before a takeover.',
@@ -97,7 +97,7 @@ export const broker: Dashboard = {
     {
       title: 'Clients',
       panels: [
-        lines(
+        timeSeries(
           'Connections, sessions and agents',
           'short',
           'A connection costs far more than an agent.',
@@ -105,7 +105,7 @@ export const broker: Dashboard = {
           { expr: 'sum(agenthub_sessions{$of})', legend: 'sessions' },
           { expr: 'sum(agenthub_active_agents{$of})', legend: 'agents' },
         ),
-        lines(
+        timeSeries(
           'Session events',
           'ops',
           'Many lost and resumed sessions indicate a network or proxy problem.',
@@ -114,11 +114,11 @@ export const broker: Dashboard = {
             legend: '{{event}}',
           },
         ),
-        lines('Stream stalls', 'ops', 'Backpressure from clients that are not reading.', {
+        timeSeries('Stream stalls', 'ops', 'Backpressure from clients that are not reading.', {
           expr: 'sum(rate(agenthub_stream_stalls_total{$of}[$rate]))',
           legend: 'stalls',
         }),
-        lines('Links to other brokers', 'short', 'Normally two per peer.', {
+        timeSeries('Links to other brokers', 'short', 'Normally two per peer.', {
           expr: 'sum(agenthub_links{$of})',
           legend: 'open',
         }),
@@ -127,7 +127,7 @@ export const broker: Dashboard = {
     {
       title: 'Process',
       panels: [
-        lines(
+        timeSeries(
           'Memory',
           'bytes',
           'Tasks and frames are in external memory.',
@@ -138,15 +138,15 @@ export const broker: Dashboard = {
           { expr: 'sum(agenthub_memory_needed_bytes{$of})', legend: 'needed' },
           { expr: 'sum(agenthub_memory_high_water_bytes{$of})', legend: 'high-water mark' },
         ),
-        lines('Event loop delay', 's', 'How late timers are.', {
+        timeSeries('Event loop delay', 's', 'How late timers are.', {
           expr: 'max by (quantile) (agenthub_event_loop_delay_seconds{$of})',
           legend: '{{quantile}}',
         }),
-        lines('Garbage collection', 'percentunit', 'Fraction of time, by kind.', {
+        timeSeries('Garbage collection', 'percentunit', 'Fraction of time, by kind.', {
           expr: 'sum by (kind) (rate(nodejs_gc_duration_seconds_sum{$of}[$rate]))',
           legend: '{{kind}}',
         }),
-        lines('CPU', 'short', 'Cores in use.', {
+        timeSeries('CPU', 'short', 'Cores in use.', {
           expr: 'sum(rate(process_cpu_seconds_total{$of}[$rate]))',
           legend: 'cores',
         }),

@@ -1,11 +1,11 @@
-import { BROKER, CLUSTER, lines, percentiles, quiet, stat } from './dashboard.ts';
+import { BROKER, CLUSTER, timeSeries, percentiles, mayBeZero, stat } from './dashboard.ts';
 import type { Dashboard } from './dashboard.ts';
 
 /** Whether agents are served, at a glance. */
 export const cluster: Dashboard = {
   uid: 'agenthub-cluster',
   title: 'AgentHub: cluster',
-  about: 'Cluster health: brokers, rates, latencies, backlog and shard ownership.',
+  description: 'Cluster health: brokers, rates, latencies, backlog and shard ownership.',
   variables: CLUSTER,
   rows: [
     {
@@ -49,7 +49,7 @@ export const cluster: Dashboard = {
     {
       title: 'Rates and latencies',
       panels: [
-        lines(
+        timeSeries(
           'Tasks by status',
           'ops',
           'More accepted than completed means that tasks are waiting or failing.',
@@ -58,29 +58,29 @@ export const cluster: Dashboard = {
             legend: '{{status}}',
           },
         ),
-        lines('Refused publishes', 'ops', 'By error code; exhausted is backpressure.', {
+        timeSeries('Refused publishes', 'ops', 'By error code; exhausted is backpressure.', {
           expr: 'sum by (reason) (rate(agenthub_refused_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
-        lines(
+        timeSeries(
           'End-to-end latency',
           's',
           'From the acceptance of a task until it is settled.',
           ...percentiles('agenthub_end_to_end_latency_seconds'),
         ),
-        lines(
+        timeSeries(
           'Routing latency',
           's',
           'From a publish to the first delivery, including the wait for a free worker.',
           ...percentiles('agenthub_routing_latency_seconds'),
         ),
-        lines(
+        timeSeries(
           'Task append latency',
           's',
           'Part of every acknowledgement.',
           ...percentiles('agenthub_log_append_latency_seconds'),
         ),
-        lines(
+        timeSeries(
           'Sessions',
           'short',
           'The total includes disconnected sessions in their grace period.',
@@ -95,25 +95,30 @@ export const cluster: Dashboard = {
     {
       title: 'Brokers',
       panels: [
-        lines('Shards owned', 'short', 'Differs by at most one between brokers, unless shards are pinned.', {
-          expr: 'sum by (instance, worker) (agenthub_shards_owned{$of})',
-          legend: BROKER,
-        }),
-        lines('Members seen by each broker', 'short', 'Different values indicate a network partition.', {
+        timeSeries(
+          'Shards owned',
+          'short',
+          'Differs by at most one between brokers, unless shards are pinned.',
+          {
+            expr: 'sum by (instance, worker) (agenthub_shards_owned{$of})',
+            legend: BROKER,
+          },
+        ),
+        timeSeries('Members seen by each broker', 'short', 'Different values indicate a network partition.', {
           expr: 'agenthub_members{$of}',
           legend: BROKER,
         }),
-        lines('Ownership changes', 'short', 'Shards taken, released and lost.', {
+        timeSeries('Ownership changes', 'short', 'Shards taken, released and lost.', {
           expr: 'sum by (change) (increase(agenthub_ownership_changes_total{$of}[$rate]))',
           legend: '{{change}}',
         }),
-        lines(
+        timeSeries(
           'Handover pauses',
           's',
           'On the old and the new owner. A planned handover takes milliseconds.',
           ...percentiles('agenthub_handover_pause_seconds', 'side'),
         ),
-        lines(
+        timeSeries(
           'Event loop utilization',
           'percentunit',
           'A broker uses one core, and is saturated above 80 %.',
@@ -122,11 +127,11 @@ export const cluster: Dashboard = {
             legend: BROKER,
           },
         ),
-        lines('CPU cores', 'short', 'In use by each broker.', {
+        timeSeries('CPU cores', 'short', 'In use by each broker.', {
           expr: 'agenthub_cpu_cores{$of}',
           legend: BROKER,
         }),
-        lines(
+        timeSeries(
           'Memory',
           'percentunit',
           'Fraction of the high-water mark, above which publishes are refused.',
@@ -135,14 +140,14 @@ export const cluster: Dashboard = {
             legend: BROKER,
           },
         ),
-        quiet(
-          lines('Draining', 'short', '1 while a broker is draining.', {
+        mayBeZero(
+          timeSeries('Draining', 'short', '1 while a broker is draining.', {
             expr: 'agenthub_draining{$of}',
             legend: BROKER,
           }),
         ),
-        quiet(
-          lines(
+        mayBeZero(
+          timeSeries(
             'Process restarts',
             'short',
             'Broker processes that exited unexpectedly. The log of their pod has the reason.',

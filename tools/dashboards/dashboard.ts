@@ -13,7 +13,7 @@ export interface Query {
 export interface Panel {
   readonly title: string;
   /** The panel's description: what it shows, or how to interpret it. */
-  readonly about: string;
+  readonly description: string;
   readonly unit: Unit;
   readonly queries: readonly Query[];
   /** `stat` shows only the last value. Default: lines over time. */
@@ -32,7 +32,7 @@ export interface Row {
 export interface Dashboard {
   readonly uid: string;
   readonly title: string;
-  readonly about: string;
+  readonly description: string;
   /** The dashboard's variables. `$of` stands for their matchers. */
   readonly variables: readonly Variable[];
   readonly rows: readonly Row[];
@@ -57,17 +57,17 @@ export const CLUSTER: readonly Variable[] = [
 export const BROKER = '{{instance}} {{worker}}';
 
 /** A time series panel. */
-export function lines(title: string, unit: Unit, about: string, ...queries: Query[]): Panel {
-  return { title, unit, about, queries };
+export function timeSeries(title: string, unit: Unit, description: string, ...queries: Query[]): Panel {
+  return { title, unit, description, queries };
 }
 
 /** A panel with a single number. */
-export function stat(title: string, unit: Unit, about: string, expr: string): Panel {
-  return { title, unit, about, queries: [{ expr, legend: title }], kind: 'stat' };
+export function stat(title: string, unit: Unit, description: string, expr: string): Panel {
+  return { title, unit, description, queries: [{ expr, legend: title }], kind: 'stat' };
 }
 
 /** The same panel, marked as one that may stay 0 in tests. */
-export function quiet(panel: Panel): Panel {
+export function mayBeZero(panel: Panel): Panel {
   return { ...panel, mayBeZero: true };
 }
 
@@ -82,7 +82,7 @@ export function percentiles(metric: string, by = ''): Query[] {
 }
 
 /** The PromQL of a query, with its placeholders replaced. */
-export function filled({ expr }: Query, of: string, rate: string): string {
+export function expandQuery({ expr }: Query, of: string, rate: string): string {
   return expr
     .replaceAll(/\{\$of(,?)([^}]*)\}/g, (_, comma: string, more: string) => {
       const all = [of, more].filter((each) => each !== '').join(comma === '' ? '' : ',');
@@ -95,7 +95,7 @@ const PANEL = { stat: { w: 6, h: 4 }, lines: { w: 12, h: 8 } } as const;
 const WIDTH = 24;
 
 /** A dashboard in the format that Grafana imports. */
-export function grafana({ uid, title, about, variables, rows }: Dashboard): object {
+export function toGrafana({ uid, title, description, variables, rows }: Dashboard): object {
   const of = variables.map(({ label }) => `${label}=~"$${label}"`).join(',');
   const panels: object[] = [];
   let id = 0;
@@ -120,7 +120,7 @@ export function grafana({ uid, title, about, variables, rows }: Dashboard): obje
   return {
     uid,
     title,
-    description: about,
+    description,
     tags: ['agenthub'],
     schemaVersion: 39,
     version: 1,
@@ -165,7 +165,7 @@ function variableOf({ label, metric, many }: Variable): object {
 }
 
 function panelOf(
-  { title, about, unit, kind, queries }: Panel,
+  { title, description, unit, kind, queries }: Panel,
   id: number,
   of: string,
   gridPos: object,
@@ -174,7 +174,7 @@ function panelOf(
     id,
     type: kind ?? 'timeseries',
     title,
-    description: about,
+    description,
     datasource: SOURCE,
     gridPos,
     fieldConfig: {
@@ -192,7 +192,7 @@ function panelOf(
     targets: queries.map((query, index) => ({
       refId: String.fromCharCode(65 + index),
       datasource: SOURCE,
-      expr: filled(query, of, '$__rate_interval'),
+      expr: expandQuery(query, of, '$__rate_interval'),
       legendFormat: query.legend,
     })),
   };

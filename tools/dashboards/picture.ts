@@ -18,7 +18,7 @@ const HEIGHT = 190;
 const PLOT = { left: 64, right: 12, top: 30, bottom: 52 } as const;
 const HEAD = 44;
 /** The maximum number of lines in a panel. */
-const MOST = 12;
+const MAX_LINES = 12;
 /** Colours that people with colour blindness can tell apart (Okabe and Ito, https://jfly.uni-koeln.de/color/). */
 const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000'];
 
@@ -47,8 +47,10 @@ export function drawDashboard(
 
 function drawPanel({ panel, series }: Picture, [start, end]: readonly [number, number]): string {
   const lines = series
-    .flatMap(([legend, each]) => each.map(({ labels, values }) => ({ name: named(legend, labels), values })))
-    .slice(0, MOST);
+    .flatMap(([legend, each]) =>
+      each.map(({ labels, values }) => ({ name: expandLegend(legend, labels), values })),
+    )
+    .slice(0, MAX_LINES);
   const finite = lines.flatMap(({ values }) => values.map(([, value]) => value)).filter(Number.isFinite);
   const top = Math.max(...finite, 0) || 1;
   const right = WIDTH - PLOT.right;
@@ -63,7 +65,7 @@ function drawPanel({ panel, series }: Picture, [start, end]: readonly [number, n
     const y = py(top * share).toFixed(1);
     parts.push(
       `<path d="M${PLOT.left} ${y}H${right}" stroke="#eee"/>`,
-      `<text x="${PLOT.left - 6}" y="${y}" dy="4" text-anchor="end">${shown(top * share, panel.unit)}</text>`,
+      `<text x="${PLOT.left - 6}" y="${y}" dy="4" text-anchor="end">${formatValue(top * share, panel.unit)}</text>`,
     );
   }
   let x = 14;
@@ -102,11 +104,11 @@ function runsOf(values: Series['values']): (readonly (readonly [number, number])
   return runs;
 }
 
-function named(legend: string, labels: Series['labels']): string {
+function expandLegend(legend: string, labels: Series['labels']): string {
   return legend.replaceAll(/\{\{(\w+)\}\}/g, (_, label: string) => labels[label] ?? '').trim();
 }
 
-function shown(value: number, unit: Panel['unit']): string {
+function formatValue(value: number, unit: Panel['unit']): string {
   switch (unit) {
     case 's':
       return value === 0

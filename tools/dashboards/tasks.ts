@@ -1,29 +1,29 @@
-import { CLUSTER, lines, percentiles } from './dashboard.ts';
+import { CLUSTER, timeSeries, percentiles } from './dashboard.ts';
 import type { Dashboard } from './dashboard.ts';
 
 /** What happens to tasks, and where they wait. */
 export const tasks: Dashboard = {
   uid: 'agenthub-tasks',
   title: 'AgentHub: tasks and mailboxes',
-  about: 'Task outcomes by type, backlog, and failures.',
+  description: 'Task outcomes by type, backlog, and failures.',
   variables: CLUSTER,
   rows: [
     {
       title: 'By type',
       panels: [
-        lines('Accepted', 'ops', 'The ten most published types.', {
+        timeSeries('Accepted', 'ops', 'The ten most published types.', {
           expr: 'topk(10, sum by (task_type) (rate(agenthub_tasks_total{$of,status="accepted"}[$rate])))',
           legend: '{{task_type}}',
         }),
-        lines('Completed', 'ops', 'The ten most completed types.', {
+        timeSeries('Completed', 'ops', 'The ten most completed types.', {
           expr: 'topk(10, sum by (task_type) (rate(agenthub_tasks_total{$of,status="completed"}[$rate])))',
           legend: '{{task_type}}',
         }),
-        lines('Processing time, p99', 's', 'The ten slowest types.', {
+        timeSeries('Processing time, p99', 's', 'The ten slowest types.', {
           expr: 'topk(10, histogram_quantile(0.99, sum by (le, task_type) (rate(agenthub_task_duration_seconds_bucket{$of}[$rate]))))',
           legend: '{{task_type}}',
         }),
-        lines('Failed, expired, cancelled, dead', 'ops', 'Tasks that ended without completing.', {
+        timeSeries('Failed, expired, cancelled, dead', 'ops', 'Tasks that ended without completing.', {
           expr: 'sum by (task_type, status) (rate(agenthub_tasks_total{$of,status!~"accepted|completed"}[$rate])) > 0',
           legend: '{{task_type}} {{status}}',
         }),
@@ -32,7 +32,7 @@ export const tasks: Dashboard = {
     {
       title: 'Backlog',
       panels: [
-        lines(
+        timeSeries(
           'Tasks',
           'short',
           'Waiting, leased to workers, and waiting in mailboxes without workers or listeners.',
@@ -40,22 +40,22 @@ export const tasks: Dashboard = {
           { expr: 'sum(agenthub_active_tasks{$of})', legend: 'with workers' },
           { expr: 'sum(agenthub_unserved_tasks{$of})', legend: 'without an agent' },
         ),
-        lines(
+        timeSeries(
           'Oldest task',
           's',
           'Grows steadily if no worker takes the task.',
           { expr: 'max(agenthub_oldest_task_age_seconds{$of})', legend: 'all' },
           { expr: 'max(agenthub_oldest_unserved_task_age_seconds{$of})', legend: 'without an agent' },
         ),
-        lines('Longest-running task', 's', 'By type. Grows steadily if a task hangs.', {
+        timeSeries('Longest-running task', 's', 'By type. Grows steadily if a task hangs.', {
           expr: 'topk(10, max by (task_type) (agenthub_oldest_held_task_age_seconds{$of}))',
           legend: '{{task_type}}',
         }),
-        lines('Queued bytes', 'bytes', 'Size of the waiting tasks, which are held in memory.', {
+        timeSeries('Queued bytes', 'bytes', 'Size of the waiting tasks, which are held in memory.', {
           expr: 'sum(agenthub_queued_bytes{$of})',
           legend: 'queued',
         }),
-        lines(
+        timeSeries(
           'Workers and credit',
           'short',
           'Attached workers and listeners, and the used and free credit of workers.',
@@ -64,15 +64,15 @@ export const tasks: Dashboard = {
           { expr: 'sum(agenthub_credit{$of,state="used"})', legend: 'credit used' },
           { expr: 'sum(agenthub_credit{$of,state="free"})', legend: 'credit free' },
         ),
-        lines('Hottest shards', 'ops', 'Incoming tasks and results. A shard can use at most one core.', {
+        timeSeries('Hottest shards', 'ops', 'Incoming tasks and results. A shard can use at most one core.', {
           expr: 'topk(5, sum by (shard) (rate(agenthub_shard_arrivals_total{$of}[$rate])))',
           legend: '{{shard}}',
         }),
-        lines('Fullest shards', 'short', 'Waiting and leased tasks.', {
+        timeSeries('Fullest shards', 'short', 'Waiting and leased tasks.', {
           expr: 'topk(5, sum by (shard) (agenthub_shard_queued_tasks{$of}))',
           legend: '{{shard}}',
         }),
-        lines(
+        timeSeries(
           'Mailboxes',
           'short',
           'Mailboxes with tasks, workers or listeners.',
@@ -82,7 +82,7 @@ export const tasks: Dashboard = {
           },
           { expr: 'sum(agenthub_unserved_mailboxes{$of})', legend: 'without an agent' },
         ),
-        lines(
+        timeSeries(
           'End-to-end latency',
           's',
           'From the acceptance of a task until it is settled.',
@@ -93,15 +93,20 @@ export const tasks: Dashboard = {
     {
       title: 'Failures',
       panels: [
-        lines('Redeliveries', 'ops', 'Caused by workers that crash, fail, or exceed the run time limit.', {
-          expr: 'sum(rate(agenthub_redeliveries_total{$of}[$rate]))',
-          legend: 'redelivered',
-        }),
-        lines('Dead letters by reason', 'ops', 'agenthub dead ls shows them.', {
+        timeSeries(
+          'Redeliveries',
+          'ops',
+          'Caused by workers that crash, fail, or exceed the run time limit.',
+          {
+            expr: 'sum(rate(agenthub_redeliveries_total{$of}[$rate]))',
+            legend: 'redelivered',
+          },
+        ),
+        timeSeries('Dead letters by reason', 'ops', 'agenthub dead ls shows them.', {
           expr: 'sum by (reason) (rate(agenthub_dead_letters_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
-        lines(
+        timeSeries(
           'Deleted by retention',
           'ops',
           'Results and dead letters that were too old or too many, by configuration key.',
@@ -110,19 +115,24 @@ export const tasks: Dashboard = {
             legend: '{{limit}}',
           },
         ),
-        lines('Refused by reason', 'ops', 'Publishers get an error.', {
+        timeSeries('Refused by reason', 'ops', 'Publishers get an error.', {
           expr: 'sum by (reason) (rate(agenthub_refused_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
-        lines('Limits hit', 'ops', 'By configuration key.', {
+        timeSeries('Limits hit', 'ops', 'By configuration key.', {
           expr: 'sum by (limit) (rate(agenthub_limits_hit_total{$of}[$rate]))',
           legend: '{{limit}}',
         }),
-        lines('Duplicates', 'ops', 'Publishes with a duplicate id: acknowledged, but not stored again.', {
-          expr: 'sum(rate(agenthub_duplicates_total{$of}[$rate]))',
-          legend: 'duplicates',
-        }),
-        lines('Copies dropped', 'ops', 'Listeners that are too slow.', {
+        timeSeries(
+          'Duplicates',
+          'ops',
+          'Publishes with a duplicate id: acknowledged, but not stored again.',
+          {
+            expr: 'sum(rate(agenthub_duplicates_total{$of}[$rate]))',
+            legend: 'duplicates',
+          },
+        ),
+        timeSeries('Copies dropped', 'ops', 'Listeners that are too slow.', {
           expr: 'sum(rate(agenthub_listener_copies_dropped_total{$of}[$rate]))',
           legend: 'dropped',
         }),

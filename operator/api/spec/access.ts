@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { objectName, ruled, secretKey, seconds, section } from '../schema.ts';
+import { objectName, withRules, secretKey, seconds, section } from '../schema.ts';
 
 /** `spec.tls`. */
-export const tls = ruled(
+export const tls = withRules(
   z
     .object({
       secretName: objectName(
@@ -60,7 +60,7 @@ const audience = z
 const claim = (fallback: string, description: string) =>
   z.string().min(1).max(253).default(fallback).describe(description);
 
-const jwt = ruled(
+const jwt = withRules(
   z.object({
     issuer: z.string().min(1).max(512).describe('Issuer of the tokens, exactly as in their `iss`.'),
     audience,
@@ -142,7 +142,7 @@ const clientCertificates = z.object({
 });
 
 /** `spec.auth`: authentication and authorization. */
-export const auth = ruled(
+export const auth = withRules(
   section(
     {
       anonymous: z
@@ -157,7 +157,7 @@ export const auth = ruled(
         'tokens',
         'Tokens of administrators, one per line, in addition to the one that the operator generates for itself.',
       ).optional(),
-      jwt: ruled(
+      jwt: withRules(
         jwt.optional().describe('Accepts agents with a JWT from an issuer (OIDC).'),
         ...(jwt.meta()?.['x-kubernetes-validations'] ?? []),
       ),

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { ruled, seconds, section } from '../schema.ts';
+import { withRules, seconds, section } from '../schema.ts';
 
 const policies = (fallback: { type: 'Pods' | 'Percent'; value: number; periodSeconds: number }[]) =>
   z
@@ -22,7 +22,7 @@ const selectPolicy = z
   );
 
 /** `spec.autoscaling`. */
-export const autoscaling = ruled(
+export const autoscaling = withRules(
   section(
     {
       mode: z

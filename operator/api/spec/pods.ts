@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { names, passedOn, quantity, section } from '../schema.ts';
+import { stringMap, passThrough, quantity, section } from '../schema.ts';
 
 /** The default resources of a broker. */
 export const BROKER_RESOURCES = { requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '1Gi' } };
@@ -35,13 +35,13 @@ export const topology = section(
       .boolean()
       .default(false)
       .describe('Whether a pod stays pending if it can only be scheduled unevenly.'),
-    nodeSelector: names('Labels that nodes must have.'),
+    nodeSelector: stringMap('Labels that nodes must have.'),
     tolerations: z
-      .array(passedOn('A toleration.'))
+      .array(passThrough('A toleration.'))
       .max(64)
       .default([])
       .describe('Tolerated taints of nodes.'),
-    affinity: passedOn('Affinity, as in a pod.').optional(),
+    affinity: passThrough('Affinity, as in a pod.').optional(),
     priorityClassName: z.string().max(253).optional().describe('Priority class of the pods.'),
   },
   'Scheduling constraints of the pods.',

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { passedOn, ruled } from '../schema.ts';
+import { passThrough, withRules } from '../schema.ts';
 import { BROKER_RESOURCES, resources, topology } from './pods.ts';
 
 /** Maximum number of brokers in a cluster, and in a pool. */
@@ -11,7 +11,7 @@ const MAX_WORKERS = 16;
 const ONE_MATCHER =
   '[has(self.agents), has(self.range), has(self.taskTypes), has(self.region)].filter(m, m).size() == 1';
 
-const rule = ruled(
+const rule = withRules(
   z
     .object({
       agents: z
@@ -20,7 +20,7 @@ const rule = ruled(
         .max(256)
         .optional()
         .describe('A glob for agent ids, including the region: `billing-*`.'),
-      range: ruled(
+      range: withRules(
         z
           .object({
             prefix: z
@@ -68,7 +68,7 @@ const rule = ruled(
 );
 
 /** `spec.pools[]`: a group of brokers, and the rules for its mailboxes. */
-export const pool = ruled(
+export const pool = withRules(
   z
     .object({
       name: z
@@ -120,7 +120,7 @@ export const pool = ruled(
         ),
       resources: resources(BROKER_RESOURCES),
       topology,
-      podTemplate: passedOn(
+      podTemplate: passThrough(
         'Merged into the pod template of this pool, after `spec.podTemplate` and by the same rules.',
       ).optional(),
     })

@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { fixed, objectName, passedOn, quantity, ruled, secretKey, section } from '../schema.ts';
+import { immutable, objectName, passThrough, quantity, withRules, secretKey, section } from '../schema.ts';
 import { resources, topology } from './pods.ts';
 
 /** `spec.durability`. */
 export const durability = section(
   {
-    replicas: ruled(
+    replicas: withRules(
       z
         .int()
         .min(1)
@@ -20,7 +20,7 @@ export const durability = section(
         message: "can't be lowered: acknowledged tasks would lose durability; create a new BrokerCluster",
       },
     ),
-    storage: fixed(
+    storage: immutable(
       z
         .enum(['file', 'memory'])
         .default('file')
@@ -57,7 +57,7 @@ const managed = z.object({
     .describe(
       "Image of NATS 2.12 or later. Default: the operator's default NATS image when the cluster was created.",
     ),
-  servers: ruled(
+  servers: withRules(
     z.int().min(1).max(5).default(3).describe("NATS servers: 1, 3 or 5. Can't be changed."),
     { rule: 'self in [1, 3, 5]', message: 'must be 1, 3 or 5: an even number survives no more failures' },
     {
@@ -68,7 +68,7 @@ const managed = z.object({
   ),
   volume: section(
     {
-      size: ruled(
+      size: withRules(
         quantity(
           'Size of the volume of each server. Can be raised later if the storage class allows it.',
         ).default('10Gi'),
@@ -77,7 +77,7 @@ const managed = z.object({
           message: "can't be lowered: volumes only grow",
         },
       ),
-      storageClassName: fixed(
+      storageClassName: immutable(
         z
           .string()
           .max(253)
@@ -99,7 +99,7 @@ const managed = z.object({
     ),
   resources: resources({ requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '2Gi' } }),
   topology,
-  podTemplate: passedOn(
+  podTemplate: passThrough(
     'Merged into the pod template of the NATS servers, by the rules of `spec.podTemplate`.',
   ).optional(),
 });
@@ -110,7 +110,7 @@ const external = z.object({
     .min(1)
     .max(32)
     .describe('NATS servers with JetStream, `host:port` each. One reachable server is enough.'),
-  streamPrefix: fixed(
+  streamPrefix: immutable(
     z
       .string()
       .max(32)
@@ -148,10 +148,10 @@ const ONE_CREDENTIAL =
   '[has(self.credentials), has(self.nkey), has(self.token), has(self.userPassword)].filter(c, c).size() <= 1';
 
 /** `spec.nats`: the servers that store the tasks, managed or external. */
-export const nats = ruled(
+export const nats = withRules(
   z
     .object({
-      managed: ruled(
+      managed: withRules(
         z.object(managed.shape).optional().describe('NATS servers that the operator runs for this cluster.'),
         {
           rule: 'has(self.tls) == has(oldSelf.tls)',
@@ -160,7 +160,7 @@ export const nats = ruled(
           fieldPath: '.tls',
         },
       ),
-      external: ruled(
+      external: withRules(
         z
           .object(external.shape)
           .optional()

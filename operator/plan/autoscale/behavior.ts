@@ -2,14 +2,14 @@ import type { AutoscalingSpec } from '../../api/spec.ts';
 import type { ScalingStatus } from '../../api/status.ts';
 import { formatTime, parseTime } from '../format.ts';
 
-interface Moment {
+interface ScalingContext {
   /** Unix ms. */
   readonly now: number;
   readonly spec: AutoscalingSpec;
   readonly current: number;
 }
 
-interface Past extends Moment {
+interface BehaviorInput extends ScalingContext {
   readonly history: ScalingStatus | undefined;
 }
 
@@ -17,8 +17,8 @@ type Changes = NonNullable<ScalingStatus['changes']>;
 type Recommendations = NonNullable<ScalingStatus['recommendations']>;
 
 /** The number of recent changes that the status shows even if no policy needs them. */
-const KEPT_CHANGES = 10;
-const MAX_KEPT = 100;
+const MIN_KEPT_CHANGES = 10;
+const MAX_HISTORY_ENTRIES = 100;
 
 /** Removes history entries that a fast clock has dated in the future. They would block scaling until that time. */
 export function dropFutureEntries(
@@ -35,14 +35,18 @@ export function dropFutureEntries(
  * Applies the stabilization windows: the result is not below the highest recommendation in the scale-down window, nor
  * above the lowest one in the scale-up window. A recommendation holds until the next one is recorded.
  */
-export function stabilized(recommended: number, { now, spec, current, history }: Past): number {
+export function applyStabilization(
+  recommended: number,
+  { now, spec, current, history }: BehaviorInput,
+): number {
   let up = recommended;
   let down = recommended;
-  const asked: Recommendations = history?.recommendations ?? [];
+  const recommendations: Recommendations = history?.recommendations ?? [];
   // Without a history, the current replica count serves as the last recommendation.
-  if (asked.length === 0 && spec.scaleDown.stabilizationWindowSeconds > 0) down = Math.max(down, current);
-  asked.forEach(({ replicas }, index) => {
-    const until = parseTime(asked[index + 1]?.time) ?? now;
+  if (recommendations.length === 0 && spec.scaleDown.stabilizationWindowSeconds > 0)
+    down = Math.max(down, current);
+  recommendations.forEach(({ replicas }, index) => {
+    const until = parseTime(recommendations[index + 1]?.time) ?? now;
     if (until > now - spec.scaleUp.stabilizationWindowSeconds * 1000) up = Math.min(up, replicas);
     if (until > now - spec.scaleDown.stabilizationWindowSeconds * 1000) down = Math.max(down, replicas);
   });
@@ -53,12 +57,12 @@ export function stabilized(recommended: number, { now, spec, current, history }:
 }
 
 /** Applies the rate-limiting policies. Returns the allowed replica count and the policy that limited it. */
-export function limited(
-  wished: number,
-  { now, spec, current, history }: Past,
+export function applyPolicies(
+  desired: number,
+  { now, spec, current, history }: BehaviorInput,
 ): { readonly replicas: number; readonly policy: string } {
-  if (wished === current) return { replicas: wished, policy: '' };
-  const up = wished > current;
+  if (desired === current) return { replicas: desired, policy: '' };
+  const up = desired > current;
   const rules = up ? spec.scaleUp : spec.scaleDown;
   if (rules.selectPolicy === 'Disabled') {
     return { replicas: current, policy: `${up ? 'scaleUp' : 'scaleDown'}.selectPolicy Disabled` };
@@ -66,8 +70,8 @@ export function limited(
   const changes: Changes = history?.changes ?? [];
   const limits = rules.policies.map(({ type, value, periodSeconds }) => {
     const since = now - periodSeconds * 1000;
-    const lately = changes.filter(({ time }) => (parseTime(time) ?? 0) > since);
-    const start = current - lately.reduce((sum, { from, to }) => sum + to - from, 0);
+    const inPeriod = changes.filter(({ time }) => (parseTime(time) ?? 0) > since);
+    const start = current - inPeriod.reduce((sum, { from, to }) => sum + to - from, 0);
     const policy = `${value}${type === 'Percent' ? ' %' : ''} per ${periodSeconds} s`;
     if (up) {
       const limit = type === 'Pods' ? start + value : Math.ceil(start * (1 + value / 100));
@@ -76,14 +80,14 @@ export function limited(
     const limit = type === 'Pods' ? start - value : Math.floor(start * (1 - value / 100));
     return { limit, policy };
   });
-  if (limits.length === 0) return { replicas: wished, policy: '' };
-  const most = (rules.selectPolicy === 'Max') === up;
+  if (limits.length === 0) return { replicas: desired, policy: '' };
+  const pickHighest = (rules.selectPolicy === 'Max') === up;
   const chosen = limits.reduce((best, each) =>
-    (most ? each.limit > best.limit : each.limit < best.limit) ? each : best,
+    (pickHighest ? each.limit > best.limit : each.limit < best.limit) ? each : best,
   );
   const replicas = up
-    ? Math.max(current, Math.min(wished, chosen.limit))
-    : Math.min(current, Math.max(wished, chosen.limit));
+    ? Math.max(current, Math.min(desired, chosen.limit))
+    : Math.min(current, Math.max(desired, chosen.limit));
   return { replicas, policy: chosen.policy };
 }
 
@@ -93,7 +97,7 @@ export function limited(
  */
 export function updateHistory(
   history: ScalingStatus | undefined,
-  decision: Moment & {
+  decision: ScalingContext & {
     readonly replicas: number;
     readonly recommended: number;
     readonly reason: string;
@@ -102,9 +106,10 @@ export function updateHistory(
 ): ScalingStatus {
   const { now, spec, current, replicas, recommended, reason, metrics } = decision;
   const before: Recommendations = history?.recommendations ?? [];
-  const asked = before.at(-1)?.replicas !== recommended;
-  const learned = metrics.length > 0 && (history?.metrics ?? []).length === 0;
-  if (history !== undefined && !asked && !learned && replicas === current) return history;
+  const recommendationChanged = before.at(-1)?.replicas !== recommended;
+  const firstMetrics = metrics.length > 0 && (history?.metrics ?? []).length === 0;
+  if (history !== undefined && !recommendationChanged && !firstMetrics && replicas === current)
+    return history;
   const time = formatTime(now);
   const changes: Changes = history?.changes ?? [];
   return {
@@ -116,9 +121,13 @@ export function updateHistory(
         ? {}
         : { lastScaleTime: history.lastScaleTime }
       : { lastScaleTime: time }),
-    recommendations: asked
-      ? forget(
-          [...before, ...seed(before, current, recommended, time), { time, replicas: recommended }],
+    recommendations: recommendationChanged
+      ? pruneRecommendations(
+          [
+            ...before,
+            ...initialRecommendation(before, current, recommended, time),
+            { time, replicas: recommended },
+          ],
           now,
           spec,
         )
@@ -126,27 +135,40 @@ export function updateHistory(
     changes:
       replicas === current
         ? changes
-        : [...recent(changes, now, spec), { time, from: current, to: replicas, reason }],
+        : [...pruneChanges(changes, now, spec), { time, from: current, to: replicas, reason }],
   };
 }
 
 /** Starts an empty history with the replica count before the first change. */
-function seed(before: Recommendations, current: number, recommended: number, time: string): Recommendations {
+function initialRecommendation(
+  before: Recommendations,
+  current: number,
+  recommended: number,
+  time: string,
+): Recommendations {
   return before.length === 0 && current !== recommended ? [{ time, replicas: current }] : [];
 }
 
-function forget(asked: Recommendations, now: number, spec: AutoscalingSpec): Recommendations {
+function pruneRecommendations(
+  recommendations: Recommendations,
+  now: number,
+  spec: AutoscalingSpec,
+): Recommendations {
   const window = Math.max(spec.scaleUp.stabilizationWindowSeconds, spec.scaleDown.stabilizationWindowSeconds);
   const since = now - window * 1000;
-  return asked.filter((_, index) => (parseTime(asked[index + 1]?.time) ?? now) >= since).slice(-MAX_KEPT);
+  return recommendations
+    .filter((_, index) => (parseTime(recommendations[index + 1]?.time) ?? now) >= since)
+    .slice(-MAX_HISTORY_ENTRIES);
 }
 
-function recent(changes: Changes, now: number, spec: AutoscalingSpec): Changes {
+function pruneChanges(changes: Changes, now: number, spec: AutoscalingSpec): Changes {
   const periods = [...spec.scaleUp.policies, ...spec.scaleDown.policies].map(
     ({ periodSeconds }) => periodSeconds,
   );
   const since = now - Math.max(0, ...periods) * 1000;
   return changes
-    .filter(({ time }, index) => index >= changes.length - KEPT_CHANGES + 1 || (parseTime(time) ?? 0) > since)
-    .slice(-MAX_KEPT);
+    .filter(
+      ({ time }, index) => index >= changes.length - MIN_KEPT_CHANGES + 1 || (parseTime(time) ?? 0) > since,
+    )
+    .slice(-MAX_HISTORY_ENTRIES);
 }

@@ -1,9 +1,9 @@
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 import type { AutoscalingSpec } from '../../api/spec.ts';
 import type { ScalingStatus } from '../../api/status.ts';
-import { busiest, worst } from './shard-balance.ts';
-import { dropFutureEntries, limited, updateHistory, stabilized } from './behavior.ts';
-import { amount } from '../format.ts';
+import { busiestLoad, worstCaseLoad } from './shard-balance.ts';
+import { dropFutureEntries, applyPolicies, updateHistory, applyStabilization } from './behavior.ts';
+import { formatNumber } from '../format.ts';
 
 /** The last known load of a broker. */
 export interface BrokerLoad {
@@ -79,7 +79,7 @@ const STALE_INTERVALS = 3;
 /** How long a broker warms up after it has become ready, in milliseconds. Its CPU usage does not count until then. */
 const WARM_UP_MS = 60_000;
 /** The fraction of the memory high-water mark that the backlog may reach after a scale-down. */
-const BACKLOG_SHARE = 0.9;
+const MAX_BACKLOG_FRACTION = 0.9;
 
 /**
  * Decides how many brokers a pool should have. Throughput and backlog are calculated per shard; the rest follows the
@@ -89,9 +89,9 @@ const BACKLOG_SHARE = 0.9;
 export function decideScale(input: ScaleInput): ScaleDecision {
   const { now, spec, pool, current } = input;
   const history = dropFutureEntries(input.history, now);
-  const view = look(input);
-  const bounds = { min: pool.minReplicas, max: Math.min(pool.maxReplicas, mostBrokers(pool)) };
-  const within = (replicas: number): number => Math.max(bounds.min, Math.min(bounds.max, replicas));
+  const view = aggregateLoad(input);
+  const bounds = { min: pool.minReplicas, max: Math.min(pool.maxReplicas, maxBrokers(pool)) };
+  const clamp = (replicas: number): number => Math.max(bounds.min, Math.min(bounds.max, replicas));
   const finish = (
     rest: Pick<ScaleDecision, 'replicas' | 'recommended' | 'limit' | 'reason'> & {
       metrics?: readonly Metric[];
@@ -105,7 +105,7 @@ export function decideScale(input: ScaleInput): ScaleDecision {
   });
 
   if (current < bounds.min || current > bounds.max) {
-    const replicas = within(current);
+    const replicas = clamp(current);
     const bound = current < bounds.min ? `minReplicas is ${bounds.min}` : boundReason(pool);
     return finish({ replicas, recommended: replicas, limit: 'bounds', reason: bound });
   }
@@ -114,29 +114,31 @@ export function decideScale(input: ScaleInput): ScaleDecision {
     return finish({ replicas: current, recommended: current, limit: 'unknown', reason });
   }
 
-  const metrics = measure(input, view);
+  const metrics = computeMetrics(input, view);
   if (metrics.length === 0) {
     const reason = `stays at ${current}: no target is set`;
     return finish({ replicas: current, recommended: current, limit: 'nothing', reason });
   }
-  const asking = metrics.reduce((most, metric) => (metric.replicas > most.replicas ? metric : most));
-  const why = explain(asking, current);
-  const bounded = within(asking.replicas);
+  const deciding = metrics.reduce((highest, metric) =>
+    metric.replicas > highest.replicas ? metric : highest,
+  );
+  const why = explain(deciding, current);
+  const bounded = clamp(deciding.replicas);
   const bound: Limit =
-    bounded === asking.replicas ? 'nothing' : bounded === mostBrokers(pool) ? 'shards' : 'bounds';
-  const fitting = bounded < current ? fit(input, bounded, current, view) : bounded;
+    bounded === deciding.replicas ? 'nothing' : bounded === maxBrokers(pool) ? 'shards' : 'bounds';
+  const fitting = bounded < current ? replicasForBacklog(input, bounded, current, view) : bounded;
   const recommended = fitting;
 
   if (recommended < current && view.stale.length > 0) {
     const reason = `stays at ${current}: ${recommended} would be enough, but there is no recent load report from ${view.stale.join(', ')}`;
     return finish({ replicas: current, recommended: current, limit: 'stale', reason, metrics });
   }
-  const stable = stabilized(recommended, { now, spec, current, history });
-  const { replicas, policy } = limited(stable, { now, spec, current, history });
+  const stable = applyStabilization(recommended, { now, spec, current, history });
+  const { replicas, policy } = applyPolicies(stable, { now, spec, current, history });
   const done = { recommended, metrics };
   if (replicas !== stable) {
-    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${why}; limited by the scaling policy (${policy})`;
+    const change = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${change}: ${why}; limited by the scaling policy (${policy})`;
     return finish({ ...done, replicas, limit: 'rate', reason });
   }
   if (replicas !== recommended) {
@@ -144,25 +146,25 @@ export function decideScale(input: ScaleInput): ScaleDecision {
       recommended < current
         ? [spec.scaleDown.stabilizationWindowSeconds, 'more']
         : [spec.scaleUp.stabilizationWindowSeconds, 'fewer'];
-    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${recommended} recommended now, but ${extreme} within the stabilization window of ${seconds} s`;
+    const change = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${change}: ${recommended} recommended now, but ${extreme} within the stabilization window of ${seconds} s`;
     return finish({ ...done, replicas, limit: 'window', reason });
   }
   if (fitting !== bounded) {
-    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${bounded} would be enough for the load, but could not hold the backlog in memory`;
+    const change = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${change}: ${bounded} would be enough for the load, but could not hold the backlog in memory`;
     return finish({ ...done, replicas, limit: 'backlog', reason });
   }
   const capped =
     bound === 'nothing'
       ? ''
-      : `, but ${asking.replicas > bounded ? boundReason(pool) : `minReplicas is ${bounds.min}`}`;
-  const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-  return finish({ ...done, replicas, limit: bound, reason: `${way}: ${why}${capped}` });
+      : `, but ${deciding.replicas > bounded ? boundReason(pool) : `minReplicas is ${bounds.min}`}`;
+  const change = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+  return finish({ ...done, replicas, limit: bound, reason: `${change}: ${why}${capped}` });
 }
 
 /** The load of a pool, aggregated from the capacity reports of its brokers. */
-interface View {
+interface PoolLoad {
   readonly documents: readonly Capacity[];
   /** Reports of brokers that have warmed up. */
   readonly warm: readonly Capacity[];
@@ -181,30 +183,30 @@ interface View {
   readonly hot: readonly HotShard[];
 }
 
-function look({ now, spec, pool, current, brokers }: ScaleInput): View {
+function aggregateLoad({ now, spec, pool, current, brokers }: ScaleInput): PoolLoad {
   const staleMs = STALE_INTERVALS * spec.intervalSeconds * 1000;
   const fresh = (broker: BrokerLoad): boolean =>
     // The clock may have been set back in the meantime.
     broker.ready && broker.document !== undefined && Math.abs(now - (broker.receivedAt ?? 0)) <= staleMs;
-  const told = brokers.filter(fresh);
-  const documents = told.map(({ document }) => document!);
-  const warm = told.filter(({ readySince = 0 }) => now - readySince >= WARM_UP_MS);
+  const reporting = brokers.filter(fresh);
+  const documents = reporting.map(({ document }) => document!);
+  const warm = reporting.filter(({ readySince = 0 }) => now - readySince >= WARM_UP_MS);
   const stale = brokers
     // A broker that has just become ready gets time for its first report.
     .filter((broker) => broker.ready && !fresh(broker) && (broker.readySince ?? 0) < now - staleMs)
     .map(({ pod }) => pod);
-  const places = placesOf(documents, pool.shards);
+  const positions = positionsOf(documents, pool.shards);
   const shards = new Map<number, number>();
   const bytes = new Map<number, number>();
   const owners = Array<string>(pool.shards).fill('');
   for (const document of documents) {
     // While a shard moves, two brokers may report it.
     for (const { shard, tasksPerSecond, bytes: held, worker } of document.shards) {
-      const place = places.get(shard)!;
-      if (place >= pool.shards) continue;
-      shards.set(place, Math.max(shards.get(place) ?? 0, tasksPerSecond));
-      bytes.set(place, Math.max(bytes.get(place) ?? 0, held));
-      owners[place] = memberOf(document.broker, worker);
+      const position = positions.get(shard)!;
+      if (position >= pool.shards) continue;
+      shards.set(position, Math.max(shards.get(position) ?? 0, tasksPerSecond));
+      bytes.set(position, Math.max(bytes.get(position) ?? 0, held));
+      owners[position] = memberOf(document.broker, worker);
     }
   }
   const target = spec.targets.tasksPerSecond;
@@ -222,8 +224,8 @@ function look({ now, spec, pool, current, brokers }: ScaleInput): View {
       return Array.from({ length: workers }, (_, index) => memberOf(id, index + 1));
     }),
     bytes: [...bytes.values()],
-    hot: [...places].flatMap(([shard, place]) => {
-      const load = shards.get(place) ?? 0;
+    hot: [...positions].flatMap(([shard, position]) => {
+      const load = shards.get(position) ?? 0;
       if (target === 0 || load <= target) return [];
       const mailbox = documents
         .flatMap((document) => document.shards)
@@ -237,13 +239,13 @@ function look({ now, spec, pool, current, brokers }: ScaleInput): View {
  * Maps each reported shard number to its position in the pool. The shards of additional pools are numbered after those
  * of the default pool.
  */
-function placesOf(documents: readonly Capacity[], count: number): ReadonlyMap<number, number> {
-  const told = new Set(documents.flatMap(({ shards }) => shards.map(({ shard }) => shard)));
-  const first = [...told].every((shard) => shard < count);
-  return new Map([...told].sort((a, b) => a - b).map((shard, at) => [shard, first ? shard : at]));
+function positionsOf(documents: readonly Capacity[], count: number): ReadonlyMap<number, number> {
+  const reported = new Set(documents.flatMap(({ shards }) => shards.map(({ shard }) => shard)));
+  const first = [...reported].every((shard) => shard < count);
+  return new Map([...reported].sort((a, b) => a - b).map((shard, at) => [shard, first ? shard : at]));
 }
 
-function measure(input: ScaleInput, view: View): readonly Metric[] {
+function computeMetrics(input: ScaleInput, view: PoolLoad): readonly Metric[] {
   const { targets } = input.spec;
   const { documents } = view;
   const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater));
@@ -257,7 +259,7 @@ function measure(input: ScaleInput, view: View): readonly Metric[] {
   ): void => {
     if (target <= 0) return;
     const total = from.reduce((sum, document) => sum + of(document), 0);
-    const replicas = additive(total, target, from.length, view.expected - from.length, input);
+    const replicas = replicasForTotal(total, target, from.length, view.expected - from.length, input);
     metrics.push({
       name,
       current: show(from.length === 0 ? 0 : total / from.length),
@@ -270,7 +272,7 @@ function measure(input: ScaleInput, view: View): readonly Metric[] {
     'agents',
     targets.agents * (input.pool.workers ?? 1),
     ({ activeAgents }) => activeAgents,
-    (value) => amount(value),
+    (value) => formatNumber(value),
   );
   add(
     'cpu',
@@ -292,7 +294,7 @@ function measure(input: ScaleInput, view: View): readonly Metric[] {
  * The replica count for a metric that adds up across brokers. Brokers without a report count as idle when scaling up,
  * and as being at the target when scaling down.
  */
-function additive(
+function replicasForTotal(
   total: number,
   target: number,
   known: number,
@@ -314,81 +316,83 @@ function additive(
  * The smallest replica count at which the busiest broker stays within the target. A hot shard exceeds the target on any
  * broker, so it only requires that its broker has no second hot shard.
  */
-function shardMetric({ spec, pool, current }: ScaleInput, view: View): Metric {
+function shardMetric({ spec, pool, current }: ScaleInput, view: PoolLoad): Metric {
   const target = spec.targets.tasksPerSecond;
   const tolerance = spec.tolerancePercent / 100;
   const { workers = 1 } = pool;
-  const untold = pool.shards - view.shards.size;
-  const carried = (count: number, each: number): number => {
+  const unreported = pool.shards - view.shards.size;
+  const peakLoad = (count: number, each: number): number => {
     const loads = view.owners.map((_, shard) => view.shards.get(shard) ?? each);
-    return busiest({ loads, owners: view.owners, brokers: view.ids }, count * workers, target);
+    return busiestLoad({ loads, owners: view.owners, brokers: view.ids }, count * workers, target);
   };
-  const now = carried(current, 0);
+  const now = peakLoad(current, 0);
   let replicas = current;
   if (now > target * (1 + tolerance)) {
-    while (replicas < mostBrokers(pool) && carried(replicas, 0) > target) replicas++;
+    while (replicas < maxBrokers(pool) && peakLoad(replicas, 0) > target) replicas++;
   } else if (now < target * (1 - tolerance)) {
     // Assume that the owners of unreported shards are at the target.
-    const each = untold === 0 ? 0 : Math.min(target, (Math.max(1, view.missing) * workers * target) / untold);
-    while (replicas > 1 && carried(replicas - 1, each) <= target) replicas--;
+    const each =
+      unreported === 0 ? 0 : Math.min(target, (Math.max(1, view.missing) * workers * target) / unreported);
+    while (replicas > 1 && peakLoad(replicas - 1, each) <= target) replicas--;
   }
-  return { name: 'tasksPerSecond', current: amount(now), target: amount(target), replicas };
+  return { name: 'tasksPerSecond', current: formatNumber(now), target: formatNumber(target), replicas };
 }
 
 /**
  * The smallest replica count, from `desired` up, whose memory holds the backlog under any shard assignment. It also
  * keeps memory within its target; otherwise a scale-up would soon follow the scale-down.
  */
-function fit(
+function replicasForBacklog(
   { spec, pool }: ScaleInput,
-  wished: number,
+  desired: number,
   current: number,
-  { documents, bytes }: View,
+  { documents, bytes }: PoolLoad,
 ): number {
   const { workers = 1 } = pool;
   // Per member, because the processes of a pod don't share memory.
   const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater / workers));
   const { memoryPercent } = spec.targets;
-  const most = highWater * Math.min(BACKLOG_SHARE, memoryPercent > 0 ? memoryPercent / 100 : Infinity);
+  const maxBytes =
+    highWater * Math.min(MAX_BACKLOG_FRACTION, memoryPercent > 0 ? memoryPercent / 100 : Infinity);
   const idle = Math.max(
     0,
     ...documents.map(({ memory, shards }) => {
       const held = shards.reduce((sum, shard) => sum + shard.bytes, 0);
-      return (memory - withRoom(held, documents.length * workers)) / workers;
+      return (memory - withHeadroom(held, documents.length * workers)) / workers;
     }),
   );
   const needed = (brokers: number): number =>
-    idle + withRoom(worst(bytes, brokers * workers), brokers * workers);
-  let brokers = wished;
-  while (brokers < current && needed(brokers) > most) brokers++;
+    idle + withHeadroom(worstCaseLoad(bytes, brokers * workers), brokers * workers);
+  let brokers = desired;
+  while (brokers < current && needed(brokers) > maxBytes) brokers++;
   return brokers;
 }
 
 /** The memory that a member needs for its tasks, including headroom for its share of a failed member's tasks. */
-function withRoom(held: number, members: number): number {
+function withHeadroom(held: number, members: number): number {
   return members > 1 ? held + held / (members - 1) : held;
 }
 
 function explain({ name, current, target, replicas }: Metric, from: number): string {
-  const carries = name === 'tasksPerSecond' ? 'the busiest broker handles' : 'each broker has';
+  const subject = name === 'tasksPerSecond' ? 'the busiest broker handles' : 'each broker has';
   const what = { tasksPerSecond: 'tasks/s', agents: 'agents', cpu: 'of CPU', memory: 'of memory' }[name];
-  const verdict =
+  const conclusion =
     replicas === from
       ? `target ${target}`
       : `target ${target}; ${replicas === 1 ? 'one broker is' : `${replicas} brokers are`} needed`;
-  return `${carries} ${current} ${what}, ${verdict}`;
+  return `${subject} ${current} ${what}, ${conclusion}`;
 }
 
 function boundReason(pool: ScaleInput['pool']): string {
   const { maxReplicas, shards, workers = 1 } = pool;
-  if (maxReplicas <= mostBrokers(pool)) return `maxReplicas is ${maxReplicas}`;
+  if (maxReplicas <= maxBrokers(pool)) return `maxReplicas is ${maxReplicas}`;
   return workers === 1
     ? `there are only ${shards} shards`
     : `there are only ${shards} shards for ${workers} workers each`;
 }
 
 /** The largest replica count that leaves at least one shard for each process. */
-function mostBrokers({ shards, workers = 1 }: ScaleInput['pool']): number {
+function maxBrokers({ shards, workers = 1 }: ScaleInput['pool']): number {
   return Math.max(1, Math.floor(shards / workers));
 }
 

@@ -1,7 +1,7 @@
 import { assign } from '../../../src/core/placement/assignment.ts';
 
 /** The shards of a pool, with their loads and owners. */
-export interface Spread {
+export interface ShardDistribution {
   /** The load of each shard. */
   readonly loads: readonly number[];
   /** The broker that owns each shard; '' if unknown. */
@@ -16,7 +16,11 @@ export interface Spread {
  *
  * A shard above `max` overloads any broker. It is ignored unless its broker has a second such shard, which could move.
  */
-export function busiest({ loads, owners, brokers }: Spread, count: number, most = Infinity): number {
+export function busiestLoad(
+  { loads, owners, brokers }: ShardDistribution,
+  count: number,
+  max = Infinity,
+): number {
   if (count <= 0) return Infinity;
   const ids = Array.from(
     { length: count },
@@ -24,26 +28,26 @@ export function busiest({ loads, owners, brokers }: Spread, count: number, most 
   );
   const members = ids.map((id) => ({ id, version: '', draining: false }));
   const next = assign({ owners, pins: {} }, members, { shards: loads.length });
-  const carried = new Map<string, number>();
+  const loadByBroker = new Map<string, number>();
   const hot = new Map<string, number[]>();
   next.owners.forEach((owner, shard) => {
     const load = loads[shard]!;
-    if (load > most) hot.set(owner, [...(hot.get(owner) ?? []), load]);
-    else carried.set(owner, (carried.get(owner) ?? 0) + load);
+    if (load > max) hot.set(owner, [...(hot.get(owner) ?? []), load]);
+    else loadByBroker.set(owner, (loadByBroker.get(owner) ?? 0) + load);
   });
   for (const [owner, [first = 0, ...others]] of hot) {
     if (others.length === 0) continue;
-    carried.set(owner, others.reduce((sum, load) => sum + load, first) + (carried.get(owner) ?? 0));
+    loadByBroker.set(owner, others.reduce((sum, load) => sum + load, first) + (loadByBroker.get(owner) ?? 0));
   }
-  return Math.max(0, ...carried.values());
+  return Math.max(0, ...loadByBroker.values());
 }
 
 /** The highest possible load of one of `count` brokers, under any assignment that balances the number of shards. */
-export function worst(loads: readonly number[], count: number): number {
+export function worstCaseLoad(loads: readonly number[], count: number): number {
   if (count <= 0) return Infinity;
-  const most = Math.ceil(loads.length / count);
+  const shardsPerBroker = Math.ceil(loads.length / count);
   return [...loads]
     .sort((a, b) => b - a)
-    .slice(0, most)
+    .slice(0, shardsPerBroker)
     .reduce((sum, load) => sum + load, 0);
 }

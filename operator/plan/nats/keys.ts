@@ -30,7 +30,7 @@ export const NATS_KEYS = { seed: 'seed', next: 'next', former: 'former', rotatio
 export function rotated(
   data: NatsSecretData,
   step: RotationStep,
-  wish: string,
+  requested: string,
   newSeed: () => string,
 ): NatsSecretData | undefined {
   const { seed, next, former, rotation = '' } = data;
@@ -38,7 +38,7 @@ export function rotated(
   switch (step) {
     case 'begin':
       return next === undefined && former === undefined
-        ? { seed, next: newSeed(), rotation: wish }
+        ? { seed, next: newSeed(), rotation: requested }
         : undefined;
     case 'promote':
       return next === undefined || former !== undefined ? undefined : { seed: next, former: seed, rotation };

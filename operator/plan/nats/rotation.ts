@@ -1,7 +1,7 @@
 import type { NatsKeys, RotationStep } from './keys.ts';
 import type { PodView } from '../pod-view.ts';
 import type { Rollout } from '../pools/rollout.ts';
-import { listed } from '../format.ts';
+import { formatList } from '../format.ts';
 
 /** The state of a rotation. */
 export interface Rotation {
@@ -14,7 +14,7 @@ export interface Rotation {
 export interface RotationInput {
   readonly keys: NatsKeys | undefined;
   /** The value of the rotation annotation. A change requests a rotation. */
-  readonly wish: string | undefined;
+  readonly requested: string | undefined;
   /** The rollout of a server configuration with these keys. */
   readonly servers: {
     readonly rollout: Rollout;
@@ -26,28 +26,29 @@ export interface RotationInput {
 }
 
 /** Plans the rotation of the brokers' credential. At any time, the servers accept the key of every broker. */
-export function planNatsRotation({ keys, wish, servers, brokers }: RotationInput): Rotation {
+export function planNatsRotation({ keys, requested, servers, brokers }: RotationInput): Rotation {
   if (keys === undefined) return { step: undefined, waits: undefined };
   if (keys.former !== undefined) {
-    const late = brokers.filter(
-      ({ answers }) => answers.failure !== undefined || answers.capacity?.natsUser !== keys.current,
+    const pending = brokers.filter(
+      ({ reports }) => reports.failure !== undefined || reports.capacity?.natsUser !== keys.current,
     );
-    if (late.length === 0) return { step: 'finish', waits: 'removing the old credential from the servers' };
-    const names = listed(late.map(({ name }) => name));
+    if (pending.length === 0)
+      return { step: 'finish', waits: 'removing the old credential from the servers' };
+    const names = formatList(pending.map(({ name }) => name));
     return {
       step: undefined,
       waits: `waiting for ${names} to load the new credential from the mounted Secret`,
     };
   }
   if (keys.next !== undefined) {
-    const told =
+    const serversUpdated =
       servers.rollout.state === 'done' &&
       servers.pods.filter(({ ready }) => ready).length === servers.servers;
     return {
-      step: told ? 'promote' : undefined,
+      step: serversUpdated ? 'promote' : undefined,
       waits: 'adding the new credential to the servers, one at a time',
     };
   }
-  const wanted = wish !== undefined && wish !== keys.rotation;
+  const wanted = requested !== undefined && requested !== keys.rotation;
   return { step: wanted ? 'begin' : undefined, waits: wanted ? 'generating a new credential' : undefined };
 }

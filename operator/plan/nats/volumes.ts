@@ -4,7 +4,7 @@ import { LABEL, nameOf } from '../context.ts';
 import type { VolumeView } from '../context.ts';
 import { parseQuantity } from '../quantity.ts';
 import type { Blocker } from '../status/conditions.ts';
-import { counted } from '../format.ts';
+import { pluralize } from '../format.ts';
 
 /** The name of the volume in the servers' pods, which is also the prefix of the claims' names. */
 export const NATS_VOLUME = 'data';
@@ -13,19 +13,19 @@ export const NATS_VOLUME = 'data';
  * Blocks the reuse of a deleted cluster's volumes with a different number of servers. A NATS cluster deletes the data
  * of a standalone server, and a standalone server may lack some data of a cluster.
  */
-export function otherServers(
+export function serverCountMismatch(
   cluster: BrokerCluster,
   children: readonly KubeObject[],
   volumes: readonly VolumeView[],
 ): readonly Blocker[] {
   const { servers = 0 } = cluster.spec.nats.managed ?? {};
   // Server counts are odd, so an even count means one missing volume, which the others can rebuild.
-  const former = volumes.length + (volumes.length % 2 === 0 ? 1 : 0);
-  if (volumes.length === 0 || former === servers || hasServers(cluster, children)) return [];
+  const previous = volumes.length + (volumes.length % 2 === 0 ? 1 : 0);
+  if (volumes.length === 0 || previous === servers || hasServers(cluster, children)) return [];
   const { name } = cluster.metadata;
   const message =
-    `${volumes[0]!.claim} has tasks of a deleted cluster ${name} with ${counted(former, 'NATS server')}, which would be ` +
-    `lost with ${servers}: delete the BrokerCluster and recreate it with nats.managed.servers: ${former}, or under ` +
+    `${volumes[0]!.claim} has tasks of a deleted cluster ${name} with ${pluralize(previous, 'NATS server')}, which would be ` +
+    `lost with ${servers}: delete the BrokerCluster and recreate it with nats.managed.servers: ${previous}, or under ` +
     `another name; or delete those tasks with kubectl delete pvc -l ${LABEL.cluster}=${name}`;
   return [{ reason: 'VolumesOfOthers', message }];
 }
@@ -44,7 +44,7 @@ export function natsDisk({ spec }: BrokerCluster, volumes: readonly VolumeView[]
 }
 
 /** The claims that request less than the size in the spec. */
-export function smallClaims({ spec }: BrokerCluster, volumes: readonly VolumeView[]): readonly string[] {
+export function claimsToExpand({ spec }: BrokerCluster, volumes: readonly VolumeView[]): readonly string[] {
   return volumes.filter(({ requested }) => requested < sizeOf(spec)).map(({ claim }) => claim);
 }
 

@@ -1,7 +1,7 @@
 import type { DrainingStatus } from '../../api/status.ts';
 import { UNSCHEDULABLE } from '../pod-view.ts';
 import type { PodView } from '../pod-view.ts';
-import { counted, formatTime, parseTime } from '../format.ts';
+import { pluralize, formatTime, parseTime } from '../format.ts';
 
 /** Why a broker is removed. */
 export type Cause = DrainingStatus['cause'];
@@ -73,32 +73,32 @@ export function planDrain(input: DrainInput): DrainStep {
 
   const unready = others.filter(
     (pod) =>
-      !pod.ready && (cause === 'Update' || (pod.ordinal < desired && !getsItsPlace(pod, others, input))),
+      !pod.ready && (cause === 'Update' || (pod.ordinal < desired && !waitsForFreedRoom(pod, others, input))),
   );
   if (drain === undefined && unready.length > 0) {
     return wait(`${unready[0]!.name} is not ready; until it is, no other broker is removed`);
   }
-  const heirs = others.filter(({ ready, answers }) => ready && answers.capacity?.draining !== true);
-  if (heirs.length === 0 && (others.length === 0 || desired === 0)) {
+  const successors = others.filter(({ ready, reports }) => ready && reports.capacity?.draining !== true);
+  if (successors.length === 0 && (others.length === 0 || desired === 0)) {
     return { step: 'remove', reason: `${victim.name} is the only broker, so it can't be drained` };
   }
-  if (heirs.length === 0) {
+  if (successors.length === 0) {
     const reason = `${victim.name} is the only working broker, and stays until another one is ready`;
     return { step: 'wait', reason, held: false };
   }
-  if (victim.answers.deaf === true) {
+  if (victim.reports.rejectsToken === true) {
     const reason = `${victim.name} was started with a different admin token, so it drains only when it is stopped`;
     return { step: 'remove', reason };
   }
 
-  const kept = progress(drain === undefined ? begun(input) : continued(drain, input), victim, now);
+  const kept = progress(drain === undefined ? startDrain(input) : continueDrain(drain, input), victim, now);
   const deadline = parseTime(kept.deadline) ?? now;
   const { shards = 0, sessions = 0, leases = 0 } = kept;
-  const { drain: answer } = victim.answers;
-  if (drain !== undefined && answer?.state === 'drained' && shards === 0) {
+  const { drain: report } = victim.reports;
+  if (drain !== undefined && report?.state === 'drained' && shards === 0) {
     return { step: 'remove', reason: `${victim.name} is drained` };
   }
-  const left = `${counted(shards, 'shard')}, ${counted(sessions, 'session')} and ${counted(leases, 'lease')} left`;
+  const left = `${pluralize(shards, 'shard')}, ${pluralize(sessions, 'session')} and ${pluralize(leases, 'lease')} left`;
   if (now >= deadline) {
     const late = `${victim.name} was not drained within ${input.deadlineSeconds} s: ${left}`;
     if (input.onTimeout === 'Force') return { step: 'remove', reason: `${late}; drain.onTimeout is Force` };
@@ -109,10 +109,10 @@ export function planDrain(input: DrainInput): DrainStep {
       drain: kept,
     };
   }
-  if (drain === undefined || answer === undefined || answer.state === 'serving') {
-    const { failure } = victim.answers;
-    const trouble = failure === undefined ? '' : ` (the last request failed: ${failure})`;
-    return { step: 'evacuate', reason: `requesting a drain of ${victim.name}${trouble}`, drain: kept };
+  if (drain === undefined || report === undefined || report.state === 'serving') {
+    const { failure } = victim.reports;
+    const problem = failure === undefined ? '' : ` (the last request failed: ${failure})`;
+    return { step: 'evacuate', reason: `requesting a drain of ${victim.name}${problem}`, drain: kept };
   }
   return { step: 'wait', held: false, reason: `${victim.name} is draining: ${left}`, drain: kept };
 }
@@ -120,12 +120,16 @@ export function planDrain(input: DrainInput): DrainStep {
 /**
  * Whether an unschedulable pod is waiting for the room that this removal frees. One ready broker fewer is then enough.
  */
-function getsItsPlace({ trouble }: PodView, others: readonly PodView[], { desired }: DrainInput): boolean {
+function waitsForFreedRoom(
+  { problem }: PodView,
+  others: readonly PodView[],
+  { desired }: DrainInput,
+): boolean {
   const ready = others.filter((pod) => pod.ready).length;
-  return trouble?.reason === UNSCHEDULABLE && ready >= Math.max(1, desired - 1);
+  return problem?.reason === UNSCHEDULABLE && ready >= Math.max(1, desired - 1);
 }
 
-function begun({ victim, cause, now, deadlineSeconds }: DrainInput): DrainingStatus {
+function startDrain({ victim, cause, now, deadlineSeconds }: DrainInput): DrainingStatus {
   return {
     pod: victim.name,
     uid: victim.uid,
@@ -136,19 +140,19 @@ function begun({ victim, cause, now, deadlineSeconds }: DrainInput): DrainingSta
 }
 
 /** Updates a drain in progress: its deadline follows the spec, and it restarts if the clock was set back. */
-function continued(drain: DrainingStatus, { now, deadlineSeconds }: DrainInput): DrainingStatus {
+function continueDrain(drain: DrainingStatus, { now, deadlineSeconds }: DrainInput): DrainingStatus {
   const since = Math.min(parseTime(drain.since) ?? now, now);
   return { ...drain, since: formatTime(since), deadline: formatTime(since + deadlineSeconds * 1000) };
 }
 
 /** Updates the remaining work and the estimated time. An estimate needs at least two reports. */
-function progress(drain: DrainingStatus, { answers }: PodView, now: number): DrainingStatus {
-  const { capacity, drain: answer } = answers;
-  if (answer === undefined && capacity === undefined) return drain;
+function progress(drain: DrainingStatus, { reports }: PodView, now: number): DrainingStatus {
+  const { capacity, drain: report } = reports;
+  if (report === undefined && capacity === undefined) return drain;
   const left = {
     shards: capacity?.shards.length ?? drain.shards ?? 0,
-    sessions: answer?.sessions ?? drain.sessions ?? 0,
-    leases: answer?.activeTasks ?? drain.leases ?? 0,
+    sessions: report?.sessions ?? drain.sessions ?? 0,
+    leases: report?.activeTasks ?? drain.leases ?? 0,
   };
   const same =
     left.shards === drain.shards && left.sessions === drain.sessions && left.leases === drain.leases;

@@ -13,10 +13,10 @@ export interface OrphanedPool {
   /** Whether the pool is known to be empty. */
   readonly empty: boolean;
   /** Why the pool will not become empty without intervention. */
-  readonly obstacle: Blocker | undefined;
+  readonly blocker: Blocker | undefined;
 }
 
-interface LeftoverInput {
+interface OrphanedPoolsInput {
   readonly cluster: BrokerCluster;
   readonly children: readonly KubeObject[];
   /** By pool name. */
@@ -25,17 +25,17 @@ interface LeftoverInput {
 }
 
 /** Finds the orphaned pools. `moved`: whether the brokers' placement rules have stopped using them. */
-export function leftoverPools(
-  { cluster, children, pods, placement }: LeftoverInput,
+export function findOrphanedPools(
+  { cluster, children, pods, placement }: OrphanedPoolsInput,
   moved: boolean,
 ): readonly OrphanedPool[] {
-  return leftoverSets(cluster, children).map((object): OrphanedPool => {
+  return orphanedSets(cluster, children).map((object): OrphanedPool => {
     const set = object.metadata.name;
     const pool = object.metadata.labels?.[LABEL.pool] ?? '';
     const views = pods[pool] ?? [];
     const known = placement?.pools.find(({ name }) => name === pool);
     const empty = moved && placement !== undefined && (known === undefined || holdsNothing(views, known));
-    return { pool, empty, obstacle: empty ? undefined : mute(object.spec, views, pool, set) };
+    return { pool, empty, blocker: empty ? undefined : noBrokersBlocker(object.spec, views, pool, set) };
   });
 }
 
@@ -45,14 +45,15 @@ export function leftoverPools(
  */
 export function unreachablePod(pods: readonly PodView[]): readonly Removal[] {
   if (pods.some(({ deleting }) => deleting)) return [];
-  const deaf = pods.filter(({ answers }) => answers.deaf === true);
-  const next = deaf.find(({ ready }) => !ready) ?? (pods.every(({ ready }) => ready) ? deaf[0] : undefined);
+  const rejecting = pods.filter(({ reports }) => reports.rejectsToken === true);
+  const next =
+    rejecting.find(({ ready }) => !ready) ?? (pods.every(({ ready }) => ready) ? rejecting[0] : undefined);
   const reason = 'it was started with a different admin token';
   return next === undefined ? [] : [{ pod: next, force: false, reason }];
 }
 
 /** StatefulSets of pools that were removed from the spec. */
-export function leftoverSets(cluster: BrokerCluster, children: readonly KubeObject[]): readonly KubeObject[] {
+export function orphanedSets(cluster: BrokerCluster, children: readonly KubeObject[]): readonly KubeObject[] {
   const kept = new Set(cluster.spec.pools.map(({ name }) => name));
   return children.filter(({ kind, metadata: { name, labels, deletionTimestamp } }) => {
     const pool = labels?.[LABEL.pool];
@@ -66,20 +67,29 @@ function holdsNothing(
   views: readonly PodView[],
   { name, shards }: PlacementDocument['pools'][number],
 ): boolean {
-  const told = new Map<number, number>();
-  for (const { answers } of views) {
-    if (answers.failure !== undefined) continue;
-    for (const { shard, queued, outbox = 0 } of answers.capacity?.shards ?? []) {
-      told.set(shard, (told.get(shard) ?? 0) + queued + outbox);
+  const remainingByShard = new Map<number, number>();
+  for (const { reports } of views) {
+    if (reports.failure !== undefined) continue;
+    for (const { shard, queued, outbox = 0 } of reports.capacity?.shards ?? []) {
+      remainingByShard.set(shard, (remainingByShard.get(shard) ?? 0) + queued + outbox);
     }
   }
-  return name !== DEFAULT_POOL && told.size >= shards && [...told.values()].every((left) => left === 0);
+  return (
+    name !== DEFAULT_POOL &&
+    remainingByShard.size >= shards &&
+    [...remainingByShard.values()].every((left) => left === 0)
+  );
 }
 
-function mute(spec: unknown, views: readonly PodView[], pool: string, set: string): Blocker | undefined {
+function noBrokersBlocker(
+  spec: unknown,
+  views: readonly PodView[],
+  pool: string,
+  set: string,
+): Blocker | undefined {
   const { replicas } = (spec ?? {}) as { readonly replicas?: number };
-  const hopeless = views.length > 0 && views.every(({ trouble }) => trouble !== undefined);
-  if (replicas !== 0 && !hopeless) return undefined;
+  const allFailing = views.length > 0 && views.every(({ problem }) => problem !== undefined);
+  if (replicas !== 0 && !allFailing) return undefined;
   const message =
     `pool ${pool} was removed from the spec and has no broker to migrate its remaining tasks: add it again ` +
     `with a replica, or delete StatefulSet ${set} if those tasks may be lost`;

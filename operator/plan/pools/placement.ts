@@ -7,9 +7,9 @@ import type { KubeObject } from '../../api/object.ts';
 import type { PoolSpec } from '../../api/spec.ts';
 import type { BrokerClusterStatus } from '../../api/status.ts';
 import { brokerPool, shardsOf } from '../context.ts';
-import { leftoverSets } from './orphaned.ts';
+import { orphanedSets } from './orphaned.ts';
 import type { Blocker } from '../status/conditions.ts';
-import { counted, listed } from '../format.ts';
+import { pluralize, formatList } from '../format.ts';
 
 /** The planned change of the placement rules. */
 export interface PlacementPlan {
@@ -19,7 +19,7 @@ export interface PlacementPlan {
   readonly inForce: boolean;
   /** Why the rules are not in force yet. */
   readonly pending: string | undefined;
-  readonly obstacles: readonly Blocker[];
+  readonly blockers: readonly Blocker[];
   /** For the status. */
   readonly status: BrokerClusterStatus['placement'];
 }
@@ -31,7 +31,7 @@ export interface PlacementPlan {
 export function managesPlacement(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
   const { spec, status } = cluster;
   return (
-    spec.pools.length > 1 || status.placement !== undefined || leftoverSets(cluster, children).length > 0
+    spec.pools.length > 1 || status.placement !== undefined || orphanedSets(cluster, children).length > 0
   );
 }
 
@@ -42,36 +42,38 @@ export function planPlacement(
   known: PlacementDocument | undefined,
 ): PlacementPlan {
   const { status } = cluster;
-  const nothing = { change: undefined, obstacles: [], status: status.placement };
+  const nothing = { change: undefined, blockers: [], status: status.placement };
   if (!managesPlacement(cluster, children)) return { ...nothing, inForce: true, pending: undefined };
   if (known === undefined) {
     return { ...nothing, inForce: false, pending: 'no broker has reported its placement rules yet' };
   }
-  const there = new Set(known.pools.map(({ name }) => name));
-  const absent = cluster.spec.pools.filter((pool) => !there.has(brokerPool(cluster, pool)));
+  const existing = new Set(known.pools.map(({ name }) => name));
+  const absent = cluster.spec.pools.filter((pool) => !existing.has(brokerPool(cluster, pool)));
   // A pool exists only once it has had a broker, and rules that name an unknown pool are rejected.
-  const unmade = new Set(absent.filter((pool) => isIdle(cluster, pool)).map(({ name }) => name));
-  const rules = wishedRules(cluster).filter(({ pool }) => !unmade.has(pool));
-  const obstacles = otherShards(cluster, known);
+  const neverStarted = new Set(
+    absent.filter((pool) => isScaledToZero(cluster, pool)).map(({ name }) => name),
+  );
+  const rules = desiredRules(cluster).filter(({ pool }) => !neverStarted.has(pool));
+  const blockers = shardCountMismatches(cluster, known);
   const kept = { version: known.version, rules: known.rules.length };
   if (isDeepStrictEqual(known.rules, rules) && known.defaultPool === DEFAULT_POOL) {
-    const over = cluster.spec.pools.length === 1 && leftoverSets(cluster, children).length === 0;
+    const over = cluster.spec.pools.length === 1 && orphanedSets(cluster, children).length === 0;
     return {
       change: undefined,
-      obstacles,
+      blockers,
       inForce: true,
       pending: undefined,
       status: over ? undefined : kept,
     };
   }
-  const awaited = absent.map(({ name }) => name).filter((name) => !unmade.has(name));
+  const awaited = absent.map(({ name }) => name).filter((name) => !neverStarted.has(name));
   if (awaited.length > 0) {
-    const pending = `the placement rules wait for the first broker of pool ${listed(awaited)}`;
-    return { ...nothing, obstacles, inForce: false, pending };
+    const pending = `the placement rules wait for the first broker of pool ${formatList(awaited)}`;
+    return { ...nothing, blockers, inForce: false, pending };
   }
   return {
     change: { version: known.version, defaultPool: DEFAULT_POOL, rules },
-    obstacles,
+    blockers,
     inForce: false,
     pending: 'sending the placement rules to the brokers',
     status: kept,
@@ -79,12 +81,12 @@ export function planPlacement(
 }
 
 /** Whether the pool is scaled to zero. */
-function isIdle({ spec }: BrokerCluster, { replicas }: PoolSpec): boolean {
+function isScaledToZero({ spec }: BrokerCluster, { replicas }: PoolSpec): boolean {
   return replicas === 0 && spec.autoscaling.mode !== 'Auto';
 }
 
 /** The rules of all pools, in the brokers' format and in the order of the spec. */
-export function wishedRules(cluster: BrokerCluster): readonly PlacementRule[] {
+export function desiredRules(cluster: BrokerCluster): readonly PlacementRule[] {
   return cluster.spec.pools.flatMap((spec) => {
     const pool = brokerPool(cluster, spec);
     return spec.rules.map(({ agents, range, region, taskTypes, spread }): PlacementRule => {
@@ -104,14 +106,14 @@ export function wishedRules(cluster: BrokerCluster): readonly PlacementRule[] {
 }
 
 /** Reports pools that already exist with a different shard count, which is immutable. */
-function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Blocker[] {
+function shardCountMismatches(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Blocker[] {
   return cluster.spec.pools.flatMap((pool): Blocker[] => {
     const known = pools.find(({ name }) => name === brokerPool(cluster, pool));
-    const wished = shardsOf(cluster, pool);
-    if (known === undefined || known.shards === wished) return [];
+    const desired = shardsOf(cluster, pool);
+    if (known === undefined || known.shards === desired) return [];
     const message =
-      `pool ${pool.name} was created with ${counted(known.shards, 'shard')}, which can't be changed, and the spec says ` +
-      `${wished}: rename the pool, or add it again with shards: ${known.shards}`;
+      `pool ${pool.name} was created with ${pluralize(known.shards, 'shard')}, which can't be changed, and the spec says ` +
+      `${desired}: rename the pool, or add it again with shards: ${known.shards}`;
     return [{ reason: 'PoolShardsFixed', message }];
   });
 }

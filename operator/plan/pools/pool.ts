@@ -1,7 +1,7 @@
 import type { KubeObject } from '../../api/object.ts';
 import type { PoolSpec } from '../../api/spec.ts';
 import type { DrainingStatus, PoolStatus } from '../../api/status.ts';
-import { defaultPool, mostReplicas, PAUSE_UPDATE, REVISION, shardsOf } from '../context.ts';
+import { defaultPool, replicaLimit, PAUSE_UPDATE, REVISION, shardsOf } from '../context.ts';
 import type { Context } from '../context.ts';
 import { isLost, planDrain } from './drain.ts';
 import type { DrainStep } from './drain.ts';
@@ -15,7 +15,7 @@ import type { ScaleDecision } from '../autoscale/recommender.ts';
 import { formatTime } from '../format.ts';
 
 /** A StatefulSet, with the fields that the operator reads. */
-export interface SetObject extends KubeObject {
+export interface StatefulSetObject extends KubeObject {
   readonly spec?: {
     readonly replicas?: number;
     readonly volumeClaimTemplates?: readonly {
@@ -31,13 +31,13 @@ export interface SetObject extends KubeObject {
 }
 
 /** The revision from which a StatefulSet creates pods. */
-export function templateRevision(set: SetObject | undefined): string | undefined {
+export function templateRevision(set: StatefulSetObject | undefined): string | undefined {
   return set?.spec?.template?.metadata?.annotations?.[REVISION];
 }
 
 /** The current state of a pool. */
 export interface PoolState {
-  readonly set: SetObject | undefined;
+  readonly set: StatefulSetObject | undefined;
   readonly pods: readonly PodView[];
 }
 
@@ -49,9 +49,9 @@ export interface Removal {
 }
 
 /** Force-deletes pods on lost nodes so that they start elsewhere. `partitioned`: unreachable nodes may be healthy. */
-export function lostPods(pods: readonly PodView[], now: number, blind: boolean): readonly Removal[] {
+export function lostPods(pods: readonly PodView[], now: number, partitioned: boolean): readonly Removal[] {
   return pods
-    .filter((pod) => isLost(pod, now) && (pod.deleting || !blind))
+    .filter((pod) => isLost(pod, now) && (pod.deleting || !partitioned))
     .map((pod) => ({
       pod,
       force: true,
@@ -91,14 +91,14 @@ export function planPool(
   pool: PoolSpec,
   state: PoolState,
   now: number,
-  { waitsFor, blind }: { readonly waitsFor: string | undefined; readonly blind: boolean },
+  { waitsFor, partitioned }: { readonly waitsFor: string | undefined; readonly partitioned: boolean },
 ): PoolPlan {
   const { cluster } = context;
   const { spec, status, metadata } = cluster;
-  const former = status.pools?.find(({ name }) => name === pool.name);
-  const scale = decide(context, pool, state, former, now);
+  const previous = status.pools?.find(({ name }) => name === pool.name);
+  const scale = decide(context, pool, state, previous, now);
   const desired =
-    scale !== undefined && spec.autoscaling.mode === 'Auto' ? scale.replicas : wished(context, pool);
+    scale !== undefined && spec.autoscaling.mode === 'Auto' ? scale.replicas : specReplicas(context, pool);
   // A new StatefulSet adopts orphaned pods, and would delete all those beyond its size without a drain.
   const orphans = state.pods.filter(({ orphaned }) => orphaned).map(({ ordinal }) => ordinal + 1);
   const size = state.set?.spec?.replicas ?? Math.max(desired, ...orphans);
@@ -121,50 +121,50 @@ export function planPool(
     unsettled,
   });
 
-  const remove = [...lostPods(state.pods, now, blind)];
-  const end = (pod: PodView, reason: string): void => {
+  const remove = [...lostPods(state.pods, now, partitioned)];
+  const removePod = (pod: PodView, reason: string): void => {
     if (!remove.some((other) => other.pod === pod)) remove.push({ pod, force: isLost(pod, now), reason });
   };
   // Replace a broken pod first, because other steps may be waiting for it to become ready.
-  if (rollout.state === 'next' && rollout.useless && rollout.pod.ordinal < desired)
-    end(rollout.pod, rollout.reason);
+  if (rollout.state === 'next' && rollout.skipDrain && rollout.pod.ordinal < desired)
+    removePod(rollout.pod, rollout.reason);
   const result = { pool, desired, revision, pods: state.pods, scale, rollout, unsettled };
   const base = { replicas: Math.max(size, desired), step: undefined, evacuate: [], remove };
   /**
    * Cancels the drain of a broker that is needed again, repeatedly until it serves. The drain of a broker that is still
    * surplus stays in the status until its pod terminates, in case it is needed again.
    */
-  const spare = (victim?: PodView): Pick<PoolPlan, 'keep' | 'drain'> => {
+  const cancelDrain = (victim?: PodView): Pick<PoolPlan, 'keep' | 'drain'> => {
     const drained = state.pods.filter(
-      ({ uid, deleting, answers }) =>
-        uid === former?.drain?.uid &&
+      ({ uid, deleting, reports }) =>
+        uid === previous?.drain?.uid &&
         uid !== victim?.uid &&
         !deleting &&
-        answers.capacity?.draining === true &&
-        answers.deaf !== true,
+        reports.capacity?.draining === true &&
+        reports.rejectsToken !== true,
     );
     const keep = drained.filter(({ ordinal }) => ordinal < Math.max(size, desired));
-    const drain = drained.length > 0 ? former?.drain : undefined;
+    const drain = drained.length > 0 ? previous?.drain : undefined;
     // If the drain resumes, it gets its full deadline again.
     return { keep, drain: drain && keep.length > 0 ? { ...drain, since: formatTime(now) } : drain };
   };
 
-  const ask = (victim: PodView, cause: DrainingStatus['cause']): DrainStep =>
+  const nextDrainStep = (victim: PodView, cause: DrainingStatus['cause']): DrainStep =>
     planDrain({
       now,
       cause,
       victim,
       pods: state.pods.filter(({ ordinal }) => ordinal < size),
       desired,
-      drain: former?.drain,
+      drain: previous?.drain,
       deadlineSeconds: spec.drain.deadlineSeconds,
       onTimeout: spec.drain.onTimeout,
     });
-  const take = (
+  const planFromStep = (
     step: DrainStep,
     victim: PodView | undefined,
   ): Pick<PoolPlan, 'step' | 'drain' | 'evacuate' | 'keep'> => {
-    if (step.step === 'wait' && step.drain === undefined) return { ...spare(), step, evacuate: [] };
+    if (step.step === 'wait' && step.drain === undefined) return { ...cancelDrain(), step, evacuate: [] };
     return {
       step,
       drain: 'drain' in step ? step.drain : undefined,
@@ -176,59 +176,60 @@ export function planPool(
   if (desired < size) {
     if (leaving.length > 0) {
       const reason = `${leaving[0]!.name} is stopping`;
-      return { ...result, ...base, ...spare(), step: { step: 'wait', reason, held: false } };
+      return { ...result, ...base, ...cancelDrain(), step: { step: 'wait', reason, held: false } };
     }
     const victim = state.pods.find(({ ordinal }) => ordinal === size - 1);
-    const spared = spare(victim);
-    if (spared.keep.length > 0) return { ...result, ...base, ...spared };
-    if (victim === undefined) return { ...result, ...base, ...spared, replicas: size - 1 };
-    const step = ask(victim, 'ScaleDown');
-    const taken = { ...result, ...base, ...take(step, victim), replicas: size };
+    const cancellation = cancelDrain(victim);
+    if (cancellation.keep.length > 0) return { ...result, ...base, ...cancellation };
+    if (victim === undefined) return { ...result, ...base, ...cancellation, replicas: size - 1 };
+    const step = nextDrainStep(victim, 'ScaleDown');
+    const taken = { ...result, ...base, ...planFromStep(step, victim), replicas: size };
     if (step.step !== 'remove') return taken;
     // Keep the drain in the status: if the StatefulSet can't be changed yet, the drain would otherwise restart forever.
-    const drain = former?.drain?.uid === victim.uid ? former.drain : undefined;
+    const drain = previous?.drain?.uid === victim.uid ? previous.drain : undefined;
     if (waitsFor === undefined) return { ...taken, drain, replicas: size - 1 };
     const reason = `${step.reason}, but stays while the operator waits for ${waitsFor}`;
     return { ...taken, drain, step: { step: 'wait', reason, held: false } };
   }
 
   // Finish a replacement that has started, even if a different pod would be chosen now.
-  const begun = state.pods.find(
-    (pod) => former?.drain?.cause === 'Update' && pod.uid === former.drain.uid && pod.revision !== revision,
+  const inProgress = state.pods.find(
+    (pod) =>
+      previous?.drain?.cause === 'Update' && pod.uid === previous.drain.uid && pod.revision !== revision,
   );
   const moving = leaving.length === 0 && (rollout.state === 'next' || rollout.state === 'waiting');
-  const next = rollout.state === 'next' && !rollout.useless ? rollout.pod : undefined;
-  const victim = moving ? (begun ?? next) : undefined;
-  const spared = spare(victim);
-  if (victim === undefined || spared.keep.length > 0) return { ...result, ...base, ...spared };
-  const step = ask(victim, 'Update');
-  if (step.step === 'remove') end(victim, step.reason);
-  return { ...result, ...base, ...take(step, victim) };
+  const next = rollout.state === 'next' && !rollout.skipDrain ? rollout.pod : undefined;
+  const victim = moving ? (inProgress ?? next) : undefined;
+  const cancellation = cancelDrain(victim);
+  if (victim === undefined || cancellation.keep.length > 0) return { ...result, ...base, ...cancellation };
+  const step = nextDrainStep(victim, 'Update');
+  if (step.step === 'remove') removePod(victim, step.reason);
+  return { ...result, ...base, ...planFromStep(step, victim) };
 }
 
 /** The replica count in the spec, which applies unless autoscaling decides. */
-function wished({ cluster }: Context, pool: PoolSpec): number {
+function specReplicas({ cluster }: Context, pool: PoolSpec): number {
   const replicas =
     pool.name === defaultPool(cluster).name ? cluster.spec.replicas : (pool.replicas ?? pool.minReplicas);
-  return Math.min(replicas, mostReplicas(cluster, pool));
+  return Math.min(replicas, replicaLimit(cluster, pool));
 }
 
 function decide(
   context: Context,
   pool: PoolSpec,
   { set, pods }: PoolState,
-  former: PoolStatus | undefined,
+  previous: PoolStatus | undefined,
   now: number,
 ): ScaleDecision | undefined {
   const { cluster } = context;
   const { autoscaling } = cluster.spec;
   if (autoscaling.mode === 'Manual') return undefined;
-  const begin = wished(context, pool);
+  const initial = specReplicas(context, pool);
   const { minReplicas, maxReplicas, workers } = pool;
   const current =
     autoscaling.mode === 'Recommend'
-      ? begin
-      : (former?.desired ?? set?.spec?.replicas ?? Math.max(minReplicas, Math.min(maxReplicas, begin)));
+      ? initial
+      : (previous?.desired ?? set?.spec?.replicas ?? Math.max(minReplicas, Math.min(maxReplicas, initial)));
   const { cpu = pool.resources.limits?.['cpu'] ?? 1 } = pool.resources.requests ?? {};
   return decideScale({
     now,
@@ -244,15 +245,15 @@ function decide(
     brokers: pods
       .filter(({ deleting }) => !deleting)
       .toSorted((a, b) => a.ordinal - b.ordinal)
-      .map(({ name, ready, since, answers }) => ({
+      .map(({ name, ready, since, reports }) => ({
         pod: name,
         // A draining broker is not ready, but reports its load.
-        ready: ready || answers.capacity?.draining === true,
+        ready: ready || reports.capacity?.draining === true,
         readySince: ready ? since : undefined,
-        document: answers.capacity,
-        receivedAt: answers.receivedAt,
+        document: reports.capacity,
+        receivedAt: reports.receivedAt,
       })),
-    history: former?.scaling,
+    history: previous?.scaling,
   });
 }
 
@@ -263,13 +264,13 @@ function unsettledShards(
   isOwn: (shard: number) => boolean,
 ): string | undefined {
   // A broker that rejects the admin token can't report its shards, which must not block its replacement.
-  if (pods.some(({ answers }) => answers.deaf === true)) return undefined;
+  if (pods.some(({ reports }) => reports.rejectsToken === true)) return undefined;
   const serving = pods.filter(({ ready }) => ready);
-  const mute = serving.find(({ answers }) => answers.capacity === undefined);
-  if (mute !== undefined) return `${mute.name} has not reported its shards yet`;
+  const unreported = serving.find(({ reports }) => reports.capacity === undefined);
+  if (unreported !== undefined) return `${unreported.name} has not reported its shards yet`;
   const owners = new Map<number, number>();
-  for (const { answers } of pods) {
-    for (const { shard } of answers.capacity?.shards ?? []) {
+  for (const { reports } of pods) {
+    for (const { shard } of reports.capacity?.shards ?? []) {
       if (isOwn(shard)) owners.set(shard, (owners.get(shard) ?? 0) + 1);
     }
   }

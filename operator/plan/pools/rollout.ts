@@ -1,6 +1,6 @@
 import { OUT_OF_MEMORY } from '../pod-view.ts';
 import type { PodView, PodProblem } from '../pod-view.ts';
-import { counted } from '../format.ts';
+import { pluralize } from '../format.ts';
 
 /** A set of pods, and their desired state. */
 export interface RolloutInput {
@@ -34,7 +34,7 @@ export type Rollout =
       readonly state: 'stuck';
       readonly updated: number;
       readonly reason: string;
-      readonly trouble: PodProblem;
+      readonly problem: PodProblem;
     }
   /** This pod is replaced next. `skipDrain` is set for a broken pod, which has nothing to hand over. */
   | {
@@ -42,14 +42,14 @@ export type Rollout =
       readonly updated: number;
       readonly reason: string;
       readonly pod: PodView;
-      readonly useless: boolean;
+      readonly skipDrain: boolean;
     };
 
 /** The reason for a pod that missed its progress deadline, if Kubernetes reports none. */
 export const NOT_READY = 'NotReady';
 
 /** Pod problems that persist until the user changes the spec or an object that it references. */
-const HOPELESS = new Set([
+const PERSISTENT_PROBLEMS = new Set([
   'ImagePullBackOff',
   'ErrImagePull',
   'ErrImageNeverPull',
@@ -71,7 +71,7 @@ export function planRollout(input: RolloutInput): Rollout {
   const fresh = pods.filter((pod) => pod.revision === revision);
   const updated = fresh.length;
   if (outdated.length === 0) return { state: 'done', updated };
-  const remaining = `${counted(outdated.length, 'pod')} of ${pods.length} still to be replaced`;
+  const remaining = `${pluralize(outdated.length, 'pod')} of ${pods.length} still to be replaced`;
   if (input.waitsFor !== undefined) {
     return { state: 'paused', updated, reason: `the update waits for ${input.waitsFor}, ${remaining}` };
   }
@@ -87,42 +87,42 @@ export function planRollout(input: RolloutInput): Rollout {
     };
   }
 
-  const broken = fresh.find((pod) => !pod.ready && isBroken(pod, input));
+  const failing = fresh.find((pod) => !pod.ready && isBroken(pod, input));
   // Replace broken pods regardless of other problems: nothing is lost, and the new revision may fix them.
-  const useless = outdated.filter((pod) => !pod.ready && !pod.deleting && isUseless(pod, input));
-  if (broken === undefined && useless.length > 0) {
+  const brokenOutdated = outdated.filter((pod) => !pod.ready && !pod.deleting && needsNoDrain(pod, input));
+  if (failing === undefined && brokenOutdated.length > 0) {
     // Start with the lowest ordinal: it survives a scale-down, which is blocked until it is ready.
-    const pod = useless.reduce((lowest, other) => (other.ordinal < lowest.ordinal ? other : lowest));
+    const pod = brokenOutdated.reduce((lowest, other) => (other.ordinal < lowest.ordinal ? other : lowest));
     return {
       state: 'next',
       updated,
       pod,
-      useless: true,
+      skipDrain: true,
       reason: `${pod.name} is outdated and failing`,
     };
   }
-  if (broken !== undefined) {
-    const trouble = broken.trouble ?? {
+  if (failing !== undefined) {
+    const problem = failing.problem ?? {
       reason: NOT_READY,
       message: `not ready within ${input.progressDeadlineSeconds} s`,
     };
-    const message = trouble.message === '' ? '' : `: ${trouble.message}`;
+    const message = problem.message === '' ? '' : `: ${problem.message}`;
     return {
       state: 'stuck',
       updated,
-      trouble,
-      reason: `the update is stuck at ${broken.name}, ${trouble.reason}${message}; the other brokers keep running unchanged`,
+      problem,
+      reason: `the update is stuck at ${failing.name}, ${problem.reason}${message}; the other brokers keep running unchanged`,
     };
   }
   // If the operator stopped before it deleted a draining pod, the status may not record that drain.
-  const left = outdated.find((pod) => !pod.ready && !pod.deleting && pod.answers.capacity?.draining === true);
+  const left = outdated.find((pod) => !pod.ready && !pod.deleting && pod.reports.capacity?.draining === true);
   const unready = pods.find((pod) => !pod.ready && pod !== left);
   if (unready === undefined && left !== undefined) {
     return {
       state: 'next',
       updated,
       pod: left,
-      useless: false,
+      skipDrain: false,
       reason: `${left.name} is draining, ${remaining}`,
     };
   }
@@ -134,7 +134,7 @@ export function planRollout(input: RolloutInput): Rollout {
     return {
       state: 'waiting',
       updated,
-      reason: `${counted(replicas - pods.length, 'pod')} not created yet, ${remaining}`,
+      reason: `${pluralize(replicas - pods.length, 'pod')} not created yet, ${remaining}`,
     };
   }
   if (input.unsettled !== undefined)
@@ -144,25 +144,27 @@ export function planRollout(input: RolloutInput): Rollout {
     state: 'next',
     updated,
     pod,
-    useless: false,
+    skipDrain: false,
     reason: `${pod.name} is the next to be replaced, ${remaining}`,
   };
 }
 
 function isBroken(pod: PodView, input: RolloutInput): boolean {
-  return (pod.trouble !== undefined && HOPELESS.has(pod.trouble.reason)) || isLate(pod, input);
+  return (
+    (pod.problem !== undefined && PERSISTENT_PROBLEMS.has(pod.problem.reason)) || missedDeadline(pod, input)
+  );
 }
 
-function isUseless(pod: PodView, input: RolloutInput): boolean {
-  return !pod.running || pod.trouble !== undefined || isLate(pod, input);
+function needsNoDrain(pod: PodView, input: RolloutInput): boolean {
+  return !pod.running || pod.problem !== undefined || missedDeadline(pod, input);
 }
 
 /** Whether the pod has missed its progress deadline. A draining pod is intentionally not ready. */
-export function isLate(
-  { since, createdAt, answers }: PodView,
+export function missedDeadline(
+  { since, createdAt, reports }: PodView,
   { now, progressDeadlineSeconds }: Pick<RolloutInput, 'now' | 'progressDeadlineSeconds'>,
 ): boolean {
-  if (answers.capacity?.draining === true) return false;
+  if (reports.capacity?.draining === true) return false;
   return now - Math.max(since, createdAt) > progressDeadlineSeconds * 1000;
 }
 

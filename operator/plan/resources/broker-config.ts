@@ -40,7 +40,10 @@ const STOP_SECONDS = 15;
 const SPARE_SECONDS = 5;
 
 /** Divides the termination grace period between draining and stopping, in seconds. */
-export function ending({ drain }: BrokerClusterSpec): { readonly drain: number; readonly stop: number } {
+export function shutdownBudget({ drain }: BrokerClusterSpec): {
+  readonly drain: number;
+  readonly stop: number;
+} {
   const seconds = drain.terminationGracePeriodSeconds - SPARE_SECONDS;
   const stop = Math.min(STOP_SECONDS, seconds);
   return { drain: seconds - stop, stop };
@@ -57,14 +60,14 @@ const PREFIX_LENGTH = 32;
  */
 export function brokerConfig(context: Context, pool: PoolSpec): Child {
   const document = configDocument(context, pool);
-  const about = {
+  const identity = {
     apiVersion: 'v1',
     kind: 'ConfigMap',
     name: configName(context.cluster, nameOf.pool(context.cluster, pool.name), document),
     component: 'broker',
     pool: pool.name,
   } as const;
-  return child(context.cluster, about, {
+  return child(context.cluster, identity, {
     immutable: true,
     data: { [CONFIG_FILE]: stringify(document, { aliasDuplicateObjects: false }) },
   });
@@ -76,8 +79,11 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
   const { config, auth, tls, monitoring } = cluster.spec;
   // `::` also stands for all IPv4 addresses, but can't be used on nodes without IPv6.
   const host = context.ipv6 === true ? '::' : '0.0.0.0';
-  const wished = strategicMerge({ service: { environment: 'production' }, log: { format: 'json' } }, config);
-  return strategicMerge(wished, {
+  const userConfig = strategicMerge(
+    { service: { environment: 'production' }, log: { format: 'json' } },
+    config,
+  );
+  return strategicMerge(userConfig, {
     grpc: { host, port: PORTS.grpc },
     http: {
       host,
@@ -109,7 +115,7 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
     // Omitted for one process, because older brokers reject this key.
     workers: pool.workers === 1 ? null : pool.workers,
     ...poolSection(cluster, pool),
-    stop: { deadlineMs: `${ending(cluster.spec).stop}s` },
+    stop: { deadlineMs: `${shutdownBudget(cluster.spec).stop}s` },
     metrics: { public: monitoring.public },
   });
 }
@@ -206,6 +212,6 @@ export function natsHosts(cluster: Context['cluster']): readonly string[] {
 function prefixOf({ metadata: { namespace, name } }: Context['cluster']): string {
   const whole = `${namespace}_${name}`;
   if (whole.length <= PREFIX_LENGTH) return whole;
-  const mark = fingerprint(whole);
-  return `${whole.slice(0, PREFIX_LENGTH - mark.length - 1)}-${mark}`;
+  const hash = fingerprint(whole);
+  return `${whole.slice(0, PREFIX_LENGTH - hash.length - 1)}-${hash}`;
 }

@@ -18,7 +18,7 @@ import type { Context } from '../context.ts';
 import { fingerprint } from './hash.ts';
 import { NATS_KEYS } from '../nats/keys.ts';
 import { strategicMerge } from './strategic-merge.ts';
-import { brokerConfig, CONFIG_FILE, ending, FILES } from './broker-config.ts';
+import { brokerConfig, CONFIG_FILE, shutdownBudget, FILES } from './broker-config.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 import { CONTAINER_SECURITY, fieldVariable, podBasics, secretVariable, secretVolume } from './pod.ts';
@@ -47,7 +47,7 @@ export function brokerSet(context: Context, pool: PoolSpec, replicas: number): C
       volumes: volumes(context, pool),
     },
   };
-  const about = {
+  const identity = {
     apiVersion: 'apps/v1',
     kind: 'StatefulSet',
     name: nameOf.pool(cluster, pool.name),
@@ -55,7 +55,7 @@ export function brokerSet(context: Context, pool: PoolSpec, replicas: number): C
     pool: pool.name,
     annotations: { [IMAGE]: context.images.brokers[pool.name] ?? '' },
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       replicas,
       serviceName: nameOf.brokers(cluster),
@@ -104,7 +104,7 @@ function container({ cluster, images }: Context, pool: PoolSpec): object {
     port: 'http',
     scheme: spec.tls === undefined ? 'HTTP' : 'HTTPS',
   });
-  const { drain: drainSeconds } = ending(spec);
+  const { drain: drainSeconds } = shutdownBudget(spec);
   return {
     name: 'broker',
     image: images.brokers[pool.name],

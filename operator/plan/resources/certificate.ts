@@ -6,7 +6,7 @@ import type { Child } from './child.ts';
 /** The certificate that cert-manager has to issue, for all DNS names of the brokers. */
 export function certificate({ cluster }: Context): Child {
   const { tls } = cluster.spec;
-  const about = {
+  const identity = {
     apiVersion: 'cert-manager.io/v1',
     kind: 'Certificate',
     name: nameOf.certificate(cluster),
@@ -14,7 +14,7 @@ export function certificate({ cluster }: Context): Child {
   } as const;
   const clients = nameOf.clients(cluster);
   const { namespace } = cluster.metadata;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       secretName: nameOf.certificate(cluster),
       issuerRef: tls?.issuerRef,

@@ -24,17 +24,17 @@ export interface ChildName {
 /** Creates a child object of the cluster, with the usual labels. It is deleted together with the cluster. */
 export function child(
   cluster: BrokerCluster,
-  about: ChildName,
+  identity: ChildName,
   body: Readonly<Record<string, unknown>>,
 ): Child {
-  const { apiVersion, kind, name, component, pool, annotations = {} } = about;
+  const { apiVersion, kind, name, component, pool, annotations = {} } = identity;
   return {
     apiVersion,
     kind,
     metadata: {
       name,
       namespace: cluster.metadata.namespace,
-      labels: { ...labels(cluster, component, pool), ...about.labels },
+      labels: { ...labels(cluster, component, pool), ...identity.labels },
       ...(Object.keys(annotations).length > 0 ? { annotations } : {}),
       ownerReferences: [
         {

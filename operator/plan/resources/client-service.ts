@@ -6,7 +6,7 @@ import type { Child } from './child.ts';
 /** The Service for agents, which routes to any ready broker. */
 export function clientService({ cluster }: Context): Child {
   const { service, tls } = cluster.spec;
-  const about = {
+  const identity = {
     apiVersion: 'v1',
     kind: 'Service',
     name: nameOf.clients(cluster),
@@ -14,7 +14,7 @@ export function clientService({ cluster }: Context): Child {
     labels: service.labels,
     annotations: service.annotations,
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       type: service.type,
       selector: selector(cluster, 'broker'),

@@ -12,7 +12,7 @@ import type { Blocker } from '../status/conditions.ts';
 type Document = Readonly<Record<string, unknown>>;
 
 /** A validation error for one configuration key. */
-interface Fault {
+interface ConfigError {
   readonly key: string;
   readonly problem: string;
 }
@@ -21,7 +21,7 @@ const KINDS = new Map(configKeys().map(({ key, kind }) => [key, kind]));
 /** The amount of memory only scales percentages, so it does not decide whether a configuration is valid. */
 const SCHEMA = configSchema(2 ** 30);
 /** The maximum number of errors in the message. */
-const MAX_FAULTS = 5;
+const MAX_ERRORS = 5;
 
 /**
  * Validates the brokers' configuration with their own schema, so that no broker is drained for a replacement that
@@ -38,34 +38,34 @@ export function invalidConfig(
 ): readonly Blocker[] {
   const { spec, metadata } = context.cluster;
   const unchecked = (metadata.annotations[UNCHECKED_CONFIG] ?? '').split(/[\s,]+/);
-  const faults = spec.pools
+  const errors = spec.pools
     .filter((pool) => {
       const { name } = brokerConfig(context, pool).metadata;
       return !pods[pool.name]?.some(({ ready, configMaps }) => ready && configMaps.includes(name));
     })
-    .flatMap((pool) => faultsIn(configDocument(context, pool)))
+    .flatMap((pool) => errorsIn(configDocument(context, pool)))
     .filter(({ key }) => !unchecked.includes(key));
-  if (faults.length === 0) return [];
-  const texts = faults.map(({ key, problem }) => {
+  if (errors.length === 0) return [];
+  const texts = errors.map(({ key, problem }) => {
     const isInSpec = Object.hasOwn(spec.config, key.split('.')[0]!);
     return `${isInSpec ? 'spec.config.' : 'the broker configuration key '}${key} ${problem}`;
   });
   const message =
-    `${[...new Set(texts)].slice(0, MAX_FAULTS).join('; ')}. No pod is added, removed or replaced until this is fixed. ` +
+    `${[...new Set(texts)].slice(0, MAX_ERRORS).join('; ')}. No pod is added, removed or replaced until this is fixed. ` +
     `If the broker image is newer than the operator and accepts the key, list it in the annotation ${UNCHECKED_CONFIG}`;
   return [{ reason: 'InvalidConfig', message }];
 }
 
 /** The errors that a broker would report for this configuration file. */
-function faultsIn(document: Document): readonly Fault[] {
-  const faults: Fault[] = [];
+function errorsIn(document: Document): readonly ConfigError[] {
+  const errors: ConfigError[] = [];
   const sections: Record<string, unknown> = {};
   const written = new Map(settingsOf(writtenIn(stringify(document)) as Document));
   for (const [key, value] of settingsOf(document)) {
     const kind = KINDS.get(key);
     if (kind === undefined) {
       const near = closest(key, KINDS.keys());
-      faults.push({
+      errors.push({
         key,
         problem: `is an unknown key${near === undefined ? '' : ` (did you mean ${near}?)`}`,
       });
@@ -77,7 +77,7 @@ function faultsIn(document: Document): readonly Fault[] {
     sections[section] = name === undefined ? input : { ...(sections[section] as Document), [name]: input };
   }
   const issues = SCHEMA.safeParse(sections).error?.issues ?? [];
-  return [...faults, ...issues.map(({ path, message }) => ({ key: path.join('.'), problem: message }))];
+  return [...errors, ...issues.map(({ path, message }) => ({ key: path.join('.'), problem: message }))];
 }
 
 /** The values in a document, by their dotted keys. */

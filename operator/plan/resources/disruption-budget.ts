@@ -6,14 +6,14 @@ import type { Child } from './child.ts';
 
 /** Limits how many brokers of a pool may be evicted at a time. Unhealthy pods may always be evicted. */
 export function disruptionBudget({ cluster }: Context, pool: PoolSpec): Child {
-  const about = {
+  const identity = {
     apiVersion: 'policy/v1',
     kind: 'PodDisruptionBudget',
     name: nameOf.pool(cluster, pool.name),
     component: 'broker',
     pool: pool.name,
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       maxUnavailable: cluster.spec.disruption.maxUnavailable,
       unhealthyPodEvictionPolicy: 'AlwaysAllow',
@@ -24,13 +24,13 @@ export function disruptionBudget({ cluster }: Context, pool: PoolSpec): Child {
 
 /** Allows the eviction of one NATS server at a time, so that the others keep their quorum. */
 export function natsDisruptionBudget({ cluster }: Context): Child {
-  const about = {
+  const identity = {
     apiVersion: 'policy/v1',
     kind: 'PodDisruptionBudget',
     name: nameOf.nats(cluster),
     component: 'nats',
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       maxUnavailable: 1,
       unhealthyPodEvictionPolicy: 'IfHealthyBudget',

@@ -8,14 +8,14 @@ import type { Child } from './child.ts';
  * to them for a while.
  */
 export function headlessService({ cluster }: Context): Child {
-  const about = {
+  const identity = {
     apiVersion: 'v1',
     kind: 'Service',
     name: nameOf.brokers(cluster),
     component: 'broker',
     labels: { [LABEL.service]: 'brokers' },
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       clusterIP: 'None',
       publishNotReadyAddresses: true,

@@ -18,14 +18,14 @@ export function monitoringObjects(context: Context): readonly Child[] {
 
 function serviceMonitor({ cluster }: Context): Child {
   const { monitoring, tls } = cluster.spec;
-  const about = {
+  const identity = {
     apiVersion: MONITORING,
     kind: 'ServiceMonitor',
     name: nameOf.monitoring(cluster),
     component: 'broker',
     labels: monitoring.serviceMonitor.labels,
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       selector: { matchLabels: { ...selector(cluster, 'broker'), [LABEL.service]: 'brokers' } },
       podTargetLabels: [LABEL.cluster, LABEL.pool],
@@ -50,7 +50,7 @@ function serviceMonitor({ cluster }: Context): Child {
 }
 
 function prometheusRule({ cluster }: Context): Child {
-  const about = {
+  const identity = {
     apiVersion: MONITORING,
     kind: 'PrometheusRule',
     name: nameOf.monitoring(cluster),
@@ -58,7 +58,7 @@ function prometheusRule({ cluster }: Context): Child {
     labels: cluster.spec.monitoring.prometheusRule.labels,
   } as const;
   const { name, namespace } = cluster.metadata;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       groups: [
         {

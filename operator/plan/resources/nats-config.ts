@@ -29,13 +29,13 @@ const MEMORY_SHARE = 0.4;
 export function natsConfig(context: Context): Child {
   const { cluster } = context;
   const text = natsConfigText(context);
-  const about = {
+  const identity = {
     apiVersion: 'v1',
     kind: 'ConfigMap',
     name: configName(cluster, nameOf.nats(cluster), text),
     component: 'nats',
   } as const;
-  return child(cluster, about, { immutable: true, data: { 'nats.conf': text } });
+  return child(cluster, identity, { immutable: true, data: { 'nats.conf': text } });
 }
 
 /**

@@ -5,8 +5,13 @@ import type { Child } from './child.ts';
 
 /** The Service for direct NATS clients, such as `nats --server`. */
 export function natsClientService({ cluster }: Context): Child {
-  const about = { apiVersion: 'v1', kind: 'Service', name: nameOf.nats(cluster), component: 'nats' } as const;
-  return child(cluster, about, {
+  const identity = {
+    apiVersion: 'v1',
+    kind: 'Service',
+    name: nameOf.nats(cluster),
+    component: 'nats',
+  } as const;
+  return child(cluster, identity, {
     spec: {
       selector: selector(cluster, 'nats'),
       ports: [{ name: 'client', port: NATS_PORTS.client, targetPort: 'client', protocol: 'TCP' }],
@@ -16,13 +21,13 @@ export function natsClientService({ cluster }: Context): Child {
 
 /** Gives each server a DNS name before it is ready, because it must find the others to become ready. */
 export function natsPeersService({ cluster }: Context): Child {
-  const about = {
+  const identity = {
     apiVersion: 'v1',
     kind: 'Service',
     name: nameOf.natsPeers(cluster),
     component: 'nats',
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       clusterIP: 'None',
       publishNotReadyAddresses: true,

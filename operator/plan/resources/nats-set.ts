@@ -27,9 +27,9 @@ const SPARE_SECONDS = 30;
  * Enters lame duck mode, which moves leaders and clients to other servers within half a minute. `/proc/1/exe` is the
  * server binary, whatever its path in the image.
  */
-const LEAVE = { exec: { command: ['/proc/1/exe', '--signal', `ldm=${NATS_PID}`] } };
+const LAME_DUCK_HOOK = { exec: { command: ['/proc/1/exe', '--signal', `ldm=${NATS_PID}`] } };
 /** How long a standalone server delays its shutdown, so that brokers deleted with it can stop cleanly, in seconds. */
-const LAST_SECONDS = 10;
+const STANDALONE_DELAY_SECONDS = 10;
 
 /** The managed NATS servers. They start in parallel, as each waits for the others, and are replaced by the operator. */
 export function natsSet(context: Context, managed: Managed): Child {
@@ -59,14 +59,14 @@ export function natsSet(context: Context, managed: Managed): Child {
       ],
     },
   };
-  const about = {
+  const identity = {
     apiVersion: 'apps/v1',
     kind: 'StatefulSet',
     name: nameOf.nats(cluster),
     component: 'nats',
     annotations: { [IMAGE]: context.images.nats },
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       replicas: managed.servers,
       serviceName: nameOf.natsPeers(cluster),
@@ -140,7 +140,7 @@ function container({ cluster, images }: Context, { servers, resources, tls }: Ma
       timeoutSeconds: 5,
       failureThreshold: 3,
     },
-    lifecycle: { preStop: servers === 1 ? { sleep: { seconds: LAST_SECONDS } } : LEAVE },
+    lifecycle: { preStop: servers === 1 ? { sleep: { seconds: STANDALONE_DELAY_SECONDS } } : LAME_DUCK_HOOK },
     resources,
     securityContext: CONTAINER_SECURITY,
     terminationMessagePolicy: 'FallbackToLogsOnError',

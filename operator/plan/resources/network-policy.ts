@@ -6,7 +6,7 @@ import type { Child } from './child.ts';
 type Peers = readonly Readonly<Record<string, unknown>>[];
 
 /** DNS servers. In some clusters, such as OpenShift, their pods listen on 5353 behind the Service. */
-const NAMES = { ports: [53, 5353].flatMap((port) => [{ protocol: 'UDP', port }, tcp(port)]) };
+const DNS_EGRESS = { ports: [53, 5353].flatMap((port) => [{ protocol: 'UDP', port }, tcp(port)]) };
 /** The ports of API servers. They are called through a Service, but policies apply to the port behind it. */
 const API_SERVER_PORTS = [443, 6443, 8443];
 
@@ -15,26 +15,26 @@ export function brokerNetworkPolicy({ cluster }: Context): Child {
   const { agents, http, egress } = cluster.spec.networkPolicy;
   const { managed } = cluster.spec.nats;
   const last = Math.max(PORTS.grpc, ...cluster.spec.pools.flatMap(workerPorts));
-  const about = {
+  const identity = {
     apiVersion: 'networking.k8s.io/v1',
     kind: 'NetworkPolicy',
     name: nameOf.brokers(cluster),
     component: 'broker',
   } as const;
   const brokers = podsOf(cluster, 'broker');
-  const elsewhere = portsElsewhere(cluster);
-  return child(cluster, about, {
+  const external = externalPorts(cluster);
+  return child(cluster, identity, {
     spec: {
       podSelector: brokers.podSelector,
       policyTypes: ['Ingress', 'Egress'],
       ingress: [from(agents, PORTS.grpc, last), from(http, PORTS.http)],
       egress: [
-        NAMES,
+        DNS_EGRESS,
         { to: [brokers] },
         ...(managed === undefined
           ? []
           : [{ to: [podsOf(cluster, 'nats')], ports: [tcp(NATS_PORTS.client)] }]),
-        ...(elsewhere.length === 0 ? [] : [{ ports: elsewhere.map(tcp) }]),
+        ...(external.length === 0 ? [] : [{ ports: external.map(tcp) }]),
         ...egress,
       ],
     },
@@ -44,13 +44,13 @@ export function brokerNetworkPolicy({ cluster }: Context): Child {
 /** The rules of the NATS servers: ingress from brokers and peers, plus monitoring; egress only to peers and DNS. */
 export function natsNetworkPolicy({ cluster }: Context): Child {
   const servers = podsOf(cluster, 'nats');
-  const about = {
+  const identity = {
     apiVersion: 'networking.k8s.io/v1',
     kind: 'NetworkPolicy',
     name: nameOf.nats(cluster),
     component: 'nats',
   } as const;
-  return child(cluster, about, {
+  return child(cluster, identity, {
     spec: {
       podSelector: servers.podSelector,
       policyTypes: ['Ingress', 'Egress'],
@@ -59,7 +59,7 @@ export function natsNetworkPolicy({ cluster }: Context): Child {
         from([servers], NATS_PORTS.cluster),
         from(cluster.spec.networkPolicy.http, NATS_PORTS.monitor),
       ],
-      egress: [NAMES, { to: [servers], ports: [tcp(NATS_PORTS.cluster)] }],
+      egress: [DNS_EGRESS, { to: [servers], ports: [tcp(NATS_PORTS.cluster)] }],
     },
   });
 }
@@ -68,7 +68,7 @@ export function natsNetworkPolicy({ cluster }: Context): Child {
  * The ports of external services that brokers call: NATS servers, token issuers and trace collectors. NetworkPolicies
  * can't match host names, so these ports are open to any address.
  */
-function portsElsewhere({ spec }: Context['cluster']): readonly number[] {
+function externalPorts({ spec }: Context['cluster']): readonly number[] {
   const { jwt, serviceAccounts } = spec.auth;
   const collector = spec.config['tracing']?.['endpoint'];
   const ports = [

@@ -57,18 +57,18 @@ function affinity(
   { spread, strict, affinity = {} }: PoolSpec['topology'],
   matchLabels: Readonly<Record<string, string>>,
 ): object {
-  const apart = spread.map((topologyKey) => ({
+  const antiAffinity = spread.map((topologyKey) => ({
     weight: 100,
     podAffinityTerm: { topologyKey, labelSelector: { matchLabels } },
   }));
-  const wished =
-    strict || apart.length === 0
+  const merged =
+    strict || antiAffinity.length === 0
       ? affinity
       : strategicMerge(
-          { podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: apart } },
+          { podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: antiAffinity } },
           affinity,
         );
-  return Object.keys(wished).length === 0 ? {} : { affinity: wished };
+  return Object.keys(merged).length === 0 ? {} : { affinity: merged };
 }
 
 /** An environment variable with a field of the pod. */

@@ -42,8 +42,8 @@ export function natsCredentials(cluster: BrokerCluster, texts: NatsSecretData): 
   const data = Object.fromEntries(
     Object.entries(texts).map(([key, text]) => [key, Buffer.from(text).toString('base64')]),
   );
-  const about = { apiVersion: 'v1', kind: 'Secret', name, component: 'nats' } as const;
-  return child(cluster, about, { type: 'Opaque', data });
+  const identity = { apiVersion: 'v1', kind: 'Secret', name, component: 'nats' } as const;
+  return child(cluster, identity, { type: 'Opaque', data });
 }
 
 /** A Secret that the spec refers to, with the keys that it must have. */

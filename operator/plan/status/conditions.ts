@@ -7,10 +7,10 @@ import type { LostPod, PodHealth } from './pod-health.ts';
 import { OUT_OF_MEMORY, UNSCHEDULABLE } from '../pod-view.ts';
 import type { PodView, PodProblem } from '../pod-view.ts';
 import type { PoolPlan } from '../pools/pool.ts';
-import { isLate, NOT_READY } from '../pools/rollout.ts';
+import { missedDeadline, NOT_READY } from '../pools/rollout.ts';
 import type { Rollout } from '../pools/rollout.ts';
 import type { HotShard } from '../autoscale/recommender.ts';
-import { amount, counted, listed } from '../format.ts';
+import { formatNumber, pluralize, formatList } from '../format.ts';
 
 /** The input of all conditions. Their messages must avoid volatile values, because each change is a status write. */
 export interface ConditionInput {
@@ -18,12 +18,12 @@ export interface ConditionInput {
   readonly now: number;
   readonly cluster: BrokerCluster;
   readonly pools: readonly PoolPlan[];
-  readonly nats: NatsSituation | undefined;
+  readonly nats: NatsState | undefined;
   readonly health: PodHealth;
   /** What the rotation of the brokers' credential for managed NATS is waiting for, if one is in progress. */
   readonly rotating: string | undefined;
   /** Problems that the user must fix, each with its remedy. */
-  readonly obstacles: readonly Blocker[];
+  readonly blockers: readonly Blocker[];
   /** Why the placement rules of the spec are not in force yet, and their status. */
   readonly placement: {
     readonly pending: string | undefined;
@@ -44,7 +44,7 @@ export const POD_LOST = 'PodLost';
 const MAX_HOT_MAILBOXES = 5;
 
 /** The state of the managed NATS servers. */
-export interface NatsSituation {
+export interface NatsState {
   readonly servers: number;
   readonly revision: string;
   readonly pods: readonly PodView[];
@@ -63,7 +63,7 @@ export function rolloutsOf({ pools, nats }: Pick<ConditionInput, 'pools' | 'nats
 }
 
 /** Whether agents are served, which needs a ready broker in every pool. */
-export function available({ pools, obstacles }: ConditionInput): ConditionResult {
+export function available({ pools, blockers }: ConditionInput): ConditionResult {
   const type = 'Available';
   const without = pools.filter(({ pods, desired }) => desired > 0 && !pods.some(({ ready }) => ready));
   if (pools.every(({ desired }) => desired === 0)) {
@@ -77,14 +77,14 @@ export function available({ pools, obstacles }: ConditionInput): ConditionResult
   if (without.length === 0) {
     return { type, status: 'True', reason: 'BrokersReady', message: 'every pool has a ready broker' };
   }
-  const names = listed(without.map(({ pool }) => pool.name));
-  const hint = obstacles.length > 0 ? ', see Degraded' : '';
+  const names = formatList(without.map(({ pool }) => pool.name));
+  const hint = blockers.length > 0 ? ', see Degraded' : '';
   const message = `no broker is ready in pool ${names}${hint}`;
   return { type, status: 'False', reason: 'NoBrokerReady', message };
 }
 
 /** Whether the cluster is changing towards its desired state. */
-export function progressing({ cluster, pools, nats, ...situation }: ConditionInput): ConditionResult {
+export function progressing({ cluster, pools, nats, ...input }: ConditionInput): ConditionResult {
   const type = 'Progressing';
   if (cluster.metadata.annotations[PAUSE] === 'true') {
     return {
@@ -94,7 +94,7 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
       message: `nothing is changed while the annotation ${PAUSE} is true`,
     };
   }
-  const { rotating, placement, leaving, former } = situation;
+  const { rotating, placement, leaving, former } = input;
   if (former[0] !== undefined) {
     const message = `${former[0]} belongs to a deleted BrokerCluster of the same name, and must be removed first`;
     return { type, status: 'True', reason: 'FormerLeaving', message };
@@ -111,7 +111,7 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
   if (nats !== undefined) {
     const ready = nats.pods.filter((pod) => pod.ready).length;
     if (ready < nats.servers) {
-      const message = `${ready} of ${counted(nats.servers, 'NATS server')} ready`;
+      const message = `${ready} of ${pluralize(nats.servers, 'NATS server')} ready`;
       return { type, status: 'True', reason: 'NatsStarting', message };
     }
     if (nats.rollout.state !== 'done') {
@@ -130,20 +130,20 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
     }
     const ready = pods.filter((pod) => pod.ready).length;
     if (ready < desired) {
-      const message = `${where}${ready} of ${counted(desired, 'broker')} ready`;
+      const message = `${where}${ready} of ${pluralize(desired, 'broker')} ready`;
       return { type, status: 'True', reason: 'Starting', message };
     }
   }
   for (const { pool, desired, unsettled } of pools) {
     if (unsettled === undefined || desired === 0) continue;
     const where = pools.length > 1 ? `pool ${pool.name}: ` : '';
-    return { type, status: 'True', reason: 'ShardsMoving', message: where + calm(unsettled) };
+    return { type, status: 'True', reason: 'ShardsMoving', message: where + withoutCounts(unsettled) };
   }
   if (placement.pending !== undefined) {
     return { type, status: 'True', reason: 'Placing', message: placement.pending };
   }
   if (leaving.length > 0) {
-    const message = `pool ${listed(leaving)} was removed from the spec, and will be deleted when it is empty`;
+    const message = `pool ${formatList(leaving)} was removed from the spec, and will be deleted when it is empty`;
     return { type, status: 'True', reason: 'PoolEmptying', message };
   }
   if (rotating !== undefined) {
@@ -154,7 +154,7 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
 }
 
 /** Removes the shard counts, which are volatile. */
-function calm(unsettled: string): string {
+function withoutCounts(unsettled: string): string {
   return unsettled.replace(/^\d+ of \d+/, 'some');
 }
 
@@ -169,17 +169,17 @@ export function natsDeadlineSeconds({ spec }: BrokerCluster): number {
 }
 
 /** Whether something has failed or needs the user's attention. */
-export function degraded({ now, cluster, pools, nats, health, obstacles }: ConditionInput): ConditionResult {
+export function degraded({ now, cluster, pools, nats, health, blockers }: ConditionInput): ConditionResult {
   const type = 'Degraded';
-  const found = [...obstacles];
+  const found = [...blockers];
   for (const { rollout, pods, step } of pools) {
     if (rollout.state === 'stuck') {
-      const message = `${rollout.reason}; ${remedy(rollout.trouble)}`;
-      found.push({ reason: rollout.trouble.reason, message });
-    } else found.push(...troubles(pods, now, cluster.spec.update.progressDeadlineSeconds));
+      const message = `${rollout.reason}; ${remedy(rollout.problem)}`;
+      found.push({ reason: rollout.problem.reason, message });
+    } else found.push(...podProblems(pods, now, cluster.spec.update.progressDeadlineSeconds));
     if (step?.step === 'wait' && step.held) found.push({ reason: 'DrainTimedOut', message: step.reason });
   }
-  if (nats !== undefined) found.push(...troubles(nats.pods, now, natsDeadlineSeconds(cluster)));
+  if (nats !== undefined) found.push(...podProblems(nats.pods, now, natsDeadlineSeconds(cluster)));
   // Any other finding is more informative than the loss of a pod.
   if (found.length === 0) found.push(...losses(health.lost));
   const [first] = found;
@@ -193,7 +193,7 @@ export function degraded({ now, cluster, pools, nats, health, obstacles }: Condi
 /** Reports lost pods, starting with those on unreachable nodes, grouped by node. */
 function* losses(lost: readonly LostPod[]): Generator<Blocker> {
   const byNode = Map.groupBy(lost, ({ pod }) => (pod?.nodeLostSince === undefined ? undefined : pod.node));
-  const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
+  const names = (pods: readonly LostPod[]): string => formatList(pods.map(({ name }) => name));
   for (const [node, pods] of byNode) {
     if (node === undefined) continue;
     const message = `lost ${names(pods)}: node ${node} is unreachable; ${remedy({ reason: NODE_LOST, message: '' })}`;
@@ -206,31 +206,31 @@ function* losses(lost: readonly LostPod[]): Generator<Blocker> {
 }
 
 /** Reports failing pods, grouped by problem. */
-function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Blocker> {
+function* podProblems(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Blocker> {
   const bad = pods
     .toSorted((a, b) => a.ordinal - b.ordinal)
     .flatMap((pod) => {
-      const trouble = troubleWith(pod, now, deadlineSeconds);
-      return trouble === undefined ? [] : [{ name: pod.name, trouble }];
+      const problem = problemWith(pod, now, deadlineSeconds);
+      return problem === undefined ? [] : [{ name: pod.name, problem }];
     });
-  const groups = Map.groupBy(bad, ({ trouble }) => `${trouble.reason} ${trouble.message}`);
+  const groups = Map.groupBy(bad, ({ problem }) => `${problem.reason} ${problem.message}`);
   for (const [first, ...others] of groups.values()) {
-    const { reason, message } = first!.trouble;
-    const names = listed([first!, ...others].map(({ name }) => name));
-    const said = message === '' ? '' : `: ${message}`;
+    const { reason, message } = first!.problem;
+    const names = formatList([first!, ...others].map(({ name }) => name));
+    const detail = message === '' ? '' : `: ${message}`;
     yield {
       reason,
-      message: `${names} ${others.length === 0 ? 'is' : 'are'} failing, ${reason}${said}; ${remedy(first!.trouble)}`,
+      message: `${names} ${others.length === 0 ? 'is' : 'are'} failing, ${reason}${detail}; ${remedy(first!.problem)}`,
     };
   }
 }
 
 /** Why a pod is failing, even if Kubernetes reports no reason. */
-function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): PodProblem | undefined {
+function problemWith(pod: PodView, now: number, progressDeadlineSeconds: number): PodProblem | undefined {
   if (pod.ready) return undefined;
-  if (pod.trouble !== undefined) return pod.trouble;
+  if (pod.problem !== undefined) return pod.problem;
   if (isLost(pod, now)) return { reason: NODE_LOST, message: `node ${pod.node ?? ''} is unreachable` };
-  if (pod.deleting || !isLate(pod, { now, progressDeadlineSeconds })) return undefined;
+  if (pod.deleting || !missedDeadline(pod, { now, progressDeadlineSeconds })) return undefined;
   return { reason: NOT_READY, message: `not ready within ${progressDeadlineSeconds} s` };
 }
 
@@ -276,13 +276,13 @@ export function scalingActive({ cluster, pools, foreignAutoscalers }: ConditionI
   }
   if (mode === 'Auto' && foreignAutoscalers.length > 0) {
     const message =
-      `HorizontalPodAutoscaler ${listed(foreignAutoscalers)} sets spec.replicas, which is ignored in mode Auto: ` +
+      `HorizontalPodAutoscaler ${formatList(foreignAutoscalers)} sets spec.replicas, which is ignored in mode Auto: ` +
       'delete it, or set autoscaling.mode to Manual';
     return { type, status: 'True', reason: 'ForeignAutoscaler', message };
   }
-  const blind = pools.find(({ scale }) => scale?.limit === 'unknown');
-  if (blind !== undefined) {
-    const message = `no broker of pool ${blind.pool.name} has reported its load`;
+  const unreported = pools.find(({ scale }) => scale?.limit === 'unknown');
+  if (unreported !== undefined) {
+    const message = `no broker of pool ${unreported.pool.name} has reported its load`;
     return { type, status: 'False', reason: 'CapacityUnknown', message };
   }
   const where = (name: string): string => (pools.length > 1 ? `${name}: ` : '');
@@ -291,12 +291,15 @@ export function scalingActive({ cluster, pools, foreignAutoscalers }: ConditionI
     type,
     status: 'True',
     reason: mode === 'Auto' ? 'Following' : 'Recommending',
-    message: [...reasons, ...unheeded({ cluster, pools })].join('; '),
+    message: [...reasons, ...ignoredReplicasNote({ cluster, pools })].join('; '),
   };
 }
 
 /** Explains why `kubectl scale`, or replicas in the spec, has no effect while autoscaling decides. */
-function unheeded({ cluster, pools }: Pick<ConditionInput, 'cluster' | 'pools'>): readonly string[] {
+function ignoredReplicasNote({
+  cluster,
+  pools,
+}: Pick<ConditionInput, 'cluster' | 'pools'>): readonly string[] {
   const { autoscaling, replicas } = cluster.spec;
   const own = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
   if (autoscaling.mode !== 'Auto' || own === undefined || own.desired === replicas) return [];
@@ -308,26 +311,26 @@ function unheeded({ cluster, pools }: Pick<ConditionInput, 'cluster' | 'pools'>)
 /** Whether brokers fail to report their load. */
 export function capacityStale({ pools }: ConditionInput): ConditionResult {
   const type = 'CapacityStale';
-  const stale = pools.flatMap(({ scale, pods }) => scale?.stale ?? neverHeard(pods));
+  const stale = pools.flatMap(({ scale, pods }) => scale?.stale ?? neverReported(pods));
   if (stale.length === 0) {
     return { type, status: 'False', reason: 'Fresh', message: 'every ready broker reports its load' };
   }
   const failures = pools
     .flatMap(({ pods }) => pods)
-    .flatMap(({ name, answers }) =>
-      stale.includes(name) && answers.failure !== undefined ? [answers.failure] : [],
+    .flatMap(({ name, reports }) =>
+      stale.includes(name) && reports.failure !== undefined ? [reports.failure] : [],
     );
   const why = failures.length > 0 ? ` (${failures[0]})` : '';
   const message =
-    `${listed(stale)} did not respond to GET /capacity recently${why}: check that the operator can reach the HTTP port, including ` +
+    `${formatList(stale)} did not respond to GET /capacity recently${why}: check that the operator can reach the HTTP port, including ` +
     'spec.networkPolicy.http; until then no broker is replaced or scaled down';
   return { type, status: 'True', reason: 'NoAnswer', message };
 }
 
 /** Ready brokers that have never responded to the operator. */
-function neverHeard(pods: readonly PodView[]): readonly string[] {
+function neverReported(pods: readonly PodView[]): readonly string[] {
   return pods
-    .filter(({ ready, answers }) => ready && answers.capacity === undefined && answers.failure !== undefined)
+    .filter(({ ready, reports }) => ready && reports.capacity === undefined && reports.failure !== undefined)
     .map(({ name }) => name);
 }
 
@@ -339,9 +342,11 @@ export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
   if (hot.length === 0) {
     return { type, status: 'False', reason: 'Even', message: 'no shard exceeds the target of one broker' };
   }
-  const target = amount(cluster.spec.autoscaling.targets.tasksPerSecond);
+  const target = formatNumber(cluster.spec.autoscaling.targets.tasksPerSecond);
   const [which, theirs] =
-    hot.length === 1 ? [`shard ${hot[0]} alone gets`, 'its'] : [`shards ${listed(hot)} each get`, 'their'];
+    hot.length === 1
+      ? [`shard ${hot[0]} alone gets`, 'its']
+      : [`shards ${formatList(hot)} each get`, 'their'];
   const mailboxes = shards.flatMap(busiestMailbox).slice(0, MAX_HOT_MAILBOXES);
   const cause = mailboxes.length === 0 ? '' : ` (${mailboxes.join('; ')})`;
   const message =
@@ -367,18 +372,18 @@ export function draining({ pools }: ConditionInput): ConditionResult {
 }
 
 /** The results of all conditions, before they are merged with the previous status. */
-export type Verdicts = readonly ConditionResult[];
+export type ConditionResults = readonly ConditionResult[];
 
 /** The reasons of the other conditions if a cluster is in its desired state. */
-const GOOD = { Degraded: 'AsExpected', Available: 'BrokersReady', Progressing: 'Complete' };
+const HEALTHY_REASONS = { Degraded: 'AsExpected', Available: 'BrokersReady', Progressing: 'Complete' };
 
 /**
  * Whether the cluster is healthy and in its desired state. `kubectl wait`, Helm and GitOps tools rely on this
  * condition.
  */
-function ready(judged: Verdicts): ConditionResult {
-  const [why] = Object.entries(GOOD).flatMap(([type, good]) =>
-    judged.filter((each) => each.type === type && each.reason !== good),
+function ready(results: ConditionResults): ConditionResult {
+  const [why] = Object.entries(HEALTHY_REASONS).flatMap(([type, good]) =>
+    results.filter((each) => each.type === type && each.reason !== good),
   );
   if (why !== undefined) return { ...why, type: 'Ready', status: 'False' };
   return {
@@ -390,9 +395,9 @@ function ready(judged: Verdicts): ConditionResult {
 }
 
 /** Evaluates all conditions. */
-export function verdicts(situation: ConditionInput): Verdicts {
-  const judged = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
-    (judge) => judge(situation),
+export function evaluateConditions(input: ConditionInput): ConditionResults {
+  const results = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
+    (evaluate) => evaluate(input),
   );
-  return [ready(judged), ...judged];
+  return [ready(results), ...results];
 }

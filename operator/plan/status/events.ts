@@ -3,7 +3,7 @@ import type { LostPod } from './pod-health.ts';
 import type { PodView } from '../pod-view.ts';
 import { POD_LOST } from './conditions.ts';
 import type { ConditionInput } from './conditions.ts';
-import { counted, listed } from '../format.ts';
+import { pluralize, formatList } from '../format.ts';
 
 /** An Event to record about the cluster. */
 export interface PlannedEvent {
@@ -14,50 +14,51 @@ export interface PlannedEvent {
 }
 
 /** The Events for what has changed between the current status and the next one. */
-export function eventsOf(situation: ConditionInput, next: BrokerClusterStatus): readonly PlannedEvent[] {
-  const { cluster, pools, foreignAutoscalers } = situation;
+export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): readonly PlannedEvent[] {
+  const { cluster, pools, foreignAutoscalers } = input;
   const { status: before } = cluster;
-  const events = [...lossEvents(situation), ...updateEvents(situation, next)];
-  const say = (type: PlannedEvent['type'], reason: string, message: string): void =>
+  const events = [...lossEvents(input), ...updateEvents(input, next)];
+  const record = (type: PlannedEvent['type'], reason: string, message: string): void =>
     void events.push({ type, reason, message });
 
   for (const pool of pools) {
-    const former = before.pools?.find(({ name }) => name === pool.pool.name);
+    const previous = before.pools?.find(({ name }) => name === pool.pool.name);
     const where = pools.length > 1 ? `Pool ${pool.pool.name}: ` : '';
     const change = newChange(
-      former,
+      previous,
       next.pools?.find(({ name }) => name === pool.pool.name),
     );
     if (change !== undefined) {
       const what = change.to > change.from ? 'ScalingUp' : 'ScalingDown';
-      say('Normal', what, where + change.reason);
-    } else if (former !== undefined && former.desired !== pool.desired) {
-      const what = pool.desired > former.desired ? 'ScalingUp' : 'ScalingDown';
-      say('Normal', what, `${where}${former.desired} → ${pool.desired}: set in the spec`);
+      record('Normal', what, where + change.reason);
+    } else if (previous !== undefined && previous.desired !== pool.desired) {
+      const what = pool.desired > previous.desired ? 'ScalingUp' : 'ScalingDown';
+      record('Normal', what, `${where}${previous.desired} → ${pool.desired}: set in the spec`);
     }
-    if (pool.drain !== undefined && former?.drain?.uid !== pool.drain.uid) {
-      say('Normal', 'Draining', `draining ${pool.drain.pod}`);
+    if (pool.drain !== undefined && previous?.drain?.uid !== pool.drain.uid) {
+      record('Normal', 'Draining', `draining ${pool.drain.pod}`);
     }
-    for (const { name } of pool.keep) say('Normal', 'DrainCancelled', `${name} is needed again`);
-    for (const { pod, reason } of pool.remove) say('Normal', 'Removing', `${pod.name}: ${reason}`);
+    for (const { name } of pool.keep) record('Normal', 'DrainCancelled', `${name} is needed again`);
+    for (const { pod, reason } of pool.remove) record('Normal', 'Removing', `${pod.name}: ${reason}`);
     if (pool.step?.step === 'remove' && pool.remove.length === 0)
-      say('Normal', 'Removing', where + pool.step.reason);
+      record('Normal', 'Removing', where + pool.step.reason);
   }
 
   for (const { type, status, reason, message } of next.conditions ?? []) {
-    const former = before.conditions?.find((condition) => condition.type === type);
-    const changed = former?.status !== status || former.reason !== reason;
+    const previous = before.conditions?.find((condition) => condition.type === type);
+    const changed = previous?.status !== status || previous.reason !== reason;
     if (!changed) continue;
     // Each lost pod has its own Event.
-    if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) say('Warning', reason, message);
-    if (type === 'Degraded' && status === 'False' && former?.status === 'True')
-      say('Normal', 'Recovered', 'the cluster is no longer degraded');
-    if ((type === 'CapacityStale' || type === 'ShardHot') && status === 'True') say('Warning', type, message);
-    if (type === 'Available' && status === 'True') say('Normal', 'Available', message);
-    if (type === 'Available' && status === 'False' && former?.status === 'True')
-      say('Warning', 'Unavailable', message);
+    if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) record('Warning', reason, message);
+    if (type === 'Degraded' && status === 'False' && previous?.status === 'True')
+      record('Normal', 'Recovered', 'the cluster is no longer degraded');
+    if ((type === 'CapacityStale' || type === 'ShardHot') && status === 'True')
+      record('Warning', type, message);
+    if (type === 'Available' && status === 'True') record('Normal', 'Available', message);
+    if (type === 'Available' && status === 'False' && previous?.status === 'True')
+      record('Warning', 'Unavailable', message);
     if (type === 'ScalingActive' && foreignAutoscalers.length > 0 && reason === 'ForeignAutoscaler')
-      say('Warning', reason, message);
+      record('Warning', reason, message);
   }
   return events;
 }
@@ -72,7 +73,7 @@ function lossEvents({ cluster, health }: ConditionInput): readonly PlannedEvent[
 function causeOf({ pod }: LostPod): string {
   if (pod?.nodeLostSince !== undefined) return `node ${pod.node ?? ''} is unreachable`;
   if (pod === undefined || pod.deleting) return 'the pod was deleted or evicted';
-  return pod.trouble?.reason ?? 'the pod is not ready';
+  return pod.problem?.reason ?? 'the pod is not ready';
 }
 
 function updateEvents(
@@ -86,10 +87,10 @@ function updateEvents(
   const brokers = pools.reduce((sum, { pods, revision }) => sum + outdated(pods, revision), 0);
   const servers = nats === undefined ? 0 : outdated(nats.pods, nats.revision);
   const what = [
-    ...(brokers > 0 ? [counted(brokers, 'broker')] : []),
-    ...(servers > 0 ? [counted(servers, 'NATS server')] : []),
+    ...(brokers > 0 ? [pluralize(brokers, 'broker')] : []),
+    ...(servers > 0 ? [pluralize(servers, 'NATS server')] : []),
   ];
-  return [{ type: 'Normal', reason: 'UpdateStarted', message: `${listed(what)} to replace` }];
+  return [{ type: 'Normal', reason: 'UpdateStarted', message: `${formatList(what)} to replace` }];
 }
 
 function outdated(pods: readonly PodView[], revision: string): number {
@@ -98,8 +99,8 @@ function outdated(pods: readonly PodView[], revision: string): number {
 
 function newChange(before: PoolStatus | undefined, next: PoolStatus | undefined) {
   const last = next?.scaling?.changes?.at(-1);
-  const former = before?.scaling?.changes?.at(-1);
+  const previous = before?.scaling?.changes?.at(-1);
   if (last === undefined || before === undefined) return undefined;
-  const same = former?.time === last.time && former.to === last.to;
+  const same = previous?.time === last.time && previous.to === last.to;
   return same || before.desired === last.to ? undefined : last;
 }

@@ -4,10 +4,10 @@ import { rolloutsOf } from './conditions.ts';
 import type { ConditionInput } from './conditions.ts';
 
 /** The failures that lose no acknowledged task. A stronger setting counts only when every pod runs with it. */
-export function survivedFailures(situation: ConditionInput): Failure[] {
-  const { spec, status } = situation.cluster;
+export function survivedFailures(input: ConditionInput): Failure[] {
+  const { spec, status } = input.cluster;
   const configured = configuredFailures(spec.durability);
-  if (rolloutsOf(situation).every(({ state }) => state === 'done')) return configured;
+  if (rolloutsOf(input).every(({ state }) => state === 'done')) return configured;
   const { survives = ['BrokerLoss'] } = status;
   return configured.filter((failure) => survives.includes(failure));
 }

@@ -27,15 +27,15 @@ export interface ConditionResult {
  */
 export function mergeConditions(
   before: readonly Condition[],
-  verdicts: readonly ConditionResult[],
+  results: readonly ConditionResult[],
   generation: number,
   now: number,
 ): readonly Condition[] {
-  const merged = verdicts.map((verdict): Condition => {
-    const former = before.find(({ type }) => type === verdict.type);
-    const since = former?.status === verdict.status ? former.lastTransitionTime : formatTime(now);
-    return { ...verdict, observedGeneration: generation, lastTransitionTime: since };
+  const merged = results.map((result): Condition => {
+    const previous = before.find(({ type }) => type === result.type);
+    const since = previous?.status === result.status ? previous.lastTransitionTime : formatTime(now);
+    return { ...result, observedGeneration: generation, lastTransitionTime: since };
   });
-  const own = new Set<string>(verdicts.map(({ type }) => type));
+  const own = new Set<string>(results.map(({ type }) => type));
   return [...merged, ...before.filter(({ type }) => !own.has(type))];
 }

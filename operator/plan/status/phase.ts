@@ -1,7 +1,7 @@
 import type { BrokerClusterStatus } from '../../api/status.ts';
 import { PAUSE } from '../context.ts';
 import { rolloutsOf } from './conditions.ts';
-import type { ConditionInput, Verdicts } from './conditions.ts';
+import type { ConditionInput, ConditionResults } from './conditions.ts';
 
 /** Reasons of `Progressing` while new pods start and receive their shards, whatever the cause. */
 const STARTING = new Set(['Starting', 'NatsStarting', 'ShardsMoving']);
@@ -9,29 +9,29 @@ const PAUSED = new Set(['Paused', 'UpdatePaused', 'UpdateManual']);
 const UPDATING = new Set(['Updating', 'NatsUpdating', 'NatsRotating']);
 
 /** Whether an update is in progress: from when pods may be replaced until the last new pod serves its shards. */
-export function isUpdating(situation: ConditionInput, judged: Verdicts): boolean {
-  const { status, metadata } = situation.cluster;
+export function isUpdating(input: ConditionInput, results: ConditionResults): boolean {
+  const { status, metadata } = input.cluster;
   const paused = metadata.annotations[PAUSE] === 'true';
-  const unfinished = rolloutsOf(situation).filter(({ state }) => state !== 'done');
+  const unfinished = rolloutsOf(input).filter(({ state }) => state !== 'done');
   if (status.updateStartTime === undefined)
     return !paused && unfinished.some(({ state }) => state !== 'paused');
-  return paused || unfinished.length > 0 || STARTING.has(progressReason(judged));
+  return paused || unfinished.length > 0 || STARTING.has(progressReason(results));
 }
 
 /** The summary of the conditions in one word. `updating`: the result of {@link isUpdating}. */
 export function phaseOf(
-  situation: ConditionInput,
-  judged: Verdicts,
+  input: ConditionInput,
+  results: ConditionResults,
   updating: boolean,
 ): BrokerClusterStatus['phase'] {
-  const is = (type: string): boolean => judged.some((each) => each.type === type && each.status === 'True');
-  const reason = progressReason(judged);
+  const is = (type: string): boolean => results.some((each) => each.type === type && each.status === 'True');
+  const reason = progressReason(results);
   if (is('Degraded')) return 'Degraded';
   if (PAUSED.has(reason)) return 'Paused';
   if (!is('Progressing')) return is('Available') ? 'Ready' : 'Pending';
   if (updating || UPDATING.has(reason)) return 'Updating';
-  if (!is('Available') || situation.cluster.status.phase === 'Creating') return 'Creating';
-  return reason === 'ShardsMoving' && !isScaling(situation) ? 'Rebalancing' : 'Scaling';
+  if (!is('Available') || input.cluster.status.phase === 'Creating') return 'Creating';
+  return reason === 'ShardsMoving' && !isScaling(input) ? 'Rebalancing' : 'Scaling';
 }
 
 /** Whether the number of brokers has changed, and the shards have not settled since. */
@@ -40,6 +40,6 @@ function isScaling({ cluster: { status }, pools }: ConditionInput): boolean {
   return status.phase === 'Scaling' || status.desiredBrokers !== desired;
 }
 
-function progressReason(judged: Verdicts): string {
-  return judged.find(({ type }) => type === 'Progressing')?.reason ?? '';
+function progressReason(results: ConditionResults): string {
+  return results.find(({ type }) => type === 'Progressing')?.reason ?? '';
 }

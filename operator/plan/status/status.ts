@@ -4,27 +4,27 @@ import { defaultPool, host, nameOf, selector } from '../context.ts';
 import { isUpdating, phaseOf } from './phase.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import { survivedFailures } from './fault-tolerance.ts';
-import { verdicts } from './conditions.ts';
+import { evaluateConditions } from './conditions.ts';
 import type { ConditionInput } from './conditions.ts';
 import { formatTime } from '../format.ts';
 
 /**
  * Load metrics are updated only when they change by more than this fraction, because each write notifies all watchers.
  */
-const FIGURE_CHANGE = 0.2;
+const MIN_RELATIVE_CHANGE = 0.2;
 
 /** The status to write; equal to the current one if nothing has happened. */
-export function statusOf(situation: ConditionInput, now: number): BrokerClusterStatus {
-  const { cluster, pools, nats, health, placement } = situation;
+export function statusOf(input: ConditionInput, now: number): BrokerClusterStatus {
+  const { cluster, pools, nats, health, placement } = input;
   const { status, metadata, spec } = cluster;
-  const judged = verdicts(situation);
-  const updating = isUpdating(situation, judged);
+  const results = evaluateConditions(input);
+  const updating = isUpdating(input, results);
   const first = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
   const pods = pools.flatMap((pool) => pool.pods);
   const desired = pools.reduce((sum, pool) => sum + pool.desired, 0);
   return {
     observedGeneration: metadata.generation,
-    phase: phaseOf(situation, judged, updating),
+    phase: phaseOf(input, results, updating),
     ready: `${pods.filter(({ ready }) => ready).length}/${desired}`,
     brokers: pods.length,
     desiredBrokers: desired,
@@ -32,18 +32,18 @@ export function statusOf(situation: ConditionInput, now: number): BrokerClusterS
     selector: Object.entries(selector(cluster, 'broker', first?.pool.name))
       .map(([name, value]) => `${name}=${value}`)
       .join(','),
-    ...figures(status, pools),
+    ...loadMetrics(status, pools),
     endpoint: `${host(cluster, nameOf.clients(cluster))}:${spec.service.port}`,
     ...(nats === undefined
       ? {}
       : { natsReady: `${nats.pods.filter(({ ready }) => ready).length}/${nats.servers}` }),
-    survives: survivedFailures(situation),
+    survives: survivedFailures(input),
     ...(health.ready.length === 0 ? {} : { readyPods: [...health.ready] }),
     ...(health.lost.length === 0 ? {} : { lostPods: health.lost.map(({ name }) => name) }),
     ...(updating ? { updateStartTime: status.updateStartTime ?? formatTime(now) } : {}),
     ...(placement.status === undefined ? {} : { placement: placement.status }),
     pools: pools.map((pool) => poolStatus(pool)),
-    conditions: [...mergeConditions(status.conditions ?? [], judged, metadata.generation, now)],
+    conditions: [...mergeConditions(status.conditions ?? [], results, metadata.generation, now)],
   };
 }
 
@@ -60,21 +60,21 @@ function poolStatus({ pool, pods, desired, revision, rollout, scale, drain }: Po
   };
 }
 
-type Figures = Pick<BrokerClusterStatus, 'agents' | 'tasksPerSecond' | 'load'>;
+type LoadMetrics = Pick<BrokerClusterStatus, 'agents' | 'tasksPerSecond' | 'load'>;
 
-function figures(before: Figures, pools: readonly PoolPlan[]): Figures {
+function loadMetrics(before: LoadMetrics, pools: readonly PoolPlan[]): LoadMetrics {
   const documents = pools.flatMap(({ pods }) =>
-    pods.flatMap(({ answers }) => (answers.capacity === undefined ? [] : [answers.capacity])),
+    pods.flatMap(({ reports }) => (reports.capacity === undefined ? [] : [reports.capacity])),
   );
   if (documents.length === 0) return pick(before);
   const load = Math.max(...documents.map(({ loadScore }) => loadScore));
   const shown = Number.parseInt(before.load ?? '', 10) / 100;
   return {
-    agents: calm(
+    agents: dampen(
       before.agents,
       documents.reduce((sum, { activeAgents }) => sum + activeAgents, 0),
     ),
-    tasksPerSecond: calm(
+    tasksPerSecond: dampen(
       before.tasksPerSecond,
       documents.reduce((sum, { tasksPerSecond }) => sum + tasksPerSecond, 0),
     ),
@@ -83,7 +83,7 @@ function figures(before: Figures, pools: readonly PoolPlan[]): Figures {
   };
 }
 
-function pick({ agents, tasksPerSecond, load }: Figures): Figures {
+function pick({ agents, tasksPerSecond, load }: LoadMetrics): LoadMetrics {
   return {
     ...(agents === undefined ? {} : { agents }),
     ...(tasksPerSecond === undefined ? {} : { tasksPerSecond }),
@@ -92,9 +92,9 @@ function pick({ agents, tasksPerSecond, load }: Figures): Figures {
 }
 
 /** The previous value if the change is small; otherwise the new value, rounded to two significant digits. */
-function calm(before: number | undefined, now: number): number {
+function dampen(before: number | undefined, now: number): number {
   const rounded = Number(now.toPrecision(2));
   const value = Math.round(rounded);
   if (before === undefined || (before === 0) !== (value === 0)) return value;
-  return Math.abs(now - before) <= FIGURE_CHANGE * before ? before : value;
+  return Math.abs(now - before) <= MIN_RELATIVE_CHANGE * before ? before : value;
 }

@@ -19,34 +19,34 @@ import { mergedPage, Page } from '../page.ts';
 /** Lists the agents of the whole cluster, once for each of their attachments. */
 export class AgentList {
   private readonly broker: Broker;
-  private readonly question: BrokerRpc<Scoped<ListAgentsRequest>, ListAgentsResponse>;
+  private readonly rpc: BrokerRpc<Scoped<ListAgentsRequest>, ListAgentsResponse>;
 
   constructor(broker: Broker) {
     this.broker = broker;
-    this.question = broker.router.toBrokers(scopedRpcMethodOf(Admin.method.listAgents), (question, done) =>
-      done(undefined, this.here(question)),
+    this.rpc = broker.router.defineBrokerRpc(scopedRpcMethodOf(Admin.method.listAgents), (rpc, done) =>
+      done(undefined, this.listLocal(rpc)),
     );
   }
 
   /** Returns one page. */
-  async list(question: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
-    const answers = await callAll(this.question, question);
-    const pages = answers.map(({ response, error }) => {
+  async list(rpc: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
+    const responses = await callAll(this.rpc, rpc);
+    const pages = responses.map(({ response, error }) => {
       if (!response) throw error!;
       return { items: response.agents, nextPageToken: response.nextPageToken };
     });
-    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, question.request);
+    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, rpc.request);
     return create(ListAgentsResponseSchema, { agents, nextPageToken });
   }
 
-  private here({ namespace, request }: Scoped<ListAgentsRequest>): ListAgentsResponse {
+  private listLocal({ namespace, request }: Scoped<ListAgentsRequest>): ListAgentsResponse {
     const page = new Page<AgentView>(request);
     for (const session of this.broker.sessions.values()) {
-      for (const seat of session.seats()) {
-        const { agent, number: attachment } = seat.spec;
+      for (const binding of session.bindings()) {
+        const { agent, number: attachment } = binding.spec;
         if (!isIn(namespace, agent) || !bareName(agent).startsWith(request.prefix)) continue;
         page.offer(agentKey({ agent, sessionId: session.session, attachment }), () =>
-          agentView(session, seat),
+          agentView(session, binding),
         );
       }
     }
@@ -55,15 +55,15 @@ export class AgentList {
   }
 }
 
-function agentView(session: LocalSession, seat: Binding): AgentView {
-  const { spec, mailbox, consumers, relayed } = seat;
+function agentView(session: LocalSession, binding: Binding): AgentView {
+  const { spec, mailbox, consumers, relayed } = binding;
   return create(AgentViewSchema, {
     agent: spec.agent,
     sessionId: session.session,
     client: session.client,
     mailbox,
     listener: spec.listener,
-    window: consumers[0]?.window ?? seat.window,
+    window: consumers[0]?.window ?? binding.window,
     // The two consumers of a `reply:` mailbox share their count.
     inFlight: consumers[0]?.inFlight ?? relayed,
     types: [...spec.types],

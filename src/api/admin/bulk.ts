@@ -62,7 +62,7 @@ export class BulkOperations {
   /** Appends tasks that were exported from another cluster. */
   import({ tasks }: pb.ImportTasksRequest): Promise<pb.ImportTasksResponse> {
     const { broker } = this;
-    const importer = new TaskImporter(idKey(broker.log.generation), broker.atlas);
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
     return new Promise((resolve) => {
       const ack = new BatchAck(tasks.length, ({ refused }) => {
         const refusals = refused.map(({ index, error }) => refusalOf(index, error));
@@ -70,7 +70,7 @@ export class BulkOperations {
       });
       for (const [index, task] of tasks.entries()) {
         try {
-          broker.ingress.import(importer.unpack(task), index, ack);
+          broker.ingress.import(importer.convert(task), index, ack);
         } catch (error) {
           ack.refuse(index, toHubError(error));
         }
@@ -85,7 +85,7 @@ export class BulkOperations {
   ): Promise<readonly Response[]> {
     const { broker } = this;
     const call = (mailbox: string): Promise<Response> =>
-      promised((done) => rpc.ofShard(broker.shardOf(mailbox), { ...request, mailbox }, done));
-    return Promise.all(broker.atlas.partitions(request.mailbox).map(call));
+      promised((done) => rpc.call(broker.shardOf(mailbox), { ...request, mailbox }, done));
+    return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
   }
 }

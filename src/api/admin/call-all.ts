@@ -9,5 +9,5 @@ export function callAll<Request, Response>(
   request: Request,
   timeoutMs = TIMEOUT_MS,
 ): Promise<readonly BrokerResponse<Response>[]> {
-  return promised((done) => rpc.ofEach(request, timeoutMs, (responses) => done(undefined, responses)));
+  return promised((done) => rpc.callEach(request, timeoutMs, (responses) => done(undefined, responses)));
 }

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { unserved } from '../../broker/rpc/unavailable.ts';
+import { shardUnavailable } from '../../broker/rpc/unavailable.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import type {
   DescribeClusterResponse,
@@ -45,12 +45,13 @@ export class ClusterInfo {
   /** Returns the owner of each partition of a mailbox that the caller may publish to or read. */
   locate(mailbox: string, caller: Caller): LocateResponse {
     checkQualified(mailbox, 'mailbox');
-    if (!caller.permissions.reaches(mailbox)) caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
-    const { atlas } = this.broker;
-    const parts = atlas.partitions(mailbox).map((partition) => this.locatePartition(partition));
+    if (!caller.permissions.mayPublishTo(mailbox))
+      caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
+    const { shardMap } = this.broker;
+    const parts = shardMap.partitions(mailbox).map((partition) => this.locatePartition(partition));
     const { shard, broker, address } = parts[0]!;
     return create(LocateResponseSchema, {
-      pool: atlas.place(mailbox).pool,
+      pool: shardMap.locate(mailbox).pool,
       shard,
       broker,
       address,
@@ -63,7 +64,7 @@ export class ClusterInfo {
     const { cluster } = broker;
     const shard = broker.shardOf(mailbox);
     const owner = broker.shards.owner(shard) ? broker.id : cluster.claim(shard)?.broker;
-    if (owner === undefined) throw unserved(shard, cluster);
+    if (owner === undefined) throw shardUnavailable(shard, cluster);
     const address = cluster.members().find(({ id }) => id === owner)?.address ?? '';
     return create(MailboxPartSchema, { mailbox, shard, broker: owner, address });
   }

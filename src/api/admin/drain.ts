@@ -13,9 +13,9 @@ const TIMEOUT_MS = 2000;
 /** How a broker relates to the other broker processes of its pod. Empty for a pod with one process. */
 export interface PodOptions {
   /** Called when a client has started or cancelled a drain of this broker. */
-  readonly drains?: ((draining: boolean) => void) | undefined;
+  readonly onDrainChange?: ((draining: boolean) => void) | undefined;
   /** Whether a broker is in the same pod, and so drains together with this one. */
-  readonly isBeside?: ((broker: string) => boolean) | undefined;
+  readonly isInPod?: ((broker: string) => boolean) | undefined;
 }
 
 /** The dependencies of a {@link PodDrain}. */
@@ -27,36 +27,36 @@ export interface PodDrainOptions extends PodOptions {
 /** Drains this broker together with all others in its pod. */
 export class PodDrain {
   private readonly options: PodDrainOptions;
-  private readonly question: BrokerRpc<DrainRequest, DrainResponse>;
+  private readonly rpc: BrokerRpc<DrainRequest, DrainResponse>;
 
   constructor(options: PodDrainOptions) {
     this.options = options;
-    this.question = options.broker.router.toBrokers(rpcMethodOf(Admin.method.drain), (_request, done) =>
-      done(undefined, this.here()),
+    this.rpc = options.broker.router.defineBrokerRpc(rpcMethodOf(Admin.method.drain), (_request, done) =>
+      done(undefined, this.local()),
     );
   }
 
   /** Starts, cancels or reports a drain of this broker, and of all others in its pod. */
   async drain(request: DrainRequest): Promise<DrainResponse> {
-    const { status, drains, isBeside = () => false, broker } = this.options;
+    const { status, onDrainChange, isInPod = () => false, broker } = this.options;
     if (request.cancel) status.drain.cancel();
     else if (!request.status) status.drain.start();
-    if (request.cancel || !request.status) drains?.(!request.cancel);
-    const here = this.here();
-    const beside = broker.cluster.members().filter(({ id }) => id !== broker.id && isBeside(id));
+    if (request.cancel || !request.status) onDrainChange?.(!request.cancel);
+    const local = this.local();
+    const siblings = broker.cluster.members().filter(({ id }) => id !== broker.id && isInPod(id));
     const others = await Promise.all(
-      beside.map(({ id }) =>
-        promised<DrainResponse>((done) => this.question.of(id, request, TIMEOUT_MS, done)).catch(
+      siblings.map(({ id }) =>
+        promised<DrainResponse>((done) => this.rpc.call(id, request, TIMEOUT_MS, done)).catch(
           // The broker may have exited without having been removed from the membership yet.
           () => create(DrainResponseSchema),
         ),
       ),
     );
-    const all = [here, ...others];
+    const all = [local, ...others];
     const sum = (left: 'shardsLeft' | 'sessionsLeft' | 'leasesLeft'): number =>
       all.reduce((total, one) => total + one[left], 0);
     return create(DrainResponseSchema, {
-      draining: here.draining,
+      draining: local.draining,
       finished: all.every(({ finished }) => finished),
       shardsLeft: sum('shardsLeft'),
       sessionsLeft: sum('sessionsLeft'),
@@ -66,7 +66,7 @@ export class PodDrain {
   }
 
   /** The drain status of this broker. `shardsLeft` is 0 if no other broker could take over the shards. */
-  private here(): DrainResponse {
+  private local(): DrainResponse {
     const { state, shards, sessions, activeTasks } = this.options.status.drain.status();
     return create(DrainResponseSchema, {
       shardsLeft: shards,

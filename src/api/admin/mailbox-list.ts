@@ -4,7 +4,7 @@ import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
-import type { Served, ShardRpc } from '../../broker/rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
 import { bareName, isIn } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type {
@@ -21,38 +21,38 @@ import { promised } from '../../std/done.ts';
 import { mergedPage, Page } from '../page.ts';
 
 /** How many mailboxes are examined per turn of the event loop. */
-const SLICE = 20_000;
+const MAILBOXES_PER_TICK = 20_000;
 
 /** Lists the mailboxes of the whole cluster. */
 export class MailboxList {
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly question: ShardRpc<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
+  private readonly rpc: ShardRpc<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
 
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
-    this.question = broker.router.defineShardRpc(
+    this.rpc = broker.router.defineShardRpc(
       scopedRpcMethodOf(Admin.method.listMailboxes),
       true,
-      (question, shards, done) => this.here(question, shards, done),
+      (rpc, shards, done) => this.listLocal(rpc, shards, done),
     );
   }
 
   /** Returns one page. */
-  async list(question: Scoped<ListMailboxesRequest>): Promise<ListMailboxesResponse> {
-    const { request } = question;
-    const { answers, missingPools } = await promised<Served<ListMailboxesResponse>>((done) =>
-      this.question.ofServed(question, done),
+  async list(scoped: Scoped<ListMailboxesRequest>): Promise<ListMailboxesResponse> {
+    const { request } = scoped;
+    const { responses, missingPools } = await promised<PartialResponses<ListMailboxesResponse>>((done) =>
+      this.rpc.callAvailable(scoped, done),
     );
-    const pages = answers.map(({ mailboxes: items, nextPageToken }) => ({ items, nextPageToken }));
+    const pages = responses.map(({ mailboxes: items, nextPageToken }) => ({ items, nextPageToken }));
     const keyOf = ({ mailbox, queued, running }: MailboxView): string =>
       mailboxKey(request, mailbox, Number(queued + running));
     const { items: mailboxes, nextPageToken } = mergedPage(pages, keyOf, request);
     return create(ListMailboxesResponseSchema, { mailboxes, nextPageToken, missingPools });
   }
 
-  private here(
+  private listLocal(
     { namespace, request }: Scoped<ListMailboxesRequest>,
     shards: readonly number[],
     done: Done<ListMailboxesResponse>,
@@ -62,13 +62,13 @@ export class MailboxList {
     const now = clock.now();
     const all = mailboxesOf(shards.map((shard) => broker.shards.owner(shard)!));
     // Computed once for each shard, and only if the page shows one of its mailboxes with dead letters.
-    const deaths = new Map<Owner, ReadonlyMap<number, number>>();
-    const oldestDeath = (owner: Owner, mailbox: number): number | undefined => {
-      if (!deaths.has(owner)) deaths.set(owner, oldestDeaths(owner));
-      return deaths.get(owner)!.get(mailbox);
+    const deadLetters = new Map<Owner, ReadonlyMap<number, number>>();
+    const oldestDeadLetter = (owner: Owner, mailbox: number): number | undefined => {
+      if (!deadLetters.has(owner)) deadLetters.set(owner, oldestDeadLetters(owner));
+      return deadLetters.get(owner)!.get(mailbox);
     };
     const step = (): void => {
-      for (let left = SLICE; left > 0; left--) {
+      for (let left = MAILBOXES_PER_TICK; left > 0; left--) {
         const next = all.next();
         if (next.done) {
           const { items: mailboxes, nextPageToken } = page.finish();
@@ -77,7 +77,7 @@ export class MailboxList {
         const [owner, name, held] = next.value;
         const key = mailboxKey(request, name, held);
         if (!page.fits(key) || !isIn(namespace, name) || !bareName(name).startsWith(request.prefix)) continue;
-        page.offer(key, () => mailboxView(owner, name, now, oldestDeath));
+        page.offer(key, () => mailboxView(owner, name, now, oldestDeadLetter));
       }
       clock.soon(step);
     };
@@ -86,9 +86,9 @@ export class MailboxList {
 }
 
 function* mailboxesOf(
-  owners: readonly Owner[],
+  shardOwners: readonly Owner[],
 ): Generator<readonly [owner: Owner, mailbox: string, held: number], undefined> {
-  for (const owner of owners) {
+  for (const owner of shardOwners) {
     const { mailboxes } = owner.state;
     for (const [name, id] of mailboxes.entries())
       yield [owner, name, mailboxes.queued[id]! + mailboxes.leased[id]!];
@@ -96,9 +96,9 @@ function* mailboxesOf(
 }
 
 /** The time at which the oldest dead letter of each mailbox was dead-lettered. */
-function oldestDeaths({ state: { deaths, tasks } }: Owner): ReadonlyMap<number, number> {
+function oldestDeadLetters({ state: { deadLetters, tasks } }: Owner): ReadonlyMap<number, number> {
   const oldest = new Map<number, number>();
-  for (const [slot, { at }] of deaths) {
+  for (const [slot, { at }] of deadLetters) {
     const mailbox = tasks.mailbox[slot]!;
     oldest.set(mailbox, Math.min(at, oldest.get(mailbox) ?? Infinity));
   }
@@ -109,7 +109,7 @@ function mailboxView(
   owner: Owner,
   mailbox: string,
   now: number,
-  oldestDeath: (owner: Owner, mailbox: number) => number | undefined,
+  oldestDeadLetter: (owner: Owner, mailbox: number) => number | undefined,
 ): MailboxView {
   const { shard, state, ready, subscriptions } = owner;
   const { mailboxes } = state;
@@ -119,7 +119,7 @@ function mailboxView(
   const queued = mailboxes.queued[id]!;
   const dead = mailbox.startsWith('dead:');
   const delayed = dead ? 0 : Math.max(0, queued - ready.count(id));
-  const since = (dead ? oldestDeath(owner, id) : ready.oldest(id)) ?? now;
+  const since = (dead ? oldestDeadLetter(owner, id) : ready.oldest(id)) ?? now;
   return create(MailboxViewSchema, {
     mailbox,
     shard,

@@ -23,13 +23,13 @@ export interface MailboxTotals {
   deadLetters: number;
 }
 
-type Pace = Pick<Clock, 'now' | 'soon'>;
+type TickClock = Pick<Clock, 'now' | 'soon'>;
 
 /**
  * Yields one owner per event loop tick, because counting blocks delivery and runs every few seconds. For the same
  * reason, the counts read no names and allocate nothing per mailbox.
  */
-async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<Owner> {
+async function* onePerTick(owners: readonly Owner[], clock: TickClock): AsyncGenerator<Owner> {
   for (const owner of [...owners]) {
     await new Promise<void>((resolve) => clock.soon(resolve));
     yield owner;
@@ -37,7 +37,7 @@ async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<O
 }
 
 /** Computes the totals over all mailboxes of these owners. */
-export async function census(owners: readonly Owner[], clock: Pace): Promise<MailboxTotals> {
+export async function mailboxTotals(owners: readonly Owner[], clock: TickClock): Promise<MailboxTotals> {
   const sum: MailboxTotals = {
     queued: 0,
     active: 0,
@@ -50,7 +50,7 @@ export async function census(owners: readonly Owner[], clock: Pace): Promise<Mai
     oldestUnservedSeconds: 0,
     deadLetters: 0,
   };
-  for await (const owner of inTurns(owners, clock)) addMailboxes(sum, owner, clock.now());
+  for await (const owner of onePerTick(owners, clock)) addMailboxes(sum, owner, clock.now());
   return sum;
 }
 
@@ -58,8 +58,8 @@ function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner
   const { mailboxes } = state;
   sum.queuedBytes += state.bytes;
   sum.mailboxes += mailboxes.size;
-  sum.deadLetters += state.deaths.size;
-  sum.queued -= state.deaths.size;
+  sum.deadLetters += state.deadLetters.size;
+  sum.queued -= state.deadLetters.size;
   for (let id = 0; id < mailboxes.end; id++) {
     sum.queued += mailboxes.queued[id]!;
     sum.active += mailboxes.leased[id]!;
@@ -68,7 +68,7 @@ function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner
     if (count === 0) continue;
     const age = (now - ready.oldest(id)) / 1000;
     sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
-    if (subscriptions.idle(id)) sum.backlog += count;
+    if (subscriptions.hasFreeWorker(id)) sum.backlog += count;
     if (mailboxes.isForReplies(id) || subscriptions.attachedTo(id)) continue;
     sum.unserved += count;
     sum.unservedMailboxes++;
@@ -79,17 +79,17 @@ function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner
 /** The longest time that a worker has held a task, in seconds, for each label of the task types. */
 export async function oldestHeld(
   owners: readonly Owner[],
-  clock: Pace,
+  clock: TickClock,
   labelOf: (type: string) => string,
 ): Promise<ReadonlyMap<string, number>> {
   const oldest = new Map<string, number>();
-  for await (const { state, holders } of inTurns(owners, clock)) {
+  for await (const { state, leaseTable } of onePerTick(owners, clock)) {
     const { tasks, types } = state;
     const since = new Map<number, number>();
-    holders.forEach((slot) => {
+    leaseTable.forEach((slot) => {
       if (tasks.kind[slot] !== Kind.task) return;
       const type = tasks.type[slot]!;
-      if (holders.since(slot) < (since.get(type) ?? Infinity)) since.set(type, holders.since(slot));
+      if (leaseTable.since(slot) < (since.get(type) ?? Infinity)) since.set(type, leaseTable.since(slot));
     });
     for (const [type, at] of since) {
       const label = labelOf(types.text(type));
@@ -100,7 +100,7 @@ export async function oldestHeld(
 }
 
 /** The attachments to the mailboxes of a broker, and the credit of its workers. */
-export interface Attached {
+export interface AttachmentTotals {
   workers: number;
   listeners: number;
   /** How many tasks the workers hold, and how many more they would take. */
@@ -109,9 +109,9 @@ export interface Attached {
 }
 
 /** Counts the attachments to all mailboxes of these owners. */
-export async function attached(owners: readonly Owner[], clock: Pace): Promise<Attached> {
-  const sum: Attached = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
-  for await (const { subscriptions } of inTurns(owners, clock)) {
+export async function attached(owners: readonly Owner[], clock: TickClock): Promise<AttachmentTotals> {
+  const sum: AttachmentTotals = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
+  for await (const { subscriptions } of onePerTick(owners, clock)) {
     subscriptions.forEach(({ listener, inFlight, free }) => {
       if (listener) sum.listeners++;
       else {

@@ -38,15 +38,15 @@ export class MailboxTraffic {
     const names = added > 0 ? newestMailboxes(state, previous.sequence) : [];
     for (const name of names)
       this.#arrivals.set(name, (this.#arrivals.get(name) ?? 0) + added / names.length);
-    const least = Math.max(1, this.#total) * MIN_TRACKED_SHARE;
-    for (const [name, count] of this.#arrivals) if (count < least) this.#arrivals.delete(name);
+    const min = Math.max(1, this.#total) * MIN_TRACKED_SHARE;
+    for (const [name, count] of this.#arrivals) if (count < min) this.#arrivals.delete(name);
   }
 
   /** The mailbox with the most recent arrivals; undefined if there are none, or they are spread over many mailboxes. */
   busiest(): string | undefined {
     let busiest: string | undefined;
-    let most = this.#total * MIN_BUSIEST_SHARE;
-    for (const [name, count] of this.#arrivals) if (count > most) [busiest, most] = [name, count];
+    let max = this.#total * MIN_BUSIEST_SHARE;
+    for (const [name, count] of this.#arrivals) if (count > max) [busiest, max] = [name, count];
     return busiest;
   }
 }

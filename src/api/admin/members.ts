@@ -7,7 +7,7 @@ import type { BrokerView, DescribeClusterRequest } from '../../wire/gen/agenthub
 import { BrokerViewSchema, DescribeClusterRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { callAll } from './call-all.ts';
-import type { BrokerFacts } from './status.ts';
+import type { BrokerDescription } from './status.ts';
 
 /** The timeout for each broker, in milliseconds. A broker that misses it is described from its last heartbeat. */
 const TIMEOUT_MS = 1000;
@@ -15,11 +15,11 @@ const TIMEOUT_MS = 1000;
 /** The brokers of the cluster, as they describe themselves. */
 export class MemberViews {
   private readonly broker: Broker;
-  private readonly question: BrokerRpc<DescribeClusterRequest, BrokerView>;
+  private readonly rpc: BrokerRpc<DescribeClusterRequest, BrokerView>;
 
-  constructor(broker: Broker, describe: () => BrokerFacts) {
+  constructor(broker: Broker, describe: () => BrokerDescription) {
     this.broker = broker;
-    this.question = broker.router.toBrokers(
+    this.rpc = broker.router.defineBrokerRpc(
       {
         name: 'DescribeBroker',
         request: message(DescribeClusterRequestSchema),
@@ -32,9 +32,9 @@ export class MemberViews {
   /** All brokers, sorted by id. */
   async views(): Promise<BrokerView[]> {
     const request = create(DescribeClusterRequestSchema);
-    const answers = await callAll(this.question, request, TIMEOUT_MS);
-    const said = new Map(answers.map(({ broker, response }) => [broker, response]));
-    return this.broker.cluster.members().map((member) => this.viewOf(member, said.get(member.id)));
+    const responses = await callAll(this.rpc, request, TIMEOUT_MS);
+    const reported = new Map(responses.map(({ broker, response }) => [broker, response]));
+    return this.broker.cluster.members().map((member) => this.viewOf(member, reported.get(member.id)));
   }
 
   /** Addresses and versions only, without load metrics, which would include other namespaces. */
@@ -46,10 +46,10 @@ export class MemberViews {
       );
   }
 
-  private viewOf(member: Member, said: BrokerView | undefined): BrokerView {
+  private viewOf(member: Member, reported: BrokerView | undefined): BrokerView {
     const { cluster, shards } = this.broker;
     const { id, address, version, level, joinedAt, draining, pool } = member;
-    const vitals = cluster.vitals(id);
+    const report = cluster.loadReport(id);
     let served = 0;
     for (let shard = 0; shard < shards.count; shard++) if (cluster.claim(shard)?.broker === id) served++;
     const known = {
@@ -57,15 +57,15 @@ export class MemberViews {
       version,
       level,
       shards: served,
-      sessions: vitals?.sessions ?? 0,
-      agents: vitals?.agents ?? 0,
-      tasksPerSecond: vitals?.tasksPerSecond ?? 0,
-      load: vitals?.loadScore ?? 0,
+      sessions: report?.sessions ?? 0,
+      agents: report?.agents ?? 0,
+      tasksPerSecond: report?.tasksPerSecond ?? 0,
+      load: report?.loadScore ?? 0,
       draining,
       cutOff: true,
       stalledShards: 0,
       startedAtMs: milliseconds(joinedAt),
     };
-    return create(BrokerViewSchema, { ...(said ?? known), address, pool });
+    return create(BrokerViewSchema, { ...(reported ?? known), address, pool });
   }
 }

@@ -5,8 +5,8 @@ import type { PlacementDocument } from '../../wire/documents/placement-document.
 import { succeeded } from '../../std/done.ts';
 
 /** The pools with their broker counts, and the rules that assign mailboxes to pools. */
-export function placementOf({ cluster, atlas }: Broker): PlacementDocument {
-  const { pools, rules } = cluster.layout() ?? atlas.layout;
+export function placementOf({ cluster, shardMap }: Broker): PlacementDocument {
+  const { pools, rules } = cluster.layout() ?? shardMap.layout;
   const members = cluster.members();
   return {
     ...rules,

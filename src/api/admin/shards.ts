@@ -29,13 +29,13 @@ import type { BrokerStatus } from './status.ts';
 export class ShardViews {
   private readonly broker: Broker;
   private readonly status: BrokerStatus;
-  private readonly question: BrokerRpc<ListShardsRequest, ListShardsResponse>;
+  private readonly rpc: BrokerRpc<ListShardsRequest, ListShardsResponse>;
 
   constructor(broker: Broker, status: BrokerStatus) {
     this.broker = broker;
     this.status = status;
-    this.question = broker.router.toBrokers(rpcMethodOf(Admin.method.listShards), (_request, done) =>
-      done(undefined, create(ListShardsResponseSchema, { shards: this.here() })),
+    this.rpc = broker.router.defineBrokerRpc(rpcMethodOf(Admin.method.listShards), (_request, done) =>
+      done(undefined, create(ListShardsResponseSchema, { shards: this.local() })),
     );
   }
 
@@ -45,13 +45,13 @@ export class ShardViews {
    */
   async list(): Promise<ListShardsResponse> {
     const { broker } = this;
-    const answers = await callAll(this.question, create(ListShardsRequestSchema));
-    const said = answers.flatMap(({ response }) => response?.shards ?? []);
+    const responses = await callAll(this.rpc, create(ListShardsRequestSchema));
+    const reported = responses.flatMap(({ response }) => response?.shards ?? []);
     const shards = Array.from({ length: broker.shards.count }, (_, shard) => {
-      const views = said.filter((view) => view.shard === shard).sort((a, b) => Number(b.epoch - a.epoch));
+      const views = reported.filter((view) => view.shard === shard).sort((a, b) => Number(b.epoch - a.epoch));
       return views[0] ?? this.unserved(shard);
     });
-    const { pools } = broker.atlas.layout;
+    const { pools } = broker.shardMap.layout;
     for (const view of shards) {
       view.assigned = broker.cluster.assigned(view.shard)?.broker ?? '';
       view.pinned = broker.cluster.pinned(view.shard) ?? '';
@@ -61,7 +61,7 @@ export class ShardViews {
   }
 
   /** The shards that this broker serves. */
-  here(): ShardView[] {
+  local(): ShardView[] {
     const { broker, status } = this;
     return broker.owners.map(({ shard, state }) => {
       const { first, last, bytes } = broker.log.extent(shard);

@@ -50,14 +50,14 @@ export interface StatsOptions {
 /** The statistics of a broker, or of the whole cluster. */
 export class Stats {
   private readonly options: StatsOptions;
-  private readonly question: BrokerRpc<Scoped<StatsRequest>, StatsResponse>;
+  private readonly rpc: BrokerRpc<Scoped<StatsRequest>, StatsResponse>;
 
   constructor(options: StatsOptions) {
     this.options = options;
-    this.question = options.broker.router.toBrokers(
+    this.rpc = options.broker.router.defineBrokerRpc(
       scopedRpcMethodOf(Admin.method.stats),
       ({ namespace }, done) =>
-        void this.here(namespace).then(
+        void this.local(namespace).then(
           (response) => done(undefined, response),
           (error: unknown) => done(toHubError(error), undefined),
         ),
@@ -65,13 +65,13 @@ export class Stats {
   }
 
   /** The statistics of this broker or, if the request says so, of all brokers. */
-  async of(question: Scoped<StatsRequest>): Promise<StatsResponse> {
-    const here = await this.here(question.namespace);
-    if (!question.request.cluster) return here;
-    const answers = await callAll(this.question, question);
+  async of(scoped: Scoped<StatsRequest>): Promise<StatsResponse> {
+    const local = await this.local(scoped.namespace);
+    if (!scoped.request.cluster) return local;
+    const responses = await callAll(this.rpc, scoped);
     return mergedStats(
-      here,
-      answers.flatMap(({ broker, response }) => (response && broker !== here.broker ? [response] : [])),
+      local,
+      responses.flatMap(({ broker, response }) => (response && broker !== local.broker ? [response] : [])),
     );
   }
 
@@ -79,10 +79,10 @@ export class Stats {
    * The statistics of this broker for a namespace. The default namespace sees the whole broker; any other sees only its
    * own usage.
    */
-  private async here(namespace: string): Promise<StatsResponse> {
+  private async local(namespace: string): Promise<StatsResponse> {
     if (namespace === DEFAULT_NAMESPACE) return this.ofBroker();
     const { broker, namespaceQuotas, status, clock } = this.options;
-    const { accepted, perSecond, sessions, agents, queued, running } = namespaceQuotas.figuresOf(namespace);
+    const { accepted, perSecond, sessions, agents, queued, running } = namespaceQuotas.statsOf(namespace);
     return create(StatsResponseSchema, {
       broker: broker.id,
       version: status.version,
@@ -104,8 +104,8 @@ export class Stats {
     const { metrics } = broker;
     const tasks = await status.tasks();
     const capacity = status.capacity(tasks);
-    const shards = this.options.shards.here();
-    const types = [...metrics.taskTypes.entries()].map(([, figures]) => figures);
+    const shards = this.options.shards.local();
+    const types = [...metrics.taskTypes.entries()].map(([, typeMetrics]) => typeMetrics);
     const sum = (values: readonly number[]): bigint =>
       BigInt(values.reduce((total, value) => total + value, 0));
     const { routing, processing, endToEnd, append } = latencies.read();
@@ -167,13 +167,13 @@ function plus<T extends number | bigint>(a: T, b: T): T {
 }
 
 function worst(latencies: readonly Latency[]): Latency {
-  const most = (name: 'p50' | 'p90' | 'p99' | 'max'): number =>
+  const max = (name: 'p50' | 'p90' | 'p99' | 'max'): number =>
     Math.max(0, ...latencies.map((latency) => latency[name]));
   return create(LatencySchema, {
-    p50: most('p50'),
-    p90: most('p90'),
-    p99: most('p99'),
-    max: most('max'),
+    p50: max('p50'),
+    p90: max('p90'),
+    p99: max('p99'),
+    max: max('max'),
     count: latencies.reduce((sum, { count }) => sum + count, 0n),
   });
 }

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LoadReport } from '../../cluster/cluster.ts';
-import type { LoadFigures } from '../../core/placement/load.ts';
+import type { LoadMetrics } from '../../core/placement/load.ts';
 import { loadScore } from '../../core/placement/load.ts';
 import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import { Rate } from '../../obs/instruments.ts';
@@ -11,16 +11,16 @@ import type { Capacity } from '../../wire/documents/capacity.ts';
 import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { MailboxTotals } from './mailbox-totals.ts';
-import { census, oldestHeld } from './mailbox-totals.ts';
+import { mailboxTotals, oldestHeld } from './mailbox-totals.ts';
 import { MailboxTraffic } from './mailbox-traffic.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import type { DrainStatus, Health } from './ops-target.ts';
 
 /** A broker's description of itself. The pool is taken from the membership instead. */
-export type BrokerFacts = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
+export type BrokerDescription = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
 
 /** The values at which a broker counts as fully loaded. */
-export interface FullBroker {
+export interface FullLoad {
   readonly agents: number;
   readonly tasksPerSecond: number;
   readonly memoryBytes: number;
@@ -34,7 +34,7 @@ export interface StatusOptions {
   /** The number of open gRPC connections. */
   readonly connections: () => number;
   readonly version: string;
-  readonly full: FullBroker;
+  readonly full: FullLoad;
   /** The NATS user that the broker is logged in as on all its connections, if any. */
   readonly natsUser: () => string | undefined;
   /** How long sessions may take to leave when the broker drains, in milliseconds. */
@@ -61,7 +61,7 @@ export class BrokerStatus {
 
   /** Computes the current totals over all mailboxes. */
   tasks(): Promise<MailboxTotals> {
-    return census(this.options.broker.owners, this.options.clock);
+    return mailboxTotals(this.options.broker.owners, this.options.clock);
   }
 
   /** The longest time that a worker has held a task, in seconds, for each task type. */
@@ -86,12 +86,12 @@ export class BrokerStatus {
     const { broker, clock, connections, version, full } = this.options;
     const natsUser = this.options.natsUser();
     const rates = broker.metrics.rates();
-    const figures = this.figures();
+    const loadMetrics = this.loadMetrics();
     return {
       broker: broker.id,
       version,
       time: Math.floor(clock.now()),
-      ...figures,
+      ...loadMetrics,
       ...rates,
       activeTasks: tasks.active,
       memoryHighWater: full.memoryBytes,
@@ -99,7 +99,7 @@ export class BrokerStatus {
       backlog: tasks.backlog,
       oldestTaskAgeSeconds: tasks.oldestSeconds,
       draining: broker.phase === 'draining',
-      loadScore: this.score(figures),
+      loadScore: this.score(loadMetrics),
       ...(natsUser === undefined ? {} : { natsUser }),
       shards: broker.owners.map((owner) => this.shardCapacity(owner)),
     };
@@ -107,7 +107,7 @@ export class BrokerStatus {
 
   private shardCapacity(owner: Owner): Capacity['shards'][number] {
     const { shard, state } = owner;
-    const figures = {
+    const fields = {
       shard,
       queued: state.tasks.count,
       outbox: state.outbox.size,
@@ -115,9 +115,9 @@ export class BrokerStatus {
       tasksPerSecond: this.shardRate(shard),
     };
     const busiest = this.sampleTraffic(owner).busiest();
-    if (busiest === undefined) return figures;
+    if (busiest === undefined) return fields;
     const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
-    return { ...figures, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
+    return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
   }
 
   private sampleTraffic(owner: Owner): MailboxTraffic {
@@ -131,17 +131,17 @@ export class BrokerStatus {
   load(): Pick<LoadReport, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
     // The load is read for every heartbeat, which gives many samples between two capacity reports.
     for (const owner of this.options.broker.owners) this.sampleTraffic(owner);
-    const figures = this.figures();
+    const loadMetrics = this.loadMetrics();
     return {
       ...(this.options.broker.phase === 'draining' ? { draining: true } : {}),
-      loadScore: this.score(figures),
-      agents: figures.activeAgents,
+      loadScore: this.score(loadMetrics),
+      agents: loadMetrics.activeAgents,
       sessions: this.options.broker.sessions.size,
-      tasksPerSecond: figures.tasksPerSecond,
+      tasksPerSecond: loadMetrics.tasksPerSecond,
     };
   }
 
-  private figures(): LoadFigures {
+  private loadMetrics(): LoadMetrics {
     const { broker, process } = this.options;
     return {
       activeAgents: this.activeAgents,
@@ -152,13 +152,13 @@ export class BrokerStatus {
     };
   }
 
-  private score(figures: LoadFigures): number {
+  private score(loadMetrics: LoadMetrics): number {
     const { agents, tasksPerSecond, memoryBytes } = this.options.full;
-    return loadScore(figures, { activeAgents: agents, tasksPerSecond, cpu: 1, memory: memoryBytes });
+    return loadScore(loadMetrics, { activeAgents: agents, tasksPerSecond, cpu: 1, memory: memoryBytes });
   }
 
   /** The description of this broker for `DescribeCluster`. */
-  view(): BrokerFacts {
+  view(): BrokerDescription {
     const { broker, version } = this.options;
     const { cluster } = broker;
     return {
@@ -170,9 +170,9 @@ export class BrokerStatus {
       sessions: broker.sessions.size,
       agents: this.activeAgents,
       tasksPerSecond: broker.metrics.rates().tasksPerSecond,
-      load: this.score(this.figures()),
+      load: this.score(this.loadMetrics()),
       draining: broker.phase === 'draining',
-      cutOff: broker.cutOff,
+      cutOff: broker.isIsolated,
       stalledShards: broker.stalledShards,
       startedAtMs: milliseconds(broker.startedAt),
     };
@@ -201,16 +201,16 @@ export class BrokerStatus {
           healthy: broker.phase === 'ready',
           // A broker without NATS stays ready, so that it keeps its sessions. Other brokers are likely to be cut off
           // too, and the sessions continue as soon as NATS is back.
-          message: [broker.phase, this.trouble()].filter(Boolean).join(', but '),
+          message: [broker.phase, this.natsProblem()].filter(Boolean).join(', but '),
         },
       ],
     };
   }
 
   /** The reason why the broker can't accept tasks although it is ready, or '' if there is none. */
-  private trouble(): string {
-    const { cutOff, stalledShards } = this.options.broker;
-    if (cutOff) return 'NATS is unreachable: no task is accepted';
+  private natsProblem(): string {
+    const { isIsolated, stalledShards } = this.options.broker;
+    if (isIsolated) return 'NATS is unreachable: no task is accepted';
     return stalledShards > 0
       ? `NATS does not respond for ${stalledShards} of its shards: no task is accepted there`
       : '';

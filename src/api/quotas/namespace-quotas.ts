@@ -2,15 +2,15 @@ import type { Broker } from '../../broker/broker.ts';
 import type { PublishContext } from '../../broker/ingress/ingress.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
-import type { NamespaceVitals } from '../../cluster/cluster.ts';
-import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_WORD, namespaceOf } from '../../core/namespace.ts';
+import type { NamespaceLoad } from '../../cluster/cluster.ts';
+import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, namespaceOf } from '../../core/namespace.ts';
 import type { NamespaceMetrics } from '../../obs/metrics.ts';
 import { Rate } from '../../obs/instruments.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import { Namespaces } from '../../auth/policy/namespaces.ts';
-import type { NamespaceLimits, NamespaceTerms } from '../../auth/policy/namespaces.ts';
+import type { NamespaceLimits, NamespaceSettings } from '../../auth/policy/namespaces.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Ranges } from '../../wire/native/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
@@ -20,13 +20,13 @@ import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
  * that is longer.
  */
 const COUNT_MS = 500;
-const COUNT_SHARE = 20;
+const COUNT_TIME_FACTOR = 20;
 /** The minimum interval between recounts of sessions and agents while a limit seems reached, in milliseconds. */
-const PRESENT_MS = 20;
+const MIN_RECOUNT_MS = 20;
 /** The maximum number of namespaces in a load report. */
-const TOLD = 1000;
+const MAX_REPORTED = 1000;
 /** Above this many namespaces, those without sessions on this broker are evicted. */
-const REMEMBERED = 10_000;
+const MAX_CACHED = 10_000;
 const RETRY_MS = 1000;
 
 /** The resource usage of a namespace. */
@@ -39,7 +39,7 @@ interface Usage {
 }
 
 /** The dependencies of {@link NamespaceQuotas}. */
-export interface TenantsOptions {
+export interface NamespaceQuotasOptions {
   readonly broker: Broker;
   readonly clock: Clock;
   /** The current configuration of namespaces. By default, there is none. */
@@ -59,22 +59,27 @@ export class NamespaceQuotas {
   /** Scratch buffer for qualifying the names in a batch. */
   readonly writer = new ByteWriter();
   /** All namespaces except the default one. */
-  private readonly tenants = new Map<string, NamespaceQuota>();
-  private readonly everybody: NamespaceQuota;
-  private held: ReadonlyMap<string, Usage> = new Map();
-  private heldAt = -Infinity;
+  private readonly quotas = new Map<string, NamespaceQuota>();
+  private readonly defaultQuota: NamespaceQuota;
+  private mailboxUsage: ReadonlyMap<string, Usage> = new Map();
+  private mailboxesCountedAt = -Infinity;
   /** How long the last count of the mailboxes stays valid, in milliseconds. */
-  private heldMs = 0;
-  private present: ReadonlyMap<string, Usage> = new Map();
-  private presentAt = -Infinity;
+  private mailboxCountValidMs = 0;
+  private sessionUsage: ReadonlyMap<string, Usage> = new Map();
+  private sessionsCountedAt = -Infinity;
 
-  constructor({ broker, clock, namespaces = () => Namespaces.none, expected = () => false }: TenantsOptions) {
+  constructor({
+    broker,
+    clock,
+    namespaces = () => Namespaces.none,
+    expected = () => false,
+  }: NamespaceQuotasOptions) {
     this.broker = broker;
     this.clock = clock;
     this.namespaces = namespaces;
     this.expected = expected;
-    this.everybody = new NamespaceQuota({
-      tenants: this,
+    this.defaultQuota = new NamespaceQuota({
+      quotas: this,
       broker,
       clock,
       names: NamespaceMapper.of(DEFAULT_NAMESPACE),
@@ -82,54 +87,54 @@ export class NamespaceQuotas {
   }
 
   /** Whether any namespace other than the default one has used this broker. */
-  get divided(): boolean {
-    return this.tenants.size > 0;
+  get multiTenant(): boolean {
+    return this.quotas.size > 0;
   }
 
   /** Returns the quota of the mapper's namespace. */
   of(names: NamespaceMapper): NamespaceQuota {
-    if (names.isDefault) return this.everybody;
+    if (names.isDefault) return this.defaultQuota;
     const { namespace } = names;
-    let tenant = this.tenants.get(namespace);
-    if (tenant) return tenant;
-    if (this.tenants.size >= REMEMBERED) this.forget();
+    let quota = this.quotas.get(namespace);
+    if (quota) return quota;
+    if (this.quotas.size >= MAX_CACHED) this.evictIdle();
     const { broker, clock } = this;
-    tenant = new NamespaceQuota({ tenants: this, broker, clock, names });
-    this.tenants.set(namespace, tenant);
-    return tenant;
+    quota = new NamespaceQuota({ quotas: this, broker, clock, names });
+    this.quotas.set(namespace, quota);
+    return quota;
   }
 
   /** The settings of a namespace. */
-  termsOf(namespace: string): NamespaceTerms {
-    return this.namespaces().termsOf(namespace);
+  settingsOf(namespace: string): NamespaceSettings {
+    return this.namespaces().settingsOf(namespace);
   }
 
   /** The usage of a namespace on this broker. */
-  here(namespace: string): Usage {
-    const held = this.count().get(namespace);
-    const present = this.countSessions().get(namespace);
+  localUsage(namespace: string): Usage {
+    const mailboxUsage = this.countMailboxes().get(namespace);
+    const sessionUsage = this.countSessions().get(namespace);
     return {
-      sessions: present?.sessions ?? 0,
-      agents: present?.agents ?? 0,
-      queued: held?.queued ?? 0,
-      running: held?.running ?? 0,
-      queuedBytes: held?.queuedBytes ?? 0,
+      sessions: sessionUsage?.sessions ?? 0,
+      agents: sessionUsage?.agents ?? 0,
+      queued: mailboxUsage?.queued ?? 0,
+      running: mailboxUsage?.running ?? 0,
+      queuedBytes: mailboxUsage?.queuedBytes ?? 0,
     };
   }
 
   /** The usage and the throughput of a namespace on this broker. */
-  figuresOf(namespace: string): Usage & NamespaceQuota['throughput'] {
-    const throughput = this.tenants.get(namespace)?.throughput ?? { accepted: 0, perSecond: 0 };
-    return { ...this.here(namespace), ...throughput };
+  statsOf(namespace: string): Usage & NamespaceQuota['throughput'] {
+    const throughput = this.quotas.get(namespace)?.throughput ?? { accepted: 0, perSecond: 0 };
+    return { ...this.localUsage(namespace), ...throughput };
   }
 
   /** The usage of a namespace in the whole cluster. The values of other brokers can be half a second old. */
-  everywhere(namespace: string): Usage {
-    const sum = this.here(namespace);
+  clusterUsage(namespace: string): Usage {
+    const sum = this.localUsage(namespace);
     const { cluster } = this.broker;
     for (const { id } of cluster.members()) {
       if (id === cluster.self) continue;
-      for (const [name, sessions, agents, queued, queuedBytes] of cluster.vitals(id)?.namespaces ?? []) {
+      for (const [name, sessions, agents, queued, queuedBytes] of cluster.loadReport(id)?.namespaces ?? []) {
         if (name !== namespace) continue;
         sum.sessions += sessions;
         sum.agents += agents;
@@ -141,76 +146,76 @@ export class NamespaceQuotas {
   }
 
   /** The usage that other brokers need in order to enforce namespace limits. */
-  vitals(): { readonly namespaces?: readonly NamespaceVitals[] } {
-    if (!this.divided && !this.expected()) return {};
+  loadReport(): { readonly namespaces?: readonly NamespaceLoad[] } {
+    if (!this.multiTenant && !this.expected()) return {};
     const namespaces = this.names()
-      .slice(0, TOLD)
-      .map((name): NamespaceVitals => {
-        const { sessions, agents, queued, queuedBytes } = this.here(name);
+      .slice(0, MAX_REPORTED)
+      .map((name): NamespaceLoad => {
+        const { sessions, agents, queued, queuedBytes } = this.localUsage(name);
         return [name, sessions, agents, queued, queuedBytes];
       });
     return { namespaces };
   }
 
   /** The usage of each namespace on this broker, by its user-facing name. Empty if only the default one is in use. */
-  figures(): readonly (readonly [namespace: string, amount: Usage])[] {
-    if (!this.divided && !this.expected()) return [];
-    return this.names().map((name) => [wordFor(name), this.here(name)]);
+  usageByNamespace(): readonly (readonly [namespace: string, amount: Usage])[] {
+    if (!this.multiTenant && !this.expected()) return [];
+    return this.names().map((name) => [displayName(name), this.localUsage(name)]);
   }
 
   private names(): string[] {
-    return [...new Set([...this.count().keys(), ...this.countSessions().keys()])].sort();
+    return [...new Set([...this.countMailboxes().keys(), ...this.countSessions().keys()])].sort();
   }
 
   /** Counts the contents of all mailboxes by namespace, or returns a recent count. */
-  private count(): ReadonlyMap<string, Usage> {
+  private countMailboxes(): ReadonlyMap<string, Usage> {
     const { clock, broker } = this;
     const began = clock.now();
     // The clock may have been set back.
-    if (Math.abs(began - this.heldAt) < this.heldMs) return this.held;
-    const held = new Map<string, Usage>();
+    if (Math.abs(began - this.mailboxesCountedAt) < this.mailboxCountValidMs) return this.mailboxUsage;
+    const mailboxUsage = new Map<string, Usage>();
     for (const { state } of broker.owners) {
       const { mailboxes } = state;
       for (const [name, id] of mailboxes.entries()) {
-        const amount = amountOf(held, namespaceOf(name));
-        amount.queued += mailboxes.queued[id]!;
-        amount.running += mailboxes.leased[id]!;
-        amount.queuedBytes += mailboxes.bytes[id]!;
+        const usage = usageOf(mailboxUsage, namespaceOf(name));
+        usage.queued += mailboxes.queued[id]!;
+        usage.running += mailboxes.leased[id]!;
+        usage.queuedBytes += mailboxes.bytes[id]!;
       }
     }
-    this.held = held;
-    for (const tenant of [this.everybody, ...this.tenants.values()]) tenant.counted();
-    this.heldAt = clock.now();
-    this.heldMs = Math.max(COUNT_MS, COUNT_SHARE * (this.heldAt - began));
-    return held;
+    this.mailboxUsage = mailboxUsage;
+    for (const quota of [this.defaultQuota, ...this.quotas.values()]) quota.mailboxesCounted();
+    this.mailboxesCountedAt = clock.now();
+    this.mailboxCountValidMs = Math.max(COUNT_MS, COUNT_TIME_FACTOR * (this.mailboxesCountedAt - began));
+    return mailboxUsage;
   }
 
   /** Counts sessions and agents by namespace, or returns a cached count. `force` accepts only a very recent one. */
   countSessions(force = false): ReadonlyMap<string, Usage> {
     const now = this.clock.now();
-    const age = now - this.presentAt;
-    if (age >= 0 && age < (force ? PRESENT_MS : COUNT_MS)) return this.present;
-    const present = new Map<string, Usage>();
+    const age = now - this.sessionsCountedAt;
+    if (age >= 0 && age < (force ? MIN_RECOUNT_MS : COUNT_MS)) return this.sessionUsage;
+    const sessionUsage = new Map<string, Usage>();
     for (const session of this.broker.sessions.values()) {
-      const amount = amountOf(present, session.namespace ?? DEFAULT_NAMESPACE);
-      amount.sessions++;
-      amount.agents += session.agents;
+      const usage = usageOf(sessionUsage, session.namespace ?? DEFAULT_NAMESPACE);
+      usage.sessions++;
+      usage.agents += session.agents;
     }
-    this.present = present;
-    this.presentAt = now;
-    for (const tenant of [this.everybody, ...this.tenants.values()]) tenant.attended();
-    return present;
+    this.sessionUsage = sessionUsage;
+    this.sessionsCountedAt = now;
+    for (const quota of [this.defaultQuota, ...this.quotas.values()]) quota.sessionsCounted();
+    return sessionUsage;
   }
 
-  private forget(): void {
-    const present = this.countSessions();
-    for (const name of this.tenants.keys()) if (!present.has(name)) this.tenants.delete(name);
+  private evictIdle(): void {
+    const sessionUsage = this.countSessions();
+    for (const name of this.quotas.keys()) if (!sessionUsage.has(name)) this.quotas.delete(name);
   }
 }
 
 /** The dependencies of a {@link NamespaceQuota}. */
-interface TenantOptions {
-  readonly tenants: NamespaceQuotas;
+interface NamespaceQuotaOptions {
+  readonly quotas: NamespaceQuotas;
   readonly broker: Broker;
   readonly clock: Clock;
   readonly names: NamespaceMapper;
@@ -219,13 +224,13 @@ interface TenantOptions {
 /** Enforces the limits of one namespace on one broker. */
 export class NamespaceQuota {
   readonly names: NamespaceMapper;
-  private readonly tenants: NamespaceQuotas;
+  private readonly quotas: NamespaceQuotas;
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly metrics: NamespaceMetrics | undefined;
   private readonly accepted: Rate;
-  private taken = 0;
-  private readonly gate: Intake = { publish: (...said) => this.publish(...said) };
+  private acceptedTotal = 0;
+  private readonly checkedIntake: Intake = { publish: (...args) => this.publish(...args) };
   /** The token bucket for `tasksPerSecond`. */
   private tokens = Infinity;
   private filledAt = 0;
@@ -235,18 +240,18 @@ export class NamespaceQuota {
   private moreSessions = 0;
   private moreAgents = 0;
 
-  constructor({ tenants, broker, clock, names }: TenantOptions) {
+  constructor({ quotas, broker, clock, names }: NamespaceQuotaOptions) {
     this.names = names;
-    this.tenants = tenants;
+    this.quotas = quotas;
     this.broker = broker;
     this.clock = clock;
     this.metrics = names.isDefault ? undefined : broker.metrics.namespaces.of(names.namespace);
-    this.accepted = new Rate(clock, () => this.taken);
+    this.accepted = new Rate(clock, () => this.acceptedTotal);
   }
 
   /** The namespace's weight in fair queueing. */
   get weight(): number {
-    return this.tenants.termsOf(this.names.namespace).weight;
+    return this.quotas.settingsOf(this.names.namespace).weight;
   }
 
   /**
@@ -254,13 +259,15 @@ export class NamespaceQuota {
    * limits.
    */
   get intake(): Intake {
-    const { names, tenants, broker } = this;
-    return names.isDefault && !tenants.termsOf(names.namespace).limited ? broker.intake : this.gate;
+    const { names, quotas, broker } = this;
+    return names.isDefault && !quotas.settingsOf(names.namespace).limited
+      ? broker.intake
+      : this.checkedIntake;
   }
 
   /** The number of the namespace's tasks that this broker has accepted, in total and per second. */
   get throughput(): { readonly accepted: number; readonly perSecond: number } {
-    return { accepted: this.taken, perSecond: this.accepted.perSecond() };
+    return { accepted: this.acceptedTotal, perSecond: this.accepted.perSecond() };
   }
 
   /** Counts a task or a copy that was delivered to a session of the namespace. */
@@ -274,49 +281,49 @@ export class NamespaceQuota {
    *
    * @throws HubError `exhausted` if the limit is reached.
    */
-  enter(resumed = false): void {
-    this.admit('sessions', this.moreSessions, resumed);
+  addSession(resumed = false): void {
+    this.requireRoom('sessions', this.moreSessions, resumed);
     this.moreSessions++;
   }
 
   /** Counts one more agent. @throws HubError `exhausted` if the limit is reached. */
-  host(): void {
-    this.admit('agents', this.moreAgents);
+  addAgent(): void {
+    this.requireRoom('agents', this.moreAgents);
     this.moreAgents++;
   }
 
-  counted(): void {
+  mailboxesCounted(): void {
     this.moreQueued = this.moreBytes = 0;
   }
 
-  attended(): void {
+  sessionsCounted(): void {
     this.moreSessions = this.moreAgents = 0;
   }
 
   private get limits(): NamespaceLimits {
-    return this.tenants.termsOf(this.names.namespace).limits;
+    return this.quotas.settingsOf(this.names.namespace).limits;
   }
 
-  private admit(what: 'sessions' | 'agents', more: number, onlyHere = false): void {
-    const most = this.limits[what];
-    if (most === Infinity) return;
-    const { tenants, names } = this;
-    const there = (): number =>
-      (onlyHere ? tenants.here(names.namespace) : tenants.everywhere(names.namespace))[what];
-    if (there() + more < most) return;
-    this.tenants.countSessions(true);
+  private requireRoom(what: 'sessions' | 'agents', more: number, localOnly = false): void {
+    const max = this.limits[what];
+    if (max === Infinity) return;
+    const { quotas, names } = this;
+    const used = (): number =>
+      (localOnly ? quotas.localUsage(names.namespace) : quotas.clusterUsage(names.namespace))[what];
+    if (used() + more < max) return;
+    this.quotas.countSessions(true);
     const left = what === 'sessions' ? this.moreSessions : this.moreAgents;
-    if (there() + left < most) return;
+    if (used() + left < max) return;
     this.broker.metrics.limits.of(`namespaces.${what}`).add();
-    throw this.met(what, `has ${most} ${what} already`, RETRY_MS);
+    throw this.limitError(what, `has ${max} ${what} already`, RETRY_MS);
   }
 
-  private publish(bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
-    const { names, broker, tenants } = this;
-    const { writer } = tenants;
-    const { ticket } = publication;
+  private publish(bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {
+    const { names, broker, quotas } = this;
+    const { writer } = quotas;
+    const { ack } = context;
     const full = this.full();
-    const places = new Ranges();
+    const ranges = new Ranges();
     const indexes: number[] = [];
     const refusals: (HubError | undefined)[] = [];
     const refused: { index: number; error: HubError }[] = [];
@@ -324,10 +331,10 @@ export class NamespaceQuota {
       const from = writer.length;
       try {
         if (names.isDefault) writer.bytes(bytes, tasks.start(index), tasks.end(index));
-        else names.enterTask(bytes, tasks.start(index), tasks.end(index), writer);
-        places.add(from, writer.length);
+        else names.qualifyTask(bytes, tasks.start(index), tasks.end(index), writer);
+        ranges.add(from, writer.length);
         indexes.push(index);
-        const refusal = publication.refusal?.(index) ?? full ?? this.take();
+        const refusal = context.refusal?.(index) ?? full ?? this.takeToken();
         refusals.push(refusal);
         if (refusal) continue;
         this.moreQueued++;
@@ -337,20 +344,20 @@ export class NamespaceQuota {
         refused.push({ index, error: toHubError(error) });
       }
     }
-    const entered = writer.take();
+    const qualifiedBytes = writer.take();
     const inner = new BatchAck(indexes.length, ({ refused: some }) => {
-      for (const { index, error } of some) ticket.refuse(indexes[index]!, error);
+      for (const { index, error } of some) ack.refuse(indexes[index]!, error);
       const accepted = indexes.length - some.length;
-      this.taken += accepted;
+      this.acceptedTotal += accepted;
       this.metrics?.accepted.add(accepted);
-      if (accepted > 0) ticket.done(accepted);
+      if (accepted > 0) ack.done(accepted);
     });
     if (indexes.length > 0) {
-      const { assigned, recipients, duplicates } = publication;
-      broker.intake.publish(entered, places, {
-        ...publication,
+      const { assigned, recipients, duplicates } = context;
+      broker.intake.publish(qualifiedBytes, ranges, {
+        ...context,
         refusal: (index) => refusals[index],
-        ticket: inner,
+        ack: inner,
         assigned: (index, id) => assigned(indexes[index]!, id),
         recipients: (index, count) => recipients(indexes[index]!, count),
         duplicates: duplicates && {
@@ -361,7 +368,7 @@ export class NamespaceQuota {
     }
     for (const { index, error } of refused) {
       broker.metrics.refused.of(error.code).add();
-      ticket.refuse(index, error);
+      ack.refuse(index, error);
     }
   }
 
@@ -369,16 +376,20 @@ export class NamespaceQuota {
   private full(): HubError | undefined {
     const { queued, queuedBytes } = this.limits;
     if (queued === Infinity && queuedBytes === Infinity) return undefined;
-    const there = this.tenants.everywhere(this.names.namespace);
-    if (there.queued + this.moreQueued >= queued)
-      return this.met('queued', `has ${queued} tasks waiting already; add workers`, RETRY_MS);
-    if (there.queuedBytes + this.moreBytes >= queuedBytes)
-      return this.met('queuedBytes', `has ${queuedBytes} bytes waiting already; add workers`, RETRY_MS);
+    const used = this.quotas.clusterUsage(this.names.namespace);
+    if (used.queued + this.moreQueued >= queued)
+      return this.limitError('queued', `has ${queued} tasks waiting already; add workers`, RETRY_MS);
+    if (used.queuedBytes + this.moreBytes >= queuedBytes)
+      return this.limitError(
+        'queuedBytes',
+        `has ${queuedBytes} bytes waiting already; add workers`,
+        RETRY_MS,
+      );
     return undefined;
   }
 
   /** Takes one token from the bucket. Returns an error if the rate limit is exceeded. */
-  private take(): HubError | undefined {
+  private takeToken(): HubError | undefined {
     const { tasksPerSecond } = this.limits;
     if (tasksPerSecond === Infinity) return undefined;
     const now = this.clock.now();
@@ -390,28 +401,32 @@ export class NamespaceQuota {
       return undefined;
     }
     const wait = tasksPerSecond === 0 ? RETRY_MS : Math.ceil(((1 - this.tokens) * 1000) / tasksPerSecond);
-    return this.met('tasksPerSecond', `may publish ${tasksPerSecond} tasks a second at this broker`, wait);
+    return this.limitError(
+      'tasksPerSecond',
+      `may publish ${tasksPerSecond} tasks a second at this broker`,
+      wait,
+    );
   }
 
-  private met(what: keyof NamespaceLimits, words: string, retryAfterMs: number): HubError {
+  private limitError(what: keyof NamespaceLimits, detail: string, retryAfterMs: number): HubError {
     this.metrics?.refused[what].add();
     return limitReached(
       `namespaces.${what}`,
-      `the namespace ${wordFor(this.names.namespace)} ${words}`,
+      `the namespace ${displayName(this.names.namespace)} ${detail}`,
       retryAfterMs,
     );
   }
 }
 
-function wordFor(namespace: string): string {
-  return namespace === DEFAULT_NAMESPACE ? DEFAULT_NAMESPACE_WORD : namespace;
+function displayName(namespace: string): string {
+  return namespace === DEFAULT_NAMESPACE ? DEFAULT_NAMESPACE_NAME : namespace;
 }
 
-function amountOf(amounts: Map<string, Usage>, namespace: string): Usage {
-  let amount = amounts.get(namespace);
-  if (!amount) {
-    amount = { sessions: 0, agents: 0, queued: 0, running: 0, queuedBytes: 0 };
-    amounts.set(namespace, amount);
+function usageOf(usages: Map<string, Usage>, namespace: string): Usage {
+  let usage = usages.get(namespace);
+  if (!usage) {
+    usage = { sessions: 0, agents: 0, queued: 0, running: 0, queuedBytes: 0 };
+    usages.set(namespace, usage);
   }
-  return amount;
+  return usage;
 }

@@ -12,24 +12,24 @@ export interface PrincipalLimits {
 }
 
 /** An authenticated principal and its namespace. The same name in another namespace is a different principal. */
-type Somebody = Pick<Caller, 'principal' | 'names'>;
+type NamespacedPrincipal = Pick<Caller, 'principal' | 'names'>;
 
 /** The dependencies of {@link PrincipalQuotas}. */
-export interface PrincipalsOptions {
+export interface PrincipalQuotasOptions {
   readonly broker: Pick<Broker, 'sessions' | 'metrics'>;
   readonly clock: Clock;
   readonly limits: PrincipalLimits;
 }
 
 /** A reservation for the bytes of a principal's tasks that the log has not acknowledged yet. */
-export interface Held {
+export interface Reservation {
   /** Set if the principal has reached its limit. The bytes are then refused, and not counted. */
   readonly refusal?: (() => HubError) | undefined;
   /** Must be called when the log has stored the bytes, or they were refused. */
   release(): void;
 }
 
-interface Amount {
+interface Usage {
   sessions: number;
   agents: number;
 }
@@ -37,51 +37,51 @@ interface Amount {
 /** The interval between recounts of sessions and agents, in milliseconds. */
 const COUNT_MS = 500;
 /** The interval while a principal seems to have reached a limit, in milliseconds. */
-const AGAIN_MS = 20;
+const MIN_RECOUNT_MS = 20;
 const RETRY_MS = 1000;
-const NOTHING: Held = { release() {} };
+const EMPTY_RESERVATION: Reservation = { release() {} };
 
 /**
  * Enforces limits per principal on this broker, so that no principal can exhaust the shared limits. Administrators are
  * exempt.
  */
 export class PrincipalQuotas {
-  private readonly options: PrincipalsOptions;
+  private readonly options: PrincipalQuotasOptions;
   /** The last count, updated with what has been added since. */
-  private present = new Map<string, Amount>();
+  private usages = new Map<string, Usage>();
   private countedAt = -Infinity;
   /** The unacknowledged bytes of each principal. */
   private readonly waiting = new Map<string, number>();
 
-  constructor(options: PrincipalsOptions) {
+  constructor(options: PrincipalQuotasOptions) {
     this.options = options;
   }
 
   /** Counts one more session of a principal. @throws HubError `exhausted` if the limit is reached. */
-  enter(somebody: Somebody): void {
-    this.admit(somebody, 'sessions', 'sessionsPerPrincipal', this.options.limits.sessionsPerPrincipal);
+  addSession(caller: NamespacedPrincipal): void {
+    this.add(caller, 'sessions', 'sessionsPerPrincipal', this.options.limits.sessionsPerPrincipal);
   }
 
   /** Counts one more agent of a principal. @throws HubError `exhausted` if the limit is reached. */
-  host(somebody: Somebody): void {
-    this.admit(somebody, 'agents', 'agentsPerPrincipal', this.options.limits.agentsPerPrincipal);
+  addAgent(caller: NamespacedPrincipal): void {
+    this.add(caller, 'agents', 'agentsPerPrincipal', this.options.limits.agentsPerPrincipal);
   }
 
   /** Counts the bytes against the principal until the reservation is released. */
-  hold(somebody: Somebody, bytes: number): Held {
-    const { name, role } = somebody.principal;
-    const most = this.options.limits.queuedBytesPerPrincipal;
-    if (most === 0 || role === 'admin') return NOTHING;
-    const key = keyOf(somebody.names.namespace, name);
+  reserveBytes(caller: NamespacedPrincipal, bytes: number): Reservation {
+    const { name, role } = caller.principal;
+    const max = this.options.limits.queuedBytesPerPrincipal;
+    if (max === 0 || role === 'admin') return EMPTY_RESERVATION;
+    const key = keyOf(caller.names.namespace, name);
     const before = this.waiting.get(key) ?? 0;
     // A single batch is always accepted, even if it is larger than the limit.
-    if (before > 0 && before + bytes > most) {
+    if (before > 0 && before + bytes > max) {
       const refusal = limitReached(
         'limits.queuedBytesPerPrincipal',
         `${name} has ${before} bytes of unacknowledged tasks already; wait for the acks`,
         RETRY_MS,
       );
-      return { ...NOTHING, refusal: () => refusal };
+      return { ...EMPTY_RESERVATION, refusal: () => refusal };
     }
     this.waiting.set(key, before + bytes);
     const release = (): void => {
@@ -92,42 +92,43 @@ export class PrincipalQuotas {
     return { release };
   }
 
-  private admit(
-    { principal: { name, role }, names }: Somebody,
-    what: keyof Amount,
+  private add(
+    { principal: { name, role }, names }: NamespacedPrincipal,
+    what: keyof Usage,
     limited: keyof PrincipalLimits,
-    most: number,
+    max: number,
   ): void {
-    if (most === 0 || role === 'admin') return;
+    if (max === 0 || role === 'admin') return;
     const key = keyOf(names.namespace, name);
     const now = this.options.clock.now();
     // The clock may have been set back.
     const age = Math.abs(now - this.countedAt);
-    if (age >= COUNT_MS || (age >= AGAIN_MS && this.amountOf(key)[what] >= most)) this.count(now);
-    const amount = this.amountOf(key);
-    if (amount[what] >= most) throw this.met(limited, `${name} has ${most} ${what} at this broker already`);
-    amount[what]++;
+    if (age >= COUNT_MS || (age >= MIN_RECOUNT_MS && this.usageOf(key)[what] >= max)) this.count(now);
+    const usage = this.usageOf(key);
+    if (usage[what] >= max)
+      throw this.limitError(limited, `${name} has ${max} ${what} at this broker already`);
+    usage[what]++;
   }
 
   private count(now: number): void {
-    this.present.clear();
+    this.usages.clear();
     this.countedAt = now;
     for (const { namespace = '', principal = '', agents } of this.options.broker.sessions.values()) {
-      const amount = this.amountOf(keyOf(namespace, principal));
-      amount.sessions++;
-      amount.agents += agents;
+      const usage = this.usageOf(keyOf(namespace, principal));
+      usage.sessions++;
+      usage.agents += agents;
     }
   }
 
-  private amountOf(key: string): Amount {
-    let amount = this.present.get(key);
-    if (!amount) this.present.set(key, (amount = { sessions: 0, agents: 0 }));
-    return amount;
+  private usageOf(key: string): Usage {
+    let usage = this.usages.get(key);
+    if (!usage) this.usages.set(key, (usage = { sessions: 0, agents: 0 }));
+    return usage;
   }
 
-  private met(key: keyof PrincipalLimits, words: string): HubError {
+  private limitError(key: keyof PrincipalLimits, message: string): HubError {
     this.options.broker.metrics.limits.of(`limits.${key}`).add();
-    return limitReached(`limits.${key}`, words, RETRY_MS);
+    return limitReached(`limits.${key}`, message, RETRY_MS);
   }
 }
 

@@ -5,7 +5,7 @@ import { limitReached } from '../../std/errors.ts';
 import { FairQueue } from '../../std/fair-queue.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { NamespaceQuota, NamespaceQuotas } from './namespace-quotas.ts';
-import type { Held, PrincipalLimits } from './principal-quotas.ts';
+import type { Reservation, PrincipalLimits } from './principal-quotas.ts';
 import { PrincipalQuotas } from './principal-quotas.ts';
 
 /** Publishers are slowed down while more bytes than this wait for the log. */
@@ -28,7 +28,7 @@ export class Quotas {
     this.principals = new PrincipalQuotas(options);
     this.fairQueue = new FairQueue({
       clock,
-      divided: () => namespaceQuotas.divided,
+      multiTenant: () => namespaceQuotas.multiTenant,
       congested: () => broker.ingress.waitingBytes > CONGESTED_BYTES,
     });
   }
@@ -52,19 +52,19 @@ export class Quotas {
       const message = `this broker has ${limits.sessions} sessions already; connect to another one`;
       throw limitReached('limits.sessions', message, 5000);
     }
-    this.principals.enter(caller);
-    this.namespaceOf(caller).enter(isResumed);
+    this.principals.addSession(caller);
+    this.namespaceOf(caller).addSession(isResumed);
   }
 
   /** Counts one more agent. @throws HubError `exhausted`, naming the limit. */
   addAgent(caller: Caller): void {
-    this.principals.host(caller);
-    this.namespaceOf(caller).host();
+    this.principals.addAgent(caller);
+    this.namespaceOf(caller).addAgent();
   }
 
   /** Counts published bytes against the caller's principal until the reservation is released. */
-  reserveBytes(caller: Caller, bytes: number): Held {
-    return this.principals.hold(caller, bytes);
+  reserveBytes(caller: Caller, bytes: number): Reservation {
+    return this.principals.reserveBytes(caller, bytes);
   }
 
   /** One program that leaks sessions can lock out all other clients, so the warning names the hosts with the most. */

@@ -18,7 +18,7 @@ import { requireReady } from './readiness.ts';
  * Reading pauses while a connection has more bytes than this in the fair queue, or in responses that its client has not
  * read.
  */
-const BEHIND_BYTES = 1024 * 1024;
+const MAX_BACKLOG_BYTES = 1024 * 1024;
 
 /** The dependencies of a {@link SessionAcceptor}. */
 export interface SessionAcceptorOptions extends SessionServices {
@@ -33,13 +33,13 @@ export interface Connection {
    * Whether reading should pause, because many received frames are in the fair queue or the client does not read its
    * responses.
    */
-  readonly behind: boolean;
+  readonly isBacklogged: boolean;
   /** Whether the session has published batches that the log has not acknowledged. */
-  readonly publishes: boolean;
+  readonly isPublishing: boolean;
   /** Reports that the transport is writable again. */
   drained(): void;
   /** Reports that the transport has closed. May be called more than once. */
-  gone(): void;
+  closed(): void;
 }
 
 /** Opens and resumes sessions: the first frame of a connection contains the hello, the others go to its session. */
@@ -63,7 +63,7 @@ export class SessionAcceptor {
         const first = session === undefined;
         session ??= this.open(frame, transport, caller);
         if (!session.isOn(transport)) return;
-        session.heard(clock.now());
+        session.frameReceived(clock.now());
         reader.read(frame, session);
         if (first) session.opened();
       } catch (error) {
@@ -71,12 +71,12 @@ export class SessionAcceptor {
         throw error;
       }
     };
-    const later = (on: Session, bytes: number, act: () => void): void => {
+    const enqueue = (on: Session, bytes: number, run: () => void): void => {
       waiting += bytes;
-      fairQueue.run(on.tenant, bytes, () => {
+      fairQueue.run(on.namespaceQuota, bytes, () => {
         waiting -= bytes;
         try {
-          act();
+          run();
         } catch (error) {
           transport.end(toHubError(error));
         }
@@ -85,23 +85,23 @@ export class SessionAcceptor {
     return {
       receive: (frame) => {
         if (session === undefined || fairQueue.isFree) return read(frame);
-        session.heard(clock.now());
-        later(session, frame.length, () => read(frame));
+        session.frameReceived(clock.now());
+        enqueue(session, frame.length, () => read(frame));
       },
-      get behind() {
+      get isBacklogged() {
         // Unsent responses don't count if the connection was closed or replaced.
         const unread = session?.isOn(transport) === true ? session.unreadBytes : 0;
-        return waiting > BEHIND_BYTES || unread > BEHIND_BYTES;
+        return waiting > MAX_BACKLOG_BYTES || unread > MAX_BACKLOG_BYTES;
       },
-      get publishes() {
+      get isPublishing() {
         return session?.isOn(transport) === true && session.publishing;
       },
       drained: () => {
         if (session?.isOn(transport)) session.drained();
       },
-      gone: () => {
+      closed: () => {
         // Process the frames that are still in the fair queue first.
-        if (session && waiting > 0) later(session, 0, () => session?.disconnected(transport));
+        if (session && waiting > 0) enqueue(session, 0, () => session?.disconnected(transport));
         else session?.disconnected(transport);
       },
     };
@@ -121,9 +121,9 @@ export class SessionAcceptor {
         { field: 'hello.incarnation' },
       );
     }
-    const { isolated: apart, names } = caller;
-    const elsewhere = known instanceof Session && known.namespace !== names.namespace;
-    if (elsewhere || (apart && sessionId !== '' && !this.belongs(sessionId, caller))) {
+    const { isolated, names } = caller;
+    const inOtherNamespace = known instanceof Session && known.namespace !== names.namespace;
+    if (inOtherNamespace || (isolated && sessionId !== '' && !this.mayResume(sessionId, caller))) {
       caller.refuse(
         new HubError(
           'permission',
@@ -140,7 +140,7 @@ export class SessionAcceptor {
     }
     // The session may come from another broker, or from before a restart. Subscriptions can't be resumed.
     const resumable = sessionId !== '' && broker.sessions.isResumable(sessionId, incarnation);
-    const fresh = random.token(6) + this.markOf(caller);
+    const fresh = random.token(6) + this.idSuffixOf(caller);
     const session = this.create(resumable ? sessionId : fresh, hello, caller, resumable);
     session.connect(transport, hello, resumable, caller);
     return session;
@@ -150,15 +150,15 @@ export class SessionAcceptor {
    * Whether the caller may resume a session. A session id ends with a keyed hash of its principal, which any broker can
    * verify. Every id has this suffix, because isolation may be turned on while a session is open.
    */
-  private belongs(id: string, caller: Caller): boolean {
-    const here = this.options.broker.sessions.get(id);
-    if (here instanceof Session) return here.principal === caller.principal.name;
+  private mayResume(id: string, caller: Caller): boolean {
+    const local = this.options.broker.sessions.get(id);
+    if (local instanceof Session) return local.principal === caller.principal.name;
     // A session that was opened without credentials may be resumed with credentials, once those are required.
-    const anybody = { principal: ANONYMOUS, names: caller.names };
-    return id.endsWith(this.markOf(caller)) || id.endsWith(this.markOf(anybody));
+    const anonymous = { principal: ANONYMOUS, names: caller.names };
+    return id.endsWith(this.idSuffixOf(caller)) || id.endsWith(this.idSuffixOf(anonymous));
   }
 
-  private markOf({ principal, names }: Pick<Caller, 'principal' | 'names'>): string {
+  private idSuffixOf({ principal, names }: Pick<Caller, 'principal' | 'names'>): string {
     const { generation } = this.options.broker.log;
     const owner = names.isDefault ? principal.name : `${names.namespace}\n${principal.name}`;
     return createHmac('sha256', `${generation} sessions`).update(owner).digest('hex').slice(0, 4);
@@ -167,8 +167,8 @@ export class SessionAcceptor {
   private create(id: string, hello: Hello, caller: Caller, resumed: boolean): Session {
     const { options, frames } = this;
     options.quotas.addSession(caller, resumed);
-    const seal = new LeaseTokens(options.broker.log.generation, id);
-    return new Session({ ...options, id, client: hello.client.slice(0, 256), caller, seal, frames });
+    const tokens = new LeaseTokens(options.broker.log.generation, id);
+    return new Session({ ...options, id, client: hello.client.slice(0, 256), caller, tokens, frames });
   }
 }
 

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
-import { seatOf } from '../../broker/sessions/binding.ts';
+import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
 import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
@@ -9,8 +9,8 @@ import { HubError, limitReached } from '../../std/errors.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 
 /** Shared by all attachments without filters, which are nearly all of them. */
-const NOTHING: ReadonlySet<string> = new Set();
-const NOBODY: readonly Binding[] = [];
+const NO_FILTER: ReadonlySet<string> = new Set();
+const NO_BINDINGS: readonly Binding[] = [];
 /** The maximum length of a type filter, which must fit into a message to another broker. */
 const MAX_TYPES = 10_000;
 
@@ -25,10 +25,10 @@ export interface AttachmentLimits {
  * Binding numbers from this value on are assigned by the session, not by the client, because an attachment to a
  * partitioned mailbox has several bindings.
  */
-export const OWN_NUMBERS = 2 ** 31;
+export const FIRST_ASSIGNED_NUMBER = 2 ** 31;
 
 /** How many numbers of removed bindings are remembered, because deliveries in flight may still refer to them. */
-const GONE = 1000;
+const MAX_REMOVED_NUMBERS = 1000;
 
 /** An attachment of the client. It has one binding for each partition of its mailbox. */
 interface Attachment {
@@ -36,7 +36,7 @@ interface Attachment {
   readonly mailbox: string;
   readonly spec: ConsumerSpec;
   window: number;
-  seats: Binding[];
+  bindings: Binding[];
   /** Bindings that no owner serves yet. */
   waiting: readonly Binding[];
   attached: (() => void) | undefined;
@@ -47,13 +47,13 @@ export class Attachments {
   private readonly broker: Broker;
   private readonly session: LocalSession;
   private readonly limits: AttachmentLimits;
-  private readonly hosting: () => void;
+  private readonly onNewAgent: () => void;
   private readonly attachments = new Map<number, Attachment>();
   /** Bindings by the numbers that owners know. */
-  private readonly seats = new Map<number, Binding>();
+  private readonly bindings = new Map<number, Binding>();
   /** The client's attachment number for each binding number that the session assigned. */
-  private readonly owned = new Map<number, number>();
-  private issued = OWN_NUMBERS;
+  private readonly assignedNumbers = new Map<number, number>();
+  private nextNumber = FIRST_ASSIGNED_NUMBER;
   /** The number of attachments for each agent that the session hosts. */
   private readonly hosted = new Map<string, number>();
 
@@ -61,11 +61,11 @@ export class Attachments {
   private readonly replies = new Map<string, number>();
 
   /** The callback runs before the session hosts another agent, and throws HubError if a quota forbids that. */
-  constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, hosting: () => void) {
+  constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, onNewAgent: () => void) {
     this.broker = broker;
     this.session = session;
     this.limits = limits;
-    this.hosting = hosting;
+    this.onNewAgent = onNewAgent;
   }
 
   /** The number of agents that the session hosts. */
@@ -75,12 +75,12 @@ export class Attachments {
 
   /** The binding with this number, whether the client or the session assigned it. */
   get(number: number): Binding | undefined {
-    return this.seats.get(number);
+    return this.bindings.get(number);
   }
 
   /** The client's number for the attachment that a binding belongs to. */
-  numberOf(seat: number): number {
-    return this.owned.get(seat) ?? seat;
+  numberOf(binding: number): number {
+    return this.assignedNumbers.get(binding) ?? binding;
   }
 
   /** Whether the session receives the results of that agent. */
@@ -94,7 +94,7 @@ export class Attachments {
   }
 
   values(): IterableIterator<Binding> {
-    return this.seats.values();
+    return this.bindings.values();
   }
 
   /** Whether the same attachment exists under this number, ignoring its window. */
@@ -116,7 +116,7 @@ export class Attachments {
    */
   add(attach: Attach, now: number, attached: () => void): void {
     const { attachment, mailbox } = attach;
-    if (attachment === 0 || attachment >= OWN_NUMBERS)
+    if (attachment === 0 || attachment >= FIRST_ASSIGNED_NUMBER)
       throw new HubError('invalid', 'attachment must be from 1 to 2147483647', { field: 'attachment' });
     const known = this.attachments.get(attachment);
     if (known && this.has(attach)) {
@@ -155,26 +155,34 @@ export class Attachments {
       sink: this.session,
       number: attachment,
       listener: attach.listener,
-      types: attach.types.length === 0 ? NOTHING : new Set(attach.types),
-      taskIds: NOTHING,
+      types: attach.types.length === 0 ? NO_FILTER : new Set(attach.types),
+      taskIds: NO_FILTER,
       agent,
       window: attach.window,
       maxWindow,
       attachedAt: now,
     };
     const { window } = attach;
-    const made = { number: attachment, mailbox, spec, window, seats: [], waiting: NOBODY, attached };
-    this.attachments.set(attachment, made);
-    if (takesResults(made)) count(this.replies, mailbox, 1);
-    this.sit(made);
+    const created = {
+      number: attachment,
+      mailbox,
+      spec,
+      window,
+      bindings: [],
+      waiting: NO_BINDINGS,
+      attached,
+    };
+    this.attachments.set(attachment, created);
+    if (receivesResults(created)) count(this.replies, mailbox, 1);
+    this.bind(created);
   }
 
   /** Records that an owner serves a binding. Calls the attachment's `attached` when all its bindings are served. */
-  served(seat: Binding): void {
-    const attachment = this.attachments.get(this.numberOf(seat.spec.number));
+  served(binding: Binding): void {
+    const attachment = this.attachments.get(this.numberOf(binding.spec.number));
     if (!attachment || attachment.waiting.length === 0) return;
-    const waiting = attachment.waiting.filter((other) => other !== seat);
-    attachment.waiting = waiting.length === 0 ? NOBODY : waiting;
+    const waiting = attachment.waiting.filter((other) => other !== binding);
+    attachment.waiting = waiting.length === 0 ? NO_BINDINGS : waiting;
     if (waiting.length > 0) return;
     const { attached } = attachment;
     attachment.attached = undefined;
@@ -183,7 +191,7 @@ export class Attachments {
 
   /** Moves the bindings to the current shards of their mailboxes, after a placement change. */
   rebind(): void {
-    for (const attachment of this.attachments.values()) this.sit(attachment);
+    for (const attachment of this.attachments.values()) this.bind(attachment);
   }
 
   /** Changes the window of an attachment, and delivers tasks for any new credit. */
@@ -191,9 +199,9 @@ export class Attachments {
     const attachment = this.attachments.get(number);
     if (!attachment) return;
     attachment.window = window;
-    for (const seat of attachment.seats) {
-      seat.window = share(window, attachment.seats.length);
-      this.broker.seating.resize(seat, this.session.session);
+    for (const binding of attachment.bindings) {
+      binding.window = share(window, attachment.bindings.length);
+      this.broker.binder.resize(binding, this.session.session);
     }
   }
 
@@ -201,63 +209,67 @@ export class Attachments {
     const known = this.attachments.get(number);
     if (!known) return;
     this.attachments.delete(number);
-    for (const seat of known.seats) this.leave(seat);
-    if (takesResults(known)) count(this.replies, known.mailbox, -1);
+    for (const binding of known.bindings) this.unbind(binding);
+    if (receivesResults(known)) count(this.replies, known.mailbox, -1);
     count(this.hosted, known.spec.agent, -1);
   }
 
   /** Removes all attachments. */
   clear(): void {
-    for (const seat of this.seats.values()) this.broker.seating.detach(seat, this.session.session);
+    for (const binding of this.bindings.values()) this.broker.binder.detach(binding, this.session.session);
     this.attachments.clear();
-    this.seats.clear();
-    this.owned.clear();
+    this.bindings.clear();
+    this.assignedNumbers.clear();
     this.hosted.clear();
     this.replies.clear();
   }
 
   /** Creates the bindings that the attachment needs under the current placement, and removes the obsolete ones. */
-  private sit(attachment: Attachment): void {
+  private bind(attachment: Attachment): void {
     const { broker } = this;
-    const { mailbox, seats: former, spec } = attachment;
-    const lanes = broker.atlas.partitions(mailbox);
-    const fits = (seat: Binding): boolean =>
-      lanes.length === former.length &&
-      lanes.includes(seat.mailbox) &&
-      seat.shard === broker.shardOf(seat.mailbox);
-    const staying = former.filter(fits);
-    if (former.length > 0 && staying.length === lanes.length) return;
-    for (const seat of former) if (!staying.includes(seat)) this.leave(seat);
-    attachment.seats = staying;
-    const coming = lanes.filter((lane) => !staying.some((seat) => seat.mailbox === lane));
-    const fresh = coming.map((lane) => {
-      const number = this.seats.has(spec.number) ? this.issue(spec.number) : spec.number;
-      const window = share(attachment.window, lanes.length);
-      const maxWindow = share(spec.maxWindow, lanes.length);
+    const { mailbox, bindings: former, spec } = attachment;
+    const partitions = broker.shardMap.partitions(mailbox);
+    const fits = (binding: Binding): boolean =>
+      partitions.length === former.length &&
+      partitions.includes(binding.mailbox) &&
+      binding.shard === broker.shardOf(binding.mailbox);
+    const kept = former.filter(fits);
+    if (former.length > 0 && kept.length === partitions.length) return;
+    for (const binding of former) if (!kept.includes(binding)) this.unbind(binding);
+    attachment.bindings = kept;
+    const missing = partitions.filter((partition) => !kept.some((binding) => binding.mailbox === partition));
+    const fresh = missing.map((partition) => {
+      const number = this.bindings.has(spec.number) ? this.assignNumber(spec.number) : spec.number;
+      const window = share(attachment.window, partitions.length);
+      const maxWindow = share(spec.maxWindow, partitions.length);
       // Nearly all attachments have a single binding, which can share the spec.
       const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
-      const seat = seatOf(lane, broker.shardOf(lane), isSame ? spec : { ...spec, number, window, maxWindow });
-      this.seats.set(number, seat);
-      return seat;
+      const binding = createBinding(
+        partition,
+        broker.shardOf(partition),
+        isSame ? spec : { ...spec, number, window, maxWindow },
+      );
+      this.bindings.set(number, binding);
+      return binding;
     });
     // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single binding.
-    attachment.seats = staying.length === 0 ? fresh : [...staying, ...fresh];
-    attachment.waiting = attachment.waiting.filter((seat) => staying.includes(seat)).concat(fresh);
-    for (const seat of fresh) broker.seating.attach(seat, this.session);
+    attachment.bindings = kept.length === 0 ? fresh : [...kept, ...fresh];
+    attachment.waiting = attachment.waiting.filter((binding) => kept.includes(binding)).concat(fresh);
+    for (const binding of fresh) broker.binder.attach(binding, this.session);
   }
 
-  private leave(seat: Binding): void {
-    const { number } = seat.spec;
-    this.seats.delete(number);
-    this.broker.seating.detach(seat, this.session.session);
+  private unbind(binding: Binding): void {
+    const { number } = binding.spec;
+    this.bindings.delete(number);
+    this.broker.binder.detach(binding, this.session.session);
   }
 
-  private issue(attachment: number): number {
-    const number = this.issued++;
-    this.owned.set(number, attachment);
-    for (const former of this.owned.keys()) {
-      if (this.owned.size <= this.seats.size + GONE) break;
-      if (!this.seats.has(former)) this.owned.delete(former);
+  private assignNumber(attachment: number): number {
+    const number = this.nextNumber++;
+    this.assignedNumbers.set(number, attachment);
+    for (const former of this.assignedNumbers.keys()) {
+      if (this.assignedNumbers.size <= this.bindings.size + MAX_REMOVED_NUMBERS) break;
+      if (!this.bindings.has(former)) this.assignedNumbers.delete(former);
     }
     return number;
   }
@@ -271,7 +283,7 @@ export class Attachments {
         `a session hosts at most ${this.limits.maxAgents} agents; open another session`,
       );
     }
-    if (isNew) this.hosting();
+    if (isNew) this.onNewAgent();
     count(this.hosted, agent, 1);
   }
 }
@@ -282,7 +294,7 @@ function checkFilter(types: readonly string[]): void {
   throw new HubError('invalid', message, { field: 'types' });
 }
 
-function takesResults({ mailbox, spec }: Pick<Attachment, 'mailbox' | 'spec'>): boolean {
+function receivesResults({ mailbox, spec }: Pick<Attachment, 'mailbox' | 'spec'>): boolean {
   return mailbox.startsWith('reply:') && !spec.listener;
 }
 
@@ -294,6 +306,6 @@ function count(numbers: Map<string, number>, name: string, by: number): void {
 }
 
 /** Divides a window among several bindings. 0 (adaptive) stays 0. */
-function share(window: number, seats: number): number {
-  return Math.ceil(window / seats);
+function share(window: number, bindings: number): number {
+  return Math.ceil(window / bindings);
 }

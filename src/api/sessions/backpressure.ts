@@ -30,12 +30,15 @@ export class Backpressure {
         this.scheduleCheck();
       },
       drained: () => connection.drained(),
-      gone: () => connection.gone(),
+      closed: () => connection.closed(),
     };
   }
 
   private isOverloaded(connection: Connection, maxWaitingBytes: number): boolean {
-    return connection.behind || (connection.publishes && this.broker.ingress.waitingBytes > maxWaitingBytes);
+    return (
+      connection.isBacklogged ||
+      (connection.isPublishing && this.broker.ingress.waitingBytes > maxWaitingBytes)
+    );
   }
 
   private scheduleCheck(): void {
@@ -58,4 +61,4 @@ export interface PausableTransport extends Transport {
 }
 
 /** Where a front end reports the events of a session's transport. */
-export type SessionStream = Pick<Connection, 'receive' | 'drained' | 'gone'>;
+export type SessionStream = Pick<Connection, 'receive' | 'drained' | 'closed'>;

@@ -1,7 +1,7 @@
 import { ServerFrameWriter } from '../../wire/native/server-frame.ts';
 
 /** The maximum total capacity of the pooled writers, in bytes. */
-const BYTES = 8 * 1024 * 1024;
+const MAX_POOLED_BYTES = 8 * 1024 * 1024;
 
 /**
  * A pool of frame buffers for all sessions. Most sessions need a buffer for a single event loop tick, so a few buffers
@@ -12,7 +12,7 @@ export class FramePool {
   private bytes = 0;
 
   /** Returns an empty writer, which the caller owns until it releases the writer. */
-  take(): ServerFrameWriter {
+  acquire(): ServerFrameWriter {
     const writer = this.spare.pop();
     if (writer === undefined) return new ServerFrameWriter();
     this.bytes -= writer.capacity;
@@ -20,10 +20,10 @@ export class FramePool {
   }
 
   /** Clears a writer and returns it to the pool. A full pool evicts the least recently used writers. */
-  give(writer: ServerFrameWriter): void {
+  release(writer: ServerFrameWriter): void {
     writer.clear();
     this.bytes += writer.capacity;
     this.spare.push(writer);
-    while (this.bytes > BYTES) this.bytes -= this.spare.shift()!.capacity;
+    while (this.bytes > MAX_POOLED_BYTES) this.bytes -= this.spare.shift()!.capacity;
   }
 }

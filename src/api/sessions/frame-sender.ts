@@ -13,7 +13,7 @@ import type { FramePool } from './frame-pool.ts';
  * `MAX_FRAME_BYTES`.
  */
 const FRAME_BYTES = 256 * 1024;
-const LARGEST_FRAME_BYTES = 1024 * 1024;
+const MAX_FRAME_BYTES = 1024 * 1024;
 
 /** The reason for closing a connection that was replaced by a later one. */
 export const RESUMED = 'the session was resumed by a later connection';
@@ -52,12 +52,12 @@ export class FrameSender {
 
   /** Whether there is room for more deliveries. */
   get hasRoom(): boolean {
-    return this.writable && (this.frame?.length ?? 0) < LARGEST_FRAME_BYTES;
+    return this.writable && (this.frame?.length ?? 0) < MAX_FRAME_BYTES;
   }
 
   /** The size of the unsent responses, in bytes. Deliveries are excluded, because {@link hasRoom} limits them. */
   get unreadBytes(): number {
-    return this.frame?.answers ?? 0;
+    return this.frame?.controlBytes ?? 0;
   }
 
   /** Switches to a new connection, and drops what was not sent on the previous one. */
@@ -89,14 +89,16 @@ export class FrameSender {
   }
 
   /** Call periodically, so that a few unsent bytes for a stalled or lost client don't retain a large buffer. */
-  rest(): void {
+  trim(): void {
     this.frame?.trim();
   }
 
   /** Adds a control message to the next frame, with unqualified names. */
-  say(said: MessageInitShape<typeof ServerFrameSchema>): void {
+  send(message: MessageInitShape<typeof ServerFrameSchema>): void {
     const { names } = this;
-    this.next().control(names.isDefault ? said : names.leaving(create(ServerFrameSchema, said)));
+    this.next().control(
+      names.isDefault ? message : names.unqualifyMessage(create(ServerFrameSchema, message)),
+    );
     this.schedule();
   }
 
@@ -120,11 +122,11 @@ export class FrameSender {
   }
 
   private next(): ServerFrameWriter {
-    return (this.frame ??= this.pool.take());
+    return (this.frame ??= this.pool.acquire());
   }
 
   private discard(): void {
-    if (this.frame) this.pool.give(this.frame);
+    if (this.frame) this.pool.release(this.frame);
     this.frame = undefined;
   }
 

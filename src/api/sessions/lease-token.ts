@@ -1,6 +1,6 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashWords, idKey } from '../../std/hash/id-hash.ts';
-import type { Lease, LeaseName } from '../../wire/native/lease.ts';
+import type { Lease, LeaseId } from '../../wire/native/lease.ts';
 
 const TAG = 4;
 
@@ -15,7 +15,7 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
  */
 export class LeaseTokens {
   private readonly key: IdKey;
-  private readonly sealed: Mutable<LeaseName> = {
+  private readonly masked: Mutable<LeaseId> = {
     shard: 0,
     order: 0,
     tag: 0,
@@ -33,19 +33,19 @@ export class LeaseTokens {
   }
 
   /** Returns the masked lease. The next call reuses the object. */
-  seal({ shard, order, tag, delivery, epoch, slot }: LeaseName): LeaseName {
-    const { sealed } = this;
-    sealed.shard = shard;
-    sealed.order = order;
-    sealed.tag = (tag ^ this.mask(order, delivery)) >>> 0;
-    sealed.delivery = delivery;
-    sealed.epoch = epoch;
-    sealed.slot = slot;
-    return sealed;
+  maskLease({ shard, order, tag, delivery, epoch, slot }: LeaseId): LeaseId {
+    const { masked } = this;
+    masked.shard = shard;
+    masked.order = order;
+    masked.tag = (tag ^ this.mask(order, delivery)) >>> 0;
+    masked.delivery = delivery;
+    masked.epoch = epoch;
+    masked.slot = slot;
+    return masked;
   }
 
   /** Unmasks a lease in place. */
-  open(lease: Lease): void {
+  unmask(lease: Lease): void {
     lease.tag = (lease.tag ^ this.mask(lease.order, lease.delivery)) >>> 0;
   }
 
@@ -54,9 +54,9 @@ export class LeaseTokens {
    *
    * @throws HubError `invalid` if the length is wrong.
    */
-  openIn(bytes: Uint8Array, start: number, end: number, lease: Lease): void {
+  unmaskInPlace(bytes: Uint8Array, start: number, end: number, lease: Lease): void {
     lease.read(bytes, start, end);
-    this.open(lease);
+    this.unmask(lease);
     for (let at = 0; at < 4; at++) bytes[start + TAG + at] = lease.tag >>> (8 * at);
   }
 

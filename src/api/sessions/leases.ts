@@ -1,16 +1,16 @@
 import type { Broker } from '../../broker/broker.ts';
-import { NOT_YOURS } from '../../broker/owner/consumer.ts';
+import { LEASE_LOST } from '../../broker/owner/consumer.ts';
 import type { Deliveries } from '../../broker/owner/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { HubError } from '../../std/errors.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
-import { Lease, leaseBytes, leaseHash, nameOf } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
+import { Lease, leaseBytes, leaseHash, copyLeaseId } from '../../wire/native/lease.ts';
 import { LeaseDigest } from './lease-digest.ts';
 import type { LeaseTokens } from './lease-token.ts';
 
 /** A snapshot of the leases that the client should hold, taken when it is asked to list them. */
-interface Asked {
+interface LeaseSnapshot {
   /** The deliveries of each shard whose owner was on this broker. */
   readonly byShard: readonly (Deliveries | undefined)[];
   /** The relay's logical time of the snapshot. */
@@ -24,7 +24,7 @@ export interface SessionLeasesOptions {
   readonly session: LocalSession;
   readonly broker: Broker;
   /** Masks leases, so that the client can't forge any. */
-  readonly seal: LeaseTokens;
+  readonly tokens: LeaseTokens;
   /** Tells the client to abort a lease, which is given in its masked form. */
   readonly abort: (lease: Uint8Array, reason: string) => void;
 }
@@ -34,41 +34,41 @@ export interface SessionLeasesOptions {
  * owners have recorded.
  */
 export class SessionLeases {
-  /** The lease that {@link open} or {@link openIn} read last. */
+  /** The lease that {@link unmask} or {@link unmaskInPlace} read last. */
   readonly lease = new Lease();
   private readonly options: SessionLeasesOptions;
-  private readonly held = new LeaseDigest();
+  private readonly digest = new LeaseDigest();
   /** Set while the client's list of leases is awaited. */
-  private asked: Asked | undefined;
+  private snapshot: LeaseSnapshot | undefined;
 
   constructor(options: SessionLeasesOptions) {
     this.options = options;
   }
 
   get count(): number {
-    return this.held.count;
+    return this.digest.count;
   }
 
   /** See `Heartbeat` in `session.proto`. */
   get hash(): number {
-    return this.held.hash;
+    return this.digest.hash;
   }
 
   /** Adds a lease that the client holds. Returns its masked form, which is valid until the next call. */
-  add(lease: LeaseName): LeaseName {
-    const known = this.outward(lease);
-    this.held.add(hashOf(known));
-    return known;
+  add(lease: LeaseId): LeaseId {
+    const masked = this.mask(lease);
+    this.digest.add(hashOf(masked));
+    return masked;
   }
 
   /** Removes a lease that has ended. */
-  remove(lease: LeaseName): void {
-    this.held.remove(hashOf(this.outward(lease)));
+  remove(lease: LeaseId): void {
+    this.digest.remove(hashOf(this.mask(lease)));
   }
 
   /** The masked lease, serialized. */
-  bytesOf(lease: LeaseName): Buffer {
-    return leaseBytes(this.outward(lease));
+  bytesOf(lease: LeaseId): Buffer {
+    return leaseBytes(this.mask(lease));
   }
 
   /**
@@ -76,15 +76,15 @@ export class SessionLeases {
    *
    * @throws HubError `invalid` if the lease is malformed.
    */
-  open(bytes: Uint8Array): Owner | undefined {
+  unmask(bytes: Uint8Array): Owner | undefined {
     this.lease.read(bytes, 0, bytes.length);
-    this.options.seal.open(this.lease);
+    this.options.tokens.unmask(this.lease);
     return this.owner();
   }
 
-  /** Like {@link open}, for a lease in `bytes[start, end)`, which is overwritten with its unmasked form. */
-  openIn(bytes: Uint8Array, start: number, end: number): Owner | undefined {
-    this.options.seal.openIn(bytes, start, end, this.lease);
+  /** Like {@link unmask}, for a lease in `bytes[start, end)`, which is overwritten with its unmasked form. */
+  unmaskInPlace(bytes: Uint8Array, start: number, end: number): Owner | undefined {
+    this.options.tokens.unmaskInPlace(bytes, start, end, this.lease);
     return this.owner();
   }
 
@@ -94,25 +94,25 @@ export class SessionLeases {
    */
   disagree(count: number, hash: number): boolean {
     // One request at a time: the response to an earlier request would not include later deliveries.
-    if (!this.held.disagrees(count, hash) || this.asked) return false;
+    if (!this.digest.disagrees(count, hash) || this.snapshot) return false;
     const { session, broker } = this.options;
     const { shards, relay } = broker;
     const byShard = Array.from({ length: shards.count }, (_, shard) =>
-      shards.owner(shard)?.holders.deliveriesTo(session.session),
+      shards.owner(shard)?.leaseTable.deliveriesTo(session.session),
     );
-    this.asked = { byShard, after: relay.now };
+    this.snapshot = { byShard, after: relay.now };
     return true;
   }
 
   /** Handles the list that the client was asked for. */
   listed(leases: readonly Uint8Array[]): void {
-    if (this.asked) this.reconcile(leases, this.asked);
-    this.asked = undefined;
+    if (this.snapshot) this.reconcile(leases, this.snapshot);
+    this.snapshot = undefined;
   }
 
   /** Discards the pending list request, which was sent on the previous connection. */
   reconnected(): void {
-    this.asked = undefined;
+    this.snapshot = undefined;
   }
 
   /** Handles the list of leases that the client sends when it resumes the session. */
@@ -124,19 +124,19 @@ export class SessionLeases {
    * Compares the client's leases with the owners' records. Aborts leases that the client should not hold, and releases
    * leases that the client never received.
    */
-  private reconcile(leases: readonly Uint8Array[], asked: Asked | undefined): void {
+  private reconcile(leases: readonly Uint8Array[], snapshot: LeaseSnapshot | undefined): void {
     const { session, broker } = this.options;
-    const byShard = this.sorted(leases);
+    const byShard = this.groupByShard(leases);
     const { shards, relay } = broker;
     for (let shard = 0; shard < shards.count; shard++) {
       const listed = byShard.get(shard) ?? [];
       const owner = shards.owner(shard);
       if (owner)
-        this.abortAll(owner.reconcile(session, listed, asked ? (asked.byShard[shard] ?? NONE) : 'all'));
-      else if (!asked) relay.reconcile(session, shard, listed);
+        this.abortAll(owner.reconcile(session, listed, snapshot ? (snapshot.byShard[shard] ?? NONE) : 'all'));
+      else if (!snapshot) relay.reconcile(session, shard, listed);
       // A shard can't be compared during its handover. The next heartbeats will detect a remaining mismatch.
       else if (!shards.isLeaving(shard)) {
-        const { stale, missed } = relay.compare(session.session, shard, listed, asked.after);
+        const { stale, missed } = relay.compare(session.session, shard, listed, snapshot.after);
         this.abortAll(stale);
         // These deliveries never reached the client.
         for (const lease of missed) relay.release(session, lease, 0);
@@ -144,16 +144,16 @@ export class SessionLeases {
     }
   }
 
-  private sorted(leases: readonly Uint8Array[]): Map<number, LeaseName[]> {
-    const byShard = new Map<number, LeaseName[]>();
+  private groupByShard(leases: readonly Uint8Array[]): Map<number, LeaseId[]> {
+    const byShard = new Map<number, LeaseId[]>();
     for (const bytes of leases) {
       try {
-        this.open(bytes);
+        this.unmask(bytes);
       } catch {
         this.options.abort(bytes, 'the lease is invalid');
         continue;
       }
-      const lease = nameOf(this.lease);
+      const lease = copyLeaseId(this.lease);
       const list = byShard.get(lease.shard);
       if (list) list.push(lease);
       else byShard.set(lease.shard, [lease]);
@@ -161,12 +161,12 @@ export class SessionLeases {
     return byShard;
   }
 
-  private abortAll(leases: readonly LeaseName[]): void {
-    for (const lease of leases) this.options.abort(this.bytesOf(lease), NOT_YOURS);
+  private abortAll(leases: readonly LeaseId[]): void {
+    for (const lease of leases) this.options.abort(this.bytesOf(lease), LEASE_LOST);
   }
 
-  private outward(lease: LeaseName): LeaseName {
-    return this.options.seal.seal(lease);
+  private mask(lease: LeaseId): LeaseId {
+    return this.options.tokens.maskLease(lease);
   }
 
   private owner(): Owner | undefined {
@@ -177,6 +177,6 @@ export class SessionLeases {
   }
 }
 
-function hashOf({ shard, order, tag, delivery }: LeaseName): number {
+function hashOf({ shard, order, tag, delivery }: LeaseId): number {
   return leaseHash(shard, order, tag, delivery);
 }

@@ -15,21 +15,21 @@ export interface SessionPublishesOptions {
 }
 
 /** An unacknowledged batch. */
-interface Waiting {
+interface PendingBatch {
   /** The connection on which the batch last arrived. */
-  saidOn: Transport | undefined;
+  arrivedOn: Transport | undefined;
   /** The number of batches that arrived before this one. */
-  readonly place: number;
+  readonly position: number;
 }
 
 /** Publishes the batches of a session, and acknowledges them. */
 export class SessionPublishes {
   private readonly options: SessionPublishesOptions;
   /** Unacknowledged batches, in order of arrival. */
-  private readonly waiting = new ChurnMap<number, Waiting>();
-  private taken = 0;
+  private readonly waiting = new ChurnMap<number, PendingBatch>();
+  private received = 0;
   /** Callbacks that wait for all batches before their position. */
-  private readonly followers: { readonly place: number; readonly act: () => void }[] = [];
+  private readonly waiters: { readonly position: number; readonly callback: () => void }[] = [];
   /** The negative key of the last batch that arrived without a number. */
   private unnumbered = 0;
 
@@ -43,18 +43,18 @@ export class SessionPublishes {
   }
 
   /** Calls the callback when all earlier batches are stored or refused. */
-  after(act: () => void): void {
-    this.followers.push({ place: this.taken, act });
-    this.follow();
+  after(callback: () => void): void {
+    this.waiters.push({ position: this.received, callback });
+    this.wakeWaiters();
   }
 
-  private follow(): void {
-    if (this.followers.length === 0) return;
+  private wakeWaiters(): void {
+    if (this.waiters.length === 0) return;
     const [first] = this.waiting.values();
-    const place = first?.place ?? this.taken;
+    const position = first?.position ?? this.received;
     // Deferred by one tick, because an owner applies a record just after the log acknowledges it.
-    while (this.followers.length > 0 && this.followers[0]!.place <= place)
-      this.options.clock.soon(this.followers.shift()!.act);
+    while (this.waiters.length > 0 && this.waiters[0]!.position <= position)
+      this.options.clock.soon(this.waiters.shift()!.callback);
   }
 
   /** Publishes a batch, and acknowledges it under `number` when every task is durable or refused. */
@@ -65,19 +65,19 @@ export class SessionPublishes {
     const earlier = this.waiting.get(key);
     if (earlier) {
       // The pending ack also answers this copy.
-      earlier.saidOn = sender.transport;
+      earlier.arrivedOn = sender.transport;
       return;
     }
-    const pending: Waiting = { saidOn: sender.transport, place: this.taken++ };
+    const pending: PendingBatch = { arrivedOn: sender.transport, position: this.received++ };
     this.waiting.set(key, pending);
     publisher.publishInSession(auth, batch, context, ({ durability, refused, details }) => {
       this.waiting.delete(key);
-      this.follow();
+      this.wakeWaiters();
       // The client has reconnected and will resend the batch, which may succeed then.
-      if (pending.saidOn !== sender.transport) return;
+      if (pending.arrivedOn !== sender.transport) return;
       if (refused.length === 0 && details === undefined) return sender.published(number, durability);
       const refusals = refused.map(({ index, error }) => refusalOf(index, error));
-      sender.say({ publishAck: [{ batch: BigInt(number), durability, refused: refusals, ...details }] });
+      sender.send({ publishAck: [{ batch: BigInt(number), durability, refused: refusals, ...details }] });
     });
   }
 }

@@ -4,7 +4,7 @@ import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Caller } from '../../auth/access-control.ts';
 
 /** A session whose client can be asked for new credentials. */
-interface Cleared {
+interface ReconnectableSession {
   goAway(reason: string, deadlineMs: number, draining: boolean): void;
   close(error: HubError): void;
 }
@@ -15,7 +15,7 @@ export class SessionAuth {
   permissions: Permissions;
   private readonly graceMs: number;
   /** Whether the credentials were revoked. */
-  private withdrawn = false;
+  private revoked = false;
   /** When the client was asked for new credentials; 0 if it was not. */
   private askedAt = 0;
 
@@ -33,8 +33,8 @@ export class SessionAuth {
   }
 
   /** Evaluates the credentials under the current policy, with the current groups. */
-  review(): void {
-    this.withdrawn = !this.caller.isStillValid();
+  reauthorize(): void {
+    this.revoked = !this.caller.isStillValid();
     this.permissions = this.caller.currentPermissions();
   }
 
@@ -57,13 +57,13 @@ export class SessionAuth {
    * Asks the client to reconnect if its credentials have expired or were revoked. Closes the connection if the client
    * does not reconnect within the grace period.
    */
-  check(now: number, session: Cleared): void {
+  check(now: number, session: ReconnectableSession): void {
     const { source, expiresAt } = this.caller.principal;
-    if (!this.withdrawn && now < expiresAt) {
+    if (!this.revoked && now < expiresAt) {
       this.askedAt = 0;
       return;
     }
-    const what = `${source === 'cert' ? 'certificate' : 'token'} ${this.withdrawn ? 'was revoked' : 'has expired'}`;
+    const what = `${source === 'cert' ? 'certificate' : 'token'} ${this.revoked ? 'was revoked' : 'has expired'}`;
     if (this.askedAt === 0) {
       this.askedAt = now;
       session.goAway(`the ${what}; reconnect with a new one`, this.graceMs, false);

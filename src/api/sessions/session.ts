@@ -21,8 +21,8 @@ import type {
   Refusal,
   Window,
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
-import { Attachments, OWN_NUMBERS } from './attachments.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
+import { Attachments, FIRST_ASSIGNED_NUMBER } from './attachments.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { SessionAuth } from './session-auth.ts';
 import { durabilityOf } from '../tasks/durability.ts';
@@ -72,13 +72,13 @@ export interface SessionOptions extends SessionServices {
   readonly client: string;
   /** The caller that opened the session. */
   readonly caller: Caller;
-  readonly seal: LeaseTokens;
+  readonly tokens: LeaseTokens;
   readonly frames: FramePool;
 }
 
 /** The state while the first frame of a connection is processed. Deliveries wait for the end of that frame. */
 interface Opening {
-  greeted: boolean;
+  hasHello: boolean;
   /** The attachments that the frame lists. */
   readonly attachments: Set<number>;
   /** Whether the list is complete even if it is empty. */
@@ -94,15 +94,15 @@ interface Opening {
 export class Session implements LocalSession, ClientFrameVisitor {
   readonly session: string;
   readonly client: string;
-  readonly stays = false;
+  readonly isPinned = false;
   readonly startedAt: number;
   /** The quota of the session's namespace. */
-  readonly tenant: NamespaceQuota;
+  readonly namespaceQuota: NamespaceQuota;
   incarnation = 0;
   private readonly options: SessionOptions;
   private readonly broker: Broker;
-  private readonly outbound: FrameSender;
-  private readonly clearance: SessionAuth;
+  private readonly sender: FrameSender;
+  private readonly auth: SessionAuth;
   private readonly attachments: Attachments;
   private readonly leases: SessionLeases;
   private readonly publishes: SessionPublishes;
@@ -111,39 +111,39 @@ export class Session implements LocalSession, ClientFrameVisitor {
   /** Attachments whose deliveries were held back because the connection was full. */
   private readonly blocked = new Set<number>();
   private opening: Opening | undefined;
-  private heardAt = 0;
+  private lastFrameAt = 0;
   /** The number of {@link checkAlive} calls since the last frame. */
   private checks = 0;
   private ended = false;
 
   constructor(options: SessionOptions) {
-    const { broker, clock, quotas, publisher, settings, seal } = options;
-    const tenant = quotas.namespaceOf(options.caller);
+    const { broker, clock, quotas, publisher, settings, tokens } = options;
+    const namespaceQuota = quotas.namespaceOf(options.caller);
     this.options = options;
     this.broker = broker;
     this.session = options.id;
     this.client = options.client;
     this.startedAt = clock.now();
-    this.tenant = tenant;
-    const outbound = (this.outbound = new FrameSender(clock, tenant.names, options.frames));
-    const clearance = (this.clearance = new SessionAuth(options.caller, settings.graceMs));
+    this.namespaceQuota = namespaceQuota;
+    const sender = (this.sender = new FrameSender(clock, namespaceQuota.names, options.frames));
+    const auth = (this.auth = new SessionAuth(options.caller, settings.graceMs));
     const attachments = (this.attachments = new Attachments(broker, this, settings, () =>
-      quotas.addAgent(clearance.caller),
+      quotas.addAgent(auth.caller),
     ));
-    const abort = (lease: Uint8Array, reason: string): void => this.sayAborted(lease, reason);
-    const leases = (this.leases = new SessionLeases({ session: this, broker, seal, abort }));
+    const abort = (lease: Uint8Array, reason: string): void => this.sendAbort(lease, reason);
+    const leases = (this.leases = new SessionLeases({ session: this, broker, tokens, abort }));
     const context = {
       origin: this.session,
       traffic: this.tasks,
       reads: (agent: string) => attachments.reads(agent),
     };
-    this.publishes = new SessionPublishes({ context, publisher, auth: clearance, sender: outbound, clock });
+    this.publishes = new SessionPublishes({ context, publisher, auth, sender, clock });
     const { taskBytes } = settings;
     this.settlements = new SessionSettlements({ session: this, leases, broker, clock, taskBytes });
   }
 
   get connected(): boolean {
-    return this.outbound.transport !== undefined;
+    return this.sender.transport !== undefined;
   }
 
   get isOpen(): boolean {
@@ -155,11 +155,11 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   get peer(): string {
-    return this.outbound.transport?.peer ?? '';
+    return this.sender.transport?.peer ?? '';
   }
 
   get unreadBytes(): number {
-    return this.outbound.unreadBytes;
+    return this.sender.unreadBytes;
   }
 
   /** Whether the session has published batches that the log has not acknowledged. */
@@ -173,14 +173,14 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   /** The name of the session's principal. */
   get principal(): string {
-    return this.clearance.caller.principal.name;
+    return this.auth.caller.principal.name;
   }
 
   get namespace(): string {
-    return this.tenant.names.namespace;
+    return this.namespaceQuota.names.namespace;
   }
 
-  seats(): Iterable<Binding> {
+  bindings(): Iterable<Binding> {
     return this.attachments.values();
   }
 
@@ -188,12 +188,12 @@ export class Session implements LocalSession, ClientFrameVisitor {
     return this.tasks.take();
   }
 
-  seat(attachment: number): Binding | undefined {
+  binding(attachment: number): Binding | undefined {
     return this.attachments.get(attachment);
   }
 
-  attached(seat: Binding): void {
-    this.attachments.served(seat);
+  attached(binding: Binding): void {
+    this.attachments.served(binding);
   }
 
   rebind(): void {
@@ -204,18 +204,18 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   /** Starts or resumes the session on a connection. Call {@link opened} after the rest of the first frame. */
   connect(transport: Transport, hello: Hello, resumed: boolean, caller: Caller): void {
-    const { options, broker, outbound } = this;
+    const { options, broker, sender } = this;
     const { settings } = options;
-    this.clearance.renew(caller);
-    outbound.connect(transport);
-    this.opening = { greeted: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
+    this.auth.renew(caller);
+    sender.connect(transport);
+    this.opening = { hasHello: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
     this.blocked.clear();
     this.leases.reconnected();
-    this.heard(options.clock.now());
+    this.frameReceived(options.clock.now());
     this.incarnation = hello.incarnation;
     broker.sessions.connect(this);
-    broker.relay.renewed(this);
-    outbound.say({
+    broker.relay.reconnected(this);
+    sender.send({
       welcome: {
         sessionId: this.session,
         resumed,
@@ -246,40 +246,41 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { attachments, isComplete } = opening;
     // Remove attachments that the client no longer lists. Its detach frame was lost, or went to another broker.
     if (isComplete || attachments.size > 0)
-      for (const { number } of this.attachments.all()) if (!attachments.has(number)) this.leave(number);
+      for (const { number } of this.attachments.all())
+        if (!attachments.has(number)) this.removeAttachment(number);
     this.broker.relay.pause(this.session, false);
     this.blocked.clear();
-    for (const seat of this.attachments.values()) this.broker.seating.resume(seat);
+    for (const binding of this.attachments.values()) this.broker.binder.resume(binding);
   }
 
   /** Whether this is the current connection. Frames may still arrive on a replaced one. */
   isOn(transport: Transport): boolean {
-    return this.outbound.transport === transport;
+    return this.sender.transport === transport;
   }
 
   /** Reports that a connection has closed. The session can still be resumed. */
   disconnected(transport: Transport): void {
     if (!this.isOn(transport)) return;
-    this.outbound.disconnect();
+    this.sender.disconnect();
     this.lost();
   }
 
   /** Reports that the transport is writable again. */
   drained(): void {
-    this.outbound.drained();
+    this.sender.drained();
     this.broker.relay.pause(this.session, false);
     if (this.blocked.size === 0) return;
     const blocked = [...this.blocked];
     this.blocked.clear();
     for (const number of blocked) {
-      const seat = this.attachments.get(number);
-      if (seat) this.broker.seating.resume(seat);
+      const binding = this.attachments.get(number);
+      if (binding) this.broker.binder.resume(binding);
     }
   }
 
   /** Asks the client to reconnect: to `address`, or to any broker if that is empty. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address = ''): void {
-    this.outbound.say({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
+    this.sender.send({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
   }
 
   replaced(): void {
@@ -292,7 +293,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   /** Sends the pending frame if the connection is writable, then closes the connection. */
   close(error?: HubError): void {
     if (!this.connected) return;
-    this.outbound.close(error);
+    this.sender.close(error);
     this.lost();
   }
 
@@ -306,90 +307,90 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { timeoutMs, heartbeatMs } = this.options.settings;
     // The clock may have been set back. After a forward jump or a process suspension all clients seem silent, so a
     // timeout also requires enough checks.
-    this.heardAt = Math.min(this.heardAt, now);
+    this.lastFrameAt = Math.min(this.lastFrameAt, now);
     this.checks++;
-    if (now - this.heardAt > timeoutMs && this.checks * heartbeatMs > timeoutMs)
+    if (now - this.lastFrameAt > timeoutMs && this.checks * heartbeatMs > timeoutMs)
       this.close(new HubError('deadline', 'heartbeat timeout; reconnect'));
-    if (this.connected) this.clearance.check(now, this);
-    this.outbound.rest();
+    if (this.connected) this.auth.check(now, this);
+    this.sender.trim();
   }
 
   reauthorize(): void {
-    this.clearance.review();
+    this.auth.reauthorize();
     for (const { number, mailbox, spec } of this.attachments.all()) {
-      const refusal = this.clearance.refusal({ mailbox, agent: spec.agent, listener: spec.listener });
+      const refusal = this.auth.refusal({ mailbox, agent: spec.agent, listener: spec.listener });
       if (!refusal) continue;
-      this.leave(number);
-      this.outbound.say({ attached: [{ attachment: number, refusal: refusalOf(0, refusal) }] });
+      this.removeAttachment(number);
+      this.sender.send({ attached: [{ attachment: number, refusal: refusalOf(0, refusal) }] });
     }
   }
 
   /** Records the arrival of a frame. */
-  heard(now: number): void {
-    this.heardAt = now;
+  frameReceived(now: number): void {
+    this.lastFrameAt = now;
     this.checks = 0;
   }
 
   // ── Sink: messages from owners to the client ──
 
   ready(consumer: Consumer): boolean {
-    if (this.takesMore) return true;
+    if (this.acceptsDeliveries) return true;
     if (this.blocked.size === 0) this.broker.metrics.stalls.add();
     this.blocked.add(consumer.spec.number);
     return false;
   }
 
   deliver(delivery: Delivery): void {
-    const { tenant } = this;
+    const { namespaceQuota } = this;
     const { attachment, lease } = delivery;
     if (lease) {
-      this.tasks.note(lease.shard);
+      this.tasks.record(lease.shard);
       delivery.lease = this.leases.add(lease);
     }
-    if (attachment >= OWN_NUMBERS) delivery.attachment = this.attachments.numberOf(attachment);
-    if (!tenant.names.isDefault) {
+    if (attachment >= FIRST_ASSIGNED_NUMBER) delivery.attachment = this.attachments.numberOf(attachment);
+    if (!namespaceQuota.names.isDefault) {
       const { bytes, start, end, isResult } = delivery;
-      delivery.bytes = tenant.names.leaveBody(bytes, start, end, isResult);
+      delivery.bytes = namespaceQuota.names.unqualifyBody(bytes, start, end, isResult);
       delivery.start = 0;
       delivery.end = delivery.bytes.length;
-      tenant.delivered();
+      namespaceQuota.delivered();
     }
-    this.outbound.deliver(delivery);
+    this.sender.deliver(delivery);
     // Remote owners can't call `ready` before each delivery.
-    if (!this.takesMore) this.broker.relay.pause(this.session, true);
+    if (!this.acceptsDeliveries) this.broker.relay.pause(this.session, true);
   }
 
-  private get takesMore(): boolean {
-    return !this.opening && this.outbound.hasRoom;
+  private get acceptsDeliveries(): boolean {
+    return !this.opening && this.sender.hasRoom;
   }
 
-  leaseKept(lease: LeaseName): void {
+  leaseKept(lease: LeaseId): void {
     this.leases.add(lease);
   }
 
-  leaseEnded(lease: LeaseName): void {
+  leaseEnded(lease: LeaseId): void {
     this.leases.remove(lease);
   }
 
-  abort(lease: LeaseName, reason: string): void {
-    this.sayAborted(this.leases.bytesOf(lease), reason);
+  abort(lease: LeaseId, reason: string): void {
+    this.sendAbort(this.leases.bytesOf(lease), reason);
   }
 
   /** Tells the client to abort a lease, which is given in its masked form. */
-  private sayAborted(lease: Uint8Array, reason: string): void {
-    this.outbound.say({ abort: [{ lease, reason }] });
+  private sendAbort(lease: Uint8Array, reason: string): void {
+    this.sender.send({ abort: [{ lease, reason }] });
   }
 
-  tell(progress: Progress): void {
-    if (this.takesMore) this.outbound.say({ progress: [progress] });
+  sendProgress(progress: Progress): void {
+    if (this.acceptsDeliveries) this.sender.send({ progress: [progress] });
   }
 
   // ── ClientFrameVisitor: messages from the client ──
 
   hello(): void {
-    if (this.opening?.greeted !== false)
+    if (this.opening?.hasHello !== false)
       throw new HubError('invalid', 'hello must be sent once, in the first frame', { field: 'hello' });
-    this.opening.greeted = true;
+    this.opening.hasHello = true;
   }
 
   attach(attach: Attach): void {
@@ -399,25 +400,25 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const listed = this.opening?.attachments;
     const isFirst = listed?.has(attachment) === false;
     listed?.add(attachment);
-    const answer = (refusal?: Refusal): void =>
-      this.outbound.say({ attached: [refusal ? { attachment, refusal } : { attachment }] });
+    const respond = (refusal?: Refusal): void =>
+      this.sender.send({ attached: [refusal ? { attachment, refusal } : { attachment }] });
     try {
-      this.tenant.names.entering(attach);
+      this.namespaceQuota.names.qualifyMessage(attach);
       // A reconnecting client has reused the number, so the previous attachment is obsolete.
-      if (isFirst && !this.attachments.has(attach)) this.leave(attachment);
-      const refusal = this.clearance.refusal(attach);
-      if (refusal) this.clearance.caller.refuse(refusal);
-      this.attachments.add(attach, this.options.clock.now(), answer);
+      if (isFirst && !this.attachments.has(attach)) this.removeAttachment(attachment);
+      const refusal = this.auth.refusal(attach);
+      if (refusal) this.auth.caller.refuse(refusal);
+      this.attachments.add(attach, this.options.clock.now(), respond);
     } catch (error) {
-      answer(refusalOf(0, toHubError(error)));
+      respond(refusalOf(0, toHubError(error)));
     }
   }
 
   detach({ attachment }: Detach): void {
-    this.leave(attachment);
+    this.removeAttachment(attachment);
   }
 
-  private leave(attachment: number): void {
+  private removeAttachment(attachment: number): void {
     this.attachments.remove(attachment);
     this.blocked.delete(attachment);
   }
@@ -434,23 +435,23 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {
     if (this.ended) return;
-    const { outbound } = this;
-    const ticket = new BatchAck(settlements.count, ({ refused }) => {
-      if (refused.length === 0) return outbound.settled(batch);
+    const { sender } = this;
+    const ack = new BatchAck(settlements.count, ({ refused }) => {
+      if (refused.length === 0) return sender.settled(batch);
       const refusals = refused.map(({ index, error }) => refusalOf(index, error));
-      outbound.say({ settleAck: [{ batch: BigInt(batch), refused: refusals }] });
+      sender.send({ settleAck: [{ batch: BigInt(batch), refused: refusals }] });
     });
-    this.settlements.take(bytes, settlements, ticket);
+    this.settlements.process(bytes, settlements, ack);
   }
 
   extend(extend: Extend): void {
     try {
       const { lease } = this.leases;
-      const owner = this.leases.open(extend.lease);
-      if (owner) owner.holders.extend(lease, this.session, extend.runMs);
+      const owner = this.leases.unmask(extend.lease);
+      if (owner) owner.leaseTable.extend(lease, this.session, extend.runMs);
       else this.broker.relay.extend(this.session, lease, extend.runMs);
     } catch {
-      this.sayAborted(extend.lease, 'the lease has ended');
+      this.sendAbort(extend.lease, 'the lease has ended');
     }
   }
 
@@ -460,7 +461,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     if (bytes > this.options.settings.taskBytes) return;
     try {
       const { lease } = this.leases;
-      const owner = this.leases.openIn(update.lease, 0, update.lease.length);
+      const owner = this.leases.unmaskInPlace(update.lease, 0, update.lease.length);
       if (owner) this.broker.progress.report(owner, lease, this.session, update);
       else this.broker.relay.progress(this.session, lease.shard, update);
     } catch {
@@ -469,19 +470,19 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   cancel(call: CancelCall): void {
-    const answer: Done<CancelOutcome> = (error, outcome) => {
+    const respond: Done<CancelOutcome> = (error, outcome) => {
       const what = error ? { refusal: refusalOf(0, error) } : { outcome };
       // Deferred by one tick, so that the worker's abort is sent first.
-      this.options.clock.soon(() => this.outbound.say({ cancel: [{ call: call.call, ...what }] }));
+      this.options.clock.soon(() => this.sender.send({ cancel: [{ call: call.call, ...what }] }));
     };
     if (call.mailbox === '')
-      return answer(new HubError('invalid', 'mailbox must not be empty', { field: 'mailbox' }), undefined);
+      return respond(new HubError('invalid', 'mailbox must not be empty', { field: 'mailbox' }), undefined);
     // The task may be in a batch that is still being published.
     this.publishes.after(() => {
       try {
-        this.options.lookup.cancel(this.tenant.names.entering(call), this.clearance.caller, answer);
+        this.options.lookup.cancel(this.namespaceQuota.names.qualifyMessage(call), this.auth.caller, respond);
       } catch (error) {
-        answer(toHubError(error), undefined);
+        respond(toHubError(error), undefined);
       }
     });
   }
@@ -491,9 +492,9 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   heartbeat({ inFlight, hash }: Heartbeat): void {
-    const { leases, outbound } = this;
-    if (leases.disagree(inFlight, hash)) outbound.say({ listInFlight: true });
-    outbound.say({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
+    const { leases, sender } = this;
+    if (leases.disagree(inFlight, hash)) sender.send({ listInFlight: true });
+    sender.send({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
   }
 
   inFlight({ leases }: InFlight): void {

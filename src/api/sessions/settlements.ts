@@ -7,14 +7,14 @@ import type { Clock } from '../../std/clock.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { SettlementScan } from '../../wire/native/client-frame.ts';
-import { answerBytes } from '../../wire/native/result.ts';
+import { outputBytes } from '../../wire/native/result.ts';
 import type { SessionLeases } from './leases.ts';
 
 /**
  * How much larger than its result a settlement may be, in bytes. A settlement must fit into a link frame, because its
  * owner may be on another broker.
  */
-const ROOM_BYTES = 64 * 1024;
+const MAX_OVERHEAD_BYTES = 64 * 1024;
 
 /** The dependencies of {@link SessionSettlements}. */
 export interface SessionSettlementsOptions {
@@ -37,10 +37,10 @@ export class SessionSettlements {
   }
 
   /** Processes the serialized settlements in `bytes`, and reports the outcome of each to the batch ack. */
-  take(bytes: Uint8Array, settlements: Ranges, ticket: BatchAck): void {
+  process(bytes: Uint8Array, settlements: Ranges, ack: BatchAck): void {
     const now = this.options.clock.now();
     /** For each owner on this broker: index, start and end of every settlement that it accepted. */
-    const taken = new Map<Owner, number[]>();
+    const accepted = new Map<Owner, number[]>();
     // Consecutive settlements usually have the same owner.
     let last: Owner | undefined;
     let parts: number[] = [];
@@ -49,25 +49,25 @@ export class SessionSettlements {
         const start = settlements.start(index);
         const end = settlements.end(index);
         const owner = this.settle(bytes, start, end, now);
-        if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ticket);
+        if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ack);
         else {
           if (owner !== last) {
             last = owner;
-            parts = taken.get(owner) ?? [];
-            taken.set(owner, parts);
+            parts = accepted.get(owner) ?? [];
+            accepted.set(owner, parts);
           }
           parts.push(index, start, end);
         }
       } catch (error) {
-        ticket.refuse(index, toHubError(error));
+        ack.refuse(index, toHubError(error));
       }
     }
-    for (const [owner, parts] of taken) {
+    for (const [owner, parts] of accepted) {
       owner.settled(
-        () => ticket.done(parts.length / 3),
+        () => ack.done(parts.length / 3),
         () => {
           for (let at = 0; at < parts.length; at += 3)
-            this.relay(owner.shard, bytes, parts[at + 1]!, parts[at + 2]!, parts[at]!, ticket);
+            this.relay(owner.shard, bytes, parts[at + 1]!, parts[at + 2]!, parts[at]!, ack);
         },
       );
     }
@@ -78,8 +78,8 @@ export class SessionSettlements {
     const { scan } = SessionSettlements;
     const { leases, session, taskBytes } = this.options;
     scan.read(bytes, start, end);
-    const owner = leases.openIn(bytes, scan.leaseStart, scan.leaseEnd);
-    if (answerBytes(scan) > taskBytes || end - start > taskBytes + ROOM_BYTES)
+    const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
+    if (outputBytes(scan) > taskBytes || end - start > taskBytes + MAX_OVERHEAD_BYTES)
       throw limitReached('limits.taskBytes', `the result has more than ${taskBytes} bytes`);
     if (owner) settle(owner, session.session, leases.lease, scan, bytes, now);
     return owner;
@@ -91,12 +91,12 @@ export class SessionSettlements {
     start: number,
     end: number,
     index: number,
-    ticket: BatchAck,
+    ack: BatchAck,
   ): void {
     const { broker, session } = this.options;
-    broker.seating.settleElsewhere(session, shard, bytes, start, end, (error) => {
-      if (error) ticket.refuse(index, error);
-      else ticket.done(1);
+    broker.binder.settleRemotely(session, shard, bytes, start, end, (error) => {
+      if (error) ack.refuse(index, error);
+      else ack.done(1);
     });
   }
 }

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
-import { seatOf } from '../../broker/sessions/binding.ts';
+import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import { CreditWindow } from '../../core/credit.ts';
@@ -26,13 +26,13 @@ const SMOOTHING_MS = 100;
 /** The maximum number of buffered best-effort messages, which are dropped if the buffer is full. */
 const MAX_BEST_EFFORT = 1000;
 /** The maximum number of buffered bytes. A single message may be larger. */
-const WAITING_BYTES = 1024 * 1024;
+const MAX_BUFFERED_BYTES = 1024 * 1024;
 
 /** Translates the native message in `bytes[start, end)` into the subscription's protocol. */
 export type Translate = (bytes: Uint8Array, start: number, end: number, acceptedMs: number) => Buffer;
 
 /** The agent of a subscription, and its filters. */
-export type Wanted = Pick<ConsumerSpec, 'agent' | 'types' | 'taskIds'>;
+export type SubscriptionFilter = Pick<ConsumerSpec, 'agent' | 'types' | 'taskIds'>;
 
 /** The subscribing caller, and the permission that it needs for as long as the stream is open. */
 export interface Grant {
@@ -55,12 +55,12 @@ export interface StreamSink {
 }
 
 /** The dependencies of a {@link Subscription}. */
-export interface SubscriberOptions {
+export interface SubscriptionOptions {
   /** 16 hexadecimal digits. */
   readonly id: string;
   /** The kind of stream, for display. */
   readonly client: string;
-  readonly tenant: Pick<NamespaceQuota, 'names' | 'delivered'>;
+  readonly namespaceQuota: Pick<NamespaceQuota, 'names' | 'delivered'>;
   readonly broker: Broker;
   readonly sink: StreamSink;
   readonly clock: Clock;
@@ -82,15 +82,15 @@ export interface SubscriberOptions {
 export class Subscription implements LocalSession {
   readonly session: string;
   readonly incarnation = 0;
-  readonly stays = true;
+  readonly isPinned = true;
   readonly startedAt: number;
   readonly client: string;
   readonly peer: string;
   readonly agents: number;
   readonly principal: string;
-  private readonly options: SubscriberOptions;
+  private readonly options: SubscriptionOptions;
   private readonly credit = new CreditWindow({ acknowledged: false, smoothingMs: SMOOTHING_MS });
-  private taking: Binding[] = [];
+  private currentBindings: Binding[] = [];
   private subscription: { readonly mailbox: string; readonly spec: ConsumerSpec } | undefined;
   private translate: Translate | undefined;
   private waiting: Buffer[] = [];
@@ -101,10 +101,10 @@ export class Subscription implements LocalSession {
   private writingSince = 0;
   /** Ends the stream, unless the current write is complete by then. */
   private stall: Timer | undefined;
-  private starving = false;
+  private blocked = false;
   private open = true;
 
-  constructor(options: SubscriberOptions) {
+  constructor(options: SubscriptionOptions) {
     const { sink } = options;
     this.options = options;
     this.startedAt = options.clock.now();
@@ -113,7 +113,7 @@ export class Subscription implements LocalSession {
     this.agents = options.hostsAgent ? 1 : 0;
     this.principal = options.grant.caller.principal.name;
     this.peer = sink.peer;
-    sink.onClose(() => this.gone());
+    sink.onClose(() => this.onClosed());
   }
 
   get connected(): boolean {
@@ -125,11 +125,11 @@ export class Subscription implements LocalSession {
   }
 
   /** Subscribes to copies of the mailbox's current and future messages. */
-  attach(mailbox: string, wanted: Wanted, translate: Translate): void {
+  attach(mailbox: string, filter: SubscriptionFilter, translate: Translate): void {
     const { clock } = this.options;
     this.translate = translate;
     const spec = {
-      ...wanted,
+      ...filter,
       attachedAt: clock.now(),
       sink: this,
       number: 1,
@@ -145,31 +145,33 @@ export class Subscription implements LocalSession {
     const { broker } = this.options;
     if (!this.subscription) return;
     const { mailbox, spec } = this.subscription;
-    const lanes = broker.atlas.partitions(mailbox);
-    const former = this.taking;
-    const same = lanes.every(
-      (lane, at) => former[at]?.mailbox === lane && former[at].shard === broker.shardOf(lane),
+    const partitions = broker.shardMap.partitions(mailbox);
+    const former = this.currentBindings;
+    const same = partitions.every(
+      (partition, at) => former[at]?.mailbox === partition && former[at].shard === broker.shardOf(partition),
     );
-    if (same && former.length === lanes.length) return;
-    for (const seat of former) broker.seating.detach(seat, this.session);
-    this.taking = lanes.map((lane, at) => seatOf(lane, broker.shardOf(lane), { ...spec, number: at + 1 }));
-    for (const seat of this.taking) broker.seating.attach(seat, this);
+    if (same && former.length === partitions.length) return;
+    for (const binding of former) broker.binder.detach(binding, this.session);
+    this.currentBindings = partitions.map((partition, at) =>
+      createBinding(partition, broker.shardOf(partition), { ...spec, number: at + 1 }),
+    );
+    for (const binding of this.currentBindings) broker.binder.attach(binding, this);
   }
 
   get namespace(): string {
-    return this.options.tenant.names.namespace;
+    return this.options.namespaceQuota.names.namespace;
   }
 
-  seats(): Iterable<Binding> {
-    return this.taking;
+  bindings(): Iterable<Binding> {
+    return this.currentBindings;
   }
 
   traffic(): readonly number[] {
     return [];
   }
 
-  seat(attachment: number): Binding | undefined {
-    return this.taking[attachment - 1];
+  binding(attachment: number): Binding | undefined {
+    return this.currentBindings[attachment - 1];
   }
 
   /** Writes a message as soon as the previous write is complete. */
@@ -189,19 +191,19 @@ export class Subscription implements LocalSession {
 
   ready(): boolean {
     const ready = this.hasRoom(this.credit.window);
-    if (!ready) this.starving = true;
+    if (!ready) this.blocked = true;
     return ready;
   }
 
   deliver({ bytes, start, end, acceptedMs, isResult }: Delivery): void {
-    const { logger, broker, tenant } = this.options;
+    const { logger, broker, namespaceQuota } = this.options;
     try {
-      const { names } = tenant;
+      const { names } = namespaceQuota;
       if (!this.translate) return;
       if (names.isDefault) this.send(this.translate(bytes, start, end, acceptedMs));
       else {
-        tenant.delivered();
-        const body = Buffer.from(names.leaveBody(bytes, start, end, isResult));
+        namespaceQuota.delivered();
+        const body = Buffer.from(names.unqualifyBody(bytes, start, end, isResult));
         this.send(this.translate(body, 0, body.length, acceptedMs));
       }
     } catch (error) {
@@ -222,7 +224,7 @@ export class Subscription implements LocalSession {
   /** A stream can't be resumed. */
   replaced(): void {}
   /** Progress has its own kind of stream. */
-  tell(): void {}
+  sendProgress(): void {}
   /** The protocol can't ask clients to reconnect. */
   goAway(): void {}
 
@@ -252,11 +254,13 @@ export class Subscription implements LocalSession {
 
   /** Ends the stream with an error. Messages that are already being written still arrive. */
   end(error: HubError): void {
-    if (this.open) this.options.sink.fail(this.options.tenant.names.error(error));
+    if (this.open) this.options.sink.fail(this.options.namespaceQuota.names.error(error));
   }
 
   private hasRoom(messages: number): boolean {
-    return this.open && this.waiting.length + this.writing < messages && this.waitingBytes < WAITING_BYTES;
+    return (
+      this.open && this.waiting.length + this.writing < messages && this.waitingBytes < MAX_BUFFERED_BYTES
+    );
   }
 
   private schedule(): void {
@@ -284,27 +288,27 @@ export class Subscription implements LocalSession {
   /** Called when the current write has completed. */
   private written(): void {
     const now = this.options.clock.now();
-    const took = now - this.writingSince;
-    if (took > 0) this.credit.observe(this.writing, now);
+    const durationMs = now - this.writingSince;
+    if (durationMs > 0) this.credit.observe(this.writing, now);
     this.writing = 0;
-    this.moving();
+    this.cancelStallTimer();
     if (this.waiting.length > 0) this.schedule();
-    if (!this.starving) return;
-    this.starving = false;
+    if (!this.blocked) return;
+    this.blocked = false;
     const { broker } = this.options;
     broker.relay.pause(this.session, false);
-    if (this.open) for (const seat of this.taking) broker.seating.resume(seat);
+    if (this.open) for (const binding of this.currentBindings) broker.binder.resume(binding);
   }
 
-  private gone(): void {
+  private onClosed(): void {
     if (!this.open) return;
     this.open = false;
     this.waiting = [];
-    this.moving();
+    this.cancelStallTimer();
     this.options.closed();
   }
 
-  private moving(): void {
+  private cancelStallTimer(): void {
     this.stall?.cancel();
     this.stall = undefined;
   }

@@ -45,7 +45,10 @@ export class Subscriptions {
         const subscription = subscribe(() => stopListening());
         const stopListening = this.options.broker.progress.listen(agent, (progress) => {
           if (!matches(request.taskIds, progress.taskId ?? '')) return;
-          this.offer(subscription, request.translate(caller.names.leaving(create(ProgressSchema, progress))));
+          this.offer(
+            subscription,
+            request.translate(caller.names.unqualifyMessage(create(ProgressSchema, progress))),
+          );
         });
       }
     }
@@ -83,7 +86,7 @@ export class Subscriptions {
     const subscription = new Subscription({
       id,
       client: `${protocol} ${kind}`,
-      tenant: quotas.namespaceOf(caller),
+      namespaceQuota: quotas.namespaceOf(caller),
       grant: { caller, action, field },
       hostsAgent,
       sink,

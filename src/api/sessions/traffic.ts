@@ -3,7 +3,7 @@ export class Traffic {
   private counts: number[] = [];
 
   /** Counts a task of that shard. */
-  note(shard: number): void {
+  record(shard: number): void {
     this.counts[shard] = (this.counts[shard] ?? 0) + 1;
   }
 

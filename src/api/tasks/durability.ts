@@ -11,11 +11,11 @@ export function durabilityOf(durability: Level): Durability {
 /** The error if the log can't provide the durability that a publisher requires. */
 export function durabilityRefusal(
   { durability, copies = 1 }: Pick<Log, 'durability' | 'copies'>,
-  demanded: number,
+  required: number,
 ): HubError | undefined {
   // Data that one machine has synced survives a power failure, but not the loss of that machine.
-  const alone = demanded === Durability.REPLICATED && copies < 3;
-  if (!alone && demanded <= durabilityOf(durability)) return undefined;
-  const words = `the highest durability of this broker is "${durability}"${alone ? ', on one machine' : ''}`;
-  return new HubError('precondition', words, { field: 'durability' });
+  const unreplicated = required === Durability.REPLICATED && copies < 3;
+  if (!unreplicated && required <= durabilityOf(durability)) return undefined;
+  const message = `the highest durability of this broker is "${durability}"${unreplicated ? ', on one machine' : ''}`;
+  return new HubError('precondition', message, { field: 'durability' });
 }

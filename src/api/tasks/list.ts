@@ -5,9 +5,9 @@ import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec, RpcMethod, Scoped } from '../../broker/rpc/method.ts';
 import { message, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
-import type { Served, ShardRpc } from '../../broker/rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
 import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
-import { laneOf } from '../../core/placement/rules.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { BROADCAST, deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { Kind } from '../../core/shard/task-table.ts';
@@ -33,28 +33,28 @@ const PAGE_BYTES = 3 * 1024 * 1024;
 const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING];
 
 /** The position of a task among all tasks of the cluster. */
-interface Place {
+interface Position {
   readonly shard: number;
   readonly order: number;
 }
 
 /** The first tasks of some shards after a given position. */
-interface Part {
-  readonly rows: readonly (Place & { readonly view: TaskView })[];
+interface PartialPage {
+  readonly rows: readonly (Position & { readonly view: TaskView })[];
   /** The position after which there are more tasks, or `undefined` if there are no more. */
-  readonly until: Place | undefined;
+  readonly until: Position | undefined;
 }
 
 /** Lists the tasks of the whole cluster, by shard and then in the order of their acceptance. */
 export class TaskList {
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly question: ShardRpc<Scoped<ListTasksRequest>, Part>;
+  private readonly rpc: ShardRpc<Scoped<ListTasksRequest>, PartialPage>;
 
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
-    this.question = broker.router.defineShardRpc(QUESTION, true, (request, shards, done) =>
+    this.rpc = broker.router.defineShardRpc(LIST_RPC, true, (request, shards, done) =>
       this.local(request, shards, done),
     );
   }
@@ -64,7 +64,7 @@ export class TaskList {
    * letters that the caller may not read are omitted, unless the request names them, which is refused.
    */
   list(request: ListTasksRequest, caller: Caller, done: Done<ListTasksResponse>): void {
-    const { broker, question } = this;
+    const { broker, rpc } = this;
     const { mailbox, requester, states } = request;
     const { permissions, names } = caller;
     const size = pageSize(request.pageSize);
@@ -73,35 +73,36 @@ export class TaskList {
       if (TaskStateSchema.value[state]) continue;
       throw new HubError('invalid', `states has the unknown state ${state}`, { field: 'states' });
     }
-    const merged: Done<Served<Part>> = (error, served) => {
+    const merged: Done<PartialResponses<PartialPage>> = (error, served) => {
       if (error) done(error, undefined);
       else {
-        const page = pageOf(served.answers, size);
+        const page = pageOf(served.responses, size);
         page.missingPools = served.missingPools;
         for (const view of page.tasks) redact(view, permissions);
         done(undefined, page);
       }
     };
     if (mailbox !== '') checkQualified(mailbox, 'mailbox');
-    const isAsker = requester !== '' && permissions.may({ verb: 'be', resource: requester });
-    if (!isAsker) caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
-    if (!isAsker && mailbox !== '') {
+    const isRequester = requester !== '' && permissions.may({ verb: 'be', resource: requester });
+    if (!isRequester)
+      caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
+    if (!isRequester && mailbox !== '') {
       const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
       else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
     }
     // If a mailbox has moved or is partitioned, its tasks may be in any shard.
-    const asked = { namespace: names.namespace, request };
-    if (mailbox === '' || !broker.atlas.isUntouched) return question.ofServed(asked, merged);
-    question.ofShard(broker.shardOf(mailbox), asked, (error, part) =>
-      error ? merged(error, undefined) : merged(undefined, { answers: [part], missingPools: [] }),
+    const scoped = { namespace: names.namespace, request };
+    if (mailbox === '' || !broker.shardMap.neverHadRules) return rpc.callAvailable(scoped, merged);
+    rpc.call(broker.shardOf(mailbox), scoped, (error, part) =>
+      error ? merged(error, undefined) : merged(undefined, { responses: [part], missingPools: [] }),
     );
   }
 
   private local(
     { namespace, request }: Scoped<ListTasksRequest>,
     shards: readonly number[],
-    done: Done<Part>,
+    done: Done<PartialPage>,
   ): void {
     const { broker, clock } = this;
     const size = pageSize(request.pageSize);
@@ -109,10 +110,10 @@ export class TaskList {
     const now = clock.now();
     const states = new Set(request.states);
     const owners = shards.filter((shard) => shard >= after.shard).map((shard) => broker.shards.owner(shard)!);
-    const found: (Place & { readonly owner: Owner; readonly slot: number; readonly tag: number })[] = [];
+    const found: (Position & { readonly owner: Owner; readonly slot: number; readonly tag: number })[] = [];
     /** Tasks after this position belong to a later page. */
-    let last: Place | undefined;
-    const shorten = (): void => {
+    let last: Position | undefined;
+    const trim = (): void => {
       found.sort(compare);
       if (found.length <= size) return;
       found.length = size + 1;
@@ -123,8 +124,8 @@ export class TaskList {
       if (tasks.kind[slot] === Kind.broadcast) return false;
       const isKept = owner.state.isKept(slot);
       if (isKept && states.size === 0) return false;
-      const place = { shard: owner.shard, order: tasks.order[slot]! };
-      if (compare(place, after) <= 0 || (last && compare(place, last) > 0)) return false;
+      const position = { shard: owner.shard, order: tasks.order[slot]! };
+      if (compare(position, after) <= 0 || (last && compare(position, last) > 0)) return false;
       const name = mailboxes.name(tasks.mailbox[slot]!);
       if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
       if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
@@ -137,12 +138,12 @@ export class TaskList {
       if (!wanted(owner, slot)) return true;
       const { order, tag } = owner.state.tasks;
       found.push({ shard: owner.shard, order: order[slot]!, owner, slot, tag: tag[slot]! });
-      if (found.length > 4 * (size + 1)) shorten();
+      if (found.length > 4 * (size + 1)) trim();
       return true;
     };
     scanTasks({ owners }, clock, visit, () => {
-      shorten();
-      const rows: (Place & { view: TaskView })[] = [];
+      trim();
+      const rows: (Position & { view: TaskView })[] = [];
       let bytes = 0;
       for (const { shard, order, owner, slot, tag } of found.slice(0, size)) {
         if (owner.state.find(order, tag) !== slot) continue;
@@ -157,11 +158,14 @@ export class TaskList {
 }
 
 /** Merges the partial pages into one, and computes the token of the next page. */
-function pageOf(parts: readonly Part[], size: number): ListTasksResponse {
+function pageOf(parts: readonly PartialPage[], size: number): ListTasksResponse {
   // A truncated part may have more tasks before those that other parts list, so the page ends at the first truncation.
   const until = parts
     .flatMap((part) => (part.until ? [part.until] : []))
-    .reduce<Place | undefined>((first, one) => (!first || compare(one, first) < 0 ? one : first), undefined);
+    .reduce<Position | undefined>(
+      (first, one) => (!first || compare(one, first) < 0 ? one : first),
+      undefined,
+    );
   const rows = parts
     .flatMap((part) => part.rows)
     .filter((row) => !until || compare(row, until) <= 0)
@@ -174,11 +178,11 @@ function pageOf(parts: readonly Part[], size: number): ListTasksResponse {
   });
 }
 
-function compare(a: Place, b: Place): number {
+function compare(a: Position, b: Position): number {
   return a.shard - b.shard || a.order - b.order;
 }
 
-function parseToken(token: string): Place {
+function parseToken(token: string): Position {
   if (token === '') return { shard: -1, order: 0 };
   const match = /^(\d{1,5})\.(\d{1,16})$/.exec(token);
   if (!match) throw new HubError('invalid', 'page_token is invalid', { field: 'page_token' });
@@ -188,7 +192,7 @@ function parseToken(token: string): Place {
 const tasks = message(ListTasksResponseSchema);
 
 /** `u8 more | u16 shard | f64 order | u32 rows | f64 order … | ListTasksResponse`, little-endian. */
-const part: Codec<Part> = {
+const part: Codec<PartialPage> = {
   write({ rows, until }) {
     const writer = new ByteWriter();
     writer.u8(until ? 1 : 0);
@@ -214,17 +218,17 @@ const part: Codec<Part> = {
   },
 };
 
-const QUESTION: RpcMethod<Scoped<ListTasksRequest>, Part> = {
+const LIST_RPC: RpcMethod<Scoped<ListTasksRequest>, PartialPage> = {
   ...scopedRpcMethodOf(BrokerDescriptor.method.listTasks),
   response: part,
 };
 
 /** Whether `name` is the mailbox, or holds its dead letters or its kept results. */
 function belongsTo(name: string, mailbox: string): boolean {
-  return isPartOf(name, mailbox) || isPartOf(sourceMailbox(name), mailbox);
+  return isPartitionOf(name, mailbox) || isPartitionOf(sourceMailbox(name), mailbox);
 }
 
 /** Whether `name` is the mailbox itself or one of its partitions. */
-function isPartOf(name: string, mailbox: string): boolean {
-  return name === mailbox || (name.startsWith(mailbox) && laneOf(name)?.base === mailbox);
+function isPartitionOf(name: string, mailbox: string): boolean {
+  return name === mailbox || (name.startsWith(mailbox) && parsePartition(name)?.base === mailbox);
 }

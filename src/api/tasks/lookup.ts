@@ -1,12 +1,12 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { allToEnd } from '../../broker/owner/read-barrier.ts';
+import { waitForAllEnds } from '../../broker/owner/read-barrier.ts';
 import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { message, scoped, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Found } from '../../broker/tasks/views.ts';
-import { checkTaskId, findInLanes, resultOf, searchTasks, viewTask } from '../../broker/tasks/views.ts';
+import { checkTaskId, findInPartitions, resultOf, searchTasks, viewTask } from '../../broker/tasks/views.ts';
 import { waitOf } from '../../broker/tasks/wait-reason.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
@@ -34,7 +34,7 @@ import type { Caller } from '../../auth/access-control.ts';
  * How many tasks with the same id a broker returns for a caller with limited permissions, so that tasks which the
  * caller may not see don't hide the caller's own.
  */
-const NAMESAKES = 100;
+const MAX_SAME_ID = 100;
 
 /** Finds and cancels single tasks anywhere in the cluster, within the caller's permissions. */
 export class TaskLookup {
@@ -50,10 +50,10 @@ export class TaskLookup {
     this.first = router.defineShardRpc(
       scopedRpcMethodOf(BrokerDescriptor.method.getTask),
       true,
-      (question, shards, done) =>
-        this.findHere(question, shards, 1, (error, found) => {
+      (scopedRequest, shards, done) =>
+        this.findLocal(scopedRequest, shards, 1, (error, found) => {
           if (error) done(error, undefined);
-          else done(undefined, this.responseOf(question.request, found[0]));
+          else done(undefined, this.responseOf(scopedRequest.request, found[0]));
         }),
     );
     this.sameId = router.defineShardRpc(
@@ -63,10 +63,10 @@ export class TaskLookup {
         response: message(ListTasksResponseSchema),
       },
       true,
-      (question, shards, done) =>
-        this.findHere(question, shards, NAMESAKES, (error, found) => {
+      (scopedRequest, shards, done) =>
+        this.findLocal(scopedRequest, shards, MAX_SAME_ID, (error, found) => {
           if (error) return done(error, undefined);
-          const tasks = found.map((one) => this.viewOf(question.request, one));
+          const tasks = found.map((one) => this.viewOf(scopedRequest.request, one));
           // The progress of many tasks would not fit into one message between brokers.
           for (const task of tasks) delete task.progress;
           done(undefined, create(ListTasksResponseSchema, { tasks }));
@@ -81,7 +81,7 @@ export class TaskLookup {
   get(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
     const { mailbox } = request;
     const permissions = caller.currentPermissions();
-    const answered: Done<GetTaskResponse> = (error, response) => {
+    const respond: Done<GetTaskResponse> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.task) redact(response.task, permissions);
       // Workers of a mailbox may see its tasks, but not the results of other workers.
@@ -92,9 +92,9 @@ export class TaskLookup {
         delete response.result;
       if (response.task || mailbox === '') return done(undefined, response);
       // A caller that may not read the mailbox must not learn whether the task exists.
-      refusing(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
+      respondIfAllowed(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
     };
-    this.find(request, caller, (view) => maySee(permissions, view), answered);
+    this.find(request, caller, (view) => maySee(permissions, view), respond);
   }
 
   /** Cancels a task. The caller must be its requester, or be allowed to manage its mailbox. */
@@ -110,17 +110,17 @@ export class TaskLookup {
     }
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const may = (view: TaskView): boolean =>
-      isAskedBy(permissions, view) ||
+      isRequestedBy(permissions, view) ||
       permissions.may({ verb: 'manage', resource: view.mailbox }) ||
       isKnownEnd(permissions, view);
     this.find(request, caller, may, (error, response) => {
       if (error) return done(error, undefined);
       const { task } = response;
       if (task) return broker.cancel(task.mailbox, taskId, reason, done);
-      if (mailbox === '' || permissions.reaches(mailbox)) {
+      if (mailbox === '' || permissions.mayPublishTo(mailbox)) {
         return done(undefined, CancelOutcome.NOT_FOUND);
       }
-      refusing(
+      respondIfAllowed(
         () => caller.require({ verb: 'manage', resource: mailbox }, 'mailbox'),
         done,
         CancelOutcome.NOT_FOUND,
@@ -135,7 +135,7 @@ export class TaskLookup {
   private find(
     request: GetTaskRequest,
     caller: Caller,
-    fits: (view: TaskView) => boolean,
+    matches: (view: TaskView) => boolean,
     done: Done<GetTaskResponse>,
   ): void {
     const { broker } = this;
@@ -147,39 +147,39 @@ export class TaskLookup {
     } catch (error) {
       return done(toHubError(error), undefined);
     }
-    if (mailbox === '') return this.findAnywhere(request, caller, fits, done);
+    if (mailbox === '') return this.findAnywhere(request, caller, matches, done);
     const at = broker.mailboxOf(mailbox, taskId);
-    const asked = create(GetTaskRequestSchema, { ...request, mailbox: at });
-    this.first.ofShard(broker.shardOf(at), { namespace, request: asked }, (error, response) => {
+    const located = create(GetTaskRequestSchema, { ...request, mailbox: at });
+    this.first.call(broker.shardOf(at), { namespace, request: located }, (error, response) => {
       if (error) return done(error, undefined);
       const { task } = response;
-      if (task) return done(undefined, fits(task) ? response : create(GetTaskResponseSchema));
+      if (task) return done(undefined, matches(task) ? response : create(GetTaskResponseSchema));
       // After a placement change, the task may still be queued or leased in the mailbox's previous shard.
-      if (broker.atlas.isUntouched) done(undefined, response);
-      else this.findAnywhere(asked, caller, fits, done);
+      if (broker.shardMap.neverHadRules) done(undefined, response);
+      else this.findAnywhere(located, caller, matches, done);
     });
   }
 
   private findAnywhere(
     request: GetTaskRequest,
     caller: Caller,
-    fits: (view: TaskView) => boolean,
+    matches: (view: TaskView) => boolean,
     done: Done<GetTaskResponse>,
   ): void {
     const { namespace } = caller.names;
-    const nothing = create(GetTaskResponseSchema);
+    const notFound = create(GetTaskResponseSchema);
     if (caller.currentPermissions().limited) {
-      const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(fits);
-      const { taskId, mailbox: asked } = request;
+      const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(matches);
+      const { taskId, mailbox: requestedMailbox } = request;
       // Search by id only; the payload and the result are fetched for the one task that matches.
-      return this.sameId.ofAll(
-        { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: asked }) },
+      return this.sameId.callAll(
+        { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: requestedMailbox }) },
         (error, responses) => {
           if (error) return done(error, undefined);
           const task = responses.map(among).find((view) => view !== undefined);
-          if (!task) return done(undefined, nothing);
+          if (!task) return done(undefined, notFound);
           const { mailbox, shard } = task;
-          this.first.ofShard(
+          this.first.call(
             shard,
             { namespace, request: create(GetTaskRequestSchema, { ...request, mailbox }) },
             done,
@@ -189,38 +189,38 @@ export class TaskLookup {
       );
     }
     const found = ({ task }: GetTaskResponse): boolean => task !== undefined;
-    this.first.ofAll(
+    this.first.callAll(
       { namespace, request },
       (error, responses) => {
         if (error) done(error, undefined);
-        else done(undefined, responses.find(found) ?? nothing);
+        else done(undefined, responses.find(found) ?? notFound);
       },
       found,
     );
   }
 
-  private findHere(
+  private findLocal(
     { namespace, request: { taskId, mailbox } }: Scoped<GetTaskRequest>,
     shards: readonly number[],
-    most: number,
+    limit: number,
     done: Done<readonly Found[]>,
   ): void {
     const { broker, clock } = this;
     const owners = shards.map((shard) => broker.shards.owner(shard)!);
-    const look = (answer: (found: readonly Found[]) => void): void => {
+    const search = (answer: (found: readonly Found[]) => void): void => {
       if (mailbox === '') {
-        const fits = (name: string): boolean => isIn(namespace, name);
-        return searchTasks({ owners }, clock, { id: taskId, fits, most }, answer);
+        const matches = (name: string): boolean => isIn(namespace, name);
+        return searchTasks({ owners }, clock, { id: taskId, matches, limit }, answer);
       }
-      const found = findInLanes(owners, mailbox, taskId);
+      const found = findInPartitions(owners, mailbox, taskId);
       answer(found ? [found] : []);
     };
-    look((found) => {
+    search((found) => {
       if (found.length > 0) return done(undefined, found);
       // The task may be acknowledged, but not yet applied from the log.
-      allToEnd(owners, (error) => {
+      waitForAllEnds(owners, (error) => {
         if (error) done(error, undefined);
-        else look((late) => done(undefined, late));
+        else search((late) => done(undefined, late));
       });
     });
   }
@@ -251,13 +251,13 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
 function maySee(permissions: Permissions, view: TaskView): boolean {
   if (!permissions.limited) return true;
   return (
-    isAskedBy(permissions, view) ||
+    isRequestedBy(permissions, view) ||
     permissions.may({ verb: 'read', resource: view.mailbox }) ||
     isKnownEnd(permissions, view)
   );
 }
 
-function isAskedBy(permissions: Permissions, { requester }: TaskView): boolean {
+function isRequestedBy(permissions: Permissions, { requester }: TaskView): boolean {
   return requester !== '' && permissions.may({ verb: 'be', resource: requester });
 }
 
@@ -266,10 +266,10 @@ function isAskedBy(permissions: Permissions, { requester }: TaskView): boolean {
  * the same.
  */
 function isKnownEnd(permissions: Permissions, { mailbox, acceptedAtMs }: TaskView): boolean {
-  return acceptedAtMs === 0n && permissions.reaches(mailbox);
+  return acceptedAtMs === 0n && permissions.mayPublishTo(mailbox);
 }
 
-function refusing<T>(check: () => void, done: Done<T>, value: T): void {
+function respondIfAllowed<T>(check: () => void, done: Done<T>, value: T): void {
   try {
     check();
   } catch (error) {

@@ -59,7 +59,7 @@ export class Publisher {
     const { names } = caller;
     const reservation = this.quotas.reserveBytes(caller, tasks.bytes);
     let details: AckDetails | undefined;
-    const ticket = new BatchAck(tasks.count, ({ refused }) => {
+    const ack = new BatchAck(tasks.count, ({ refused }) => {
       reservation.release();
       done({
         durability: durabilityOf(this.broker.log.durability),
@@ -71,11 +71,11 @@ export class Publisher {
       namespace: names.namespace,
       guard: caller.guard(permissions),
       refusal: reservation.refusal,
-      carried: metadata,
+      metadata,
       origin,
       reads,
       traffic,
-      ticket,
+      ack,
       assigned: (index, id) => ((details ??= {}).assigned ??= []).push({ index, id }),
       recipients: (index, count) => ((details ??= {}).recipients ??= []).push({ index, count }),
       duplicates: checked && {

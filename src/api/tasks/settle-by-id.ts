@@ -1,5 +1,11 @@
-import type { Place } from '../../broker/tasks/settle-by-id.ts';
-import { answer, askedIn, endsTask, placeIn, requesterOf } from '../../broker/tasks/settle-by-id.ts';
+import type { DeliveryLocation } from '../../broker/tasks/settle-by-id.ts';
+import {
+  settleById,
+  findTarget,
+  endsTask,
+  findDelivery,
+  requesterOf,
+} from '../../broker/tasks/settle-by-id.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { recipientOf } from '../../broker/owner/task-fields.ts';
 import type { Done } from '../../std/done.ts';
@@ -14,7 +20,7 @@ import { HubError, limitReached } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import {
-  answerOf,
+  resultPayloadOf,
   nativeProgress,
   nativeResult,
   outcomeOf,
@@ -28,10 +34,10 @@ import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.t
 import type { Subscriptions } from '../sessions/subscriptions.ts';
 
 /** The timeout for broadcasting the result of an unknown task to the other brokers, in milliseconds. */
-const FOR_ALL_MS = 2000;
+const BROADCAST_TIMEOUT_MS = 2000;
 
 /** The dependencies of {@link SettleById}. */
-export interface ReportsOptions {
+export interface SettleByIdOptions {
   readonly broker: Broker;
   readonly clock: Clock;
   /** The maximum size of a report, in bytes. */
@@ -48,8 +54,8 @@ interface Addressed<T extends Report> {
 }
 
 /** What became of a report. `late` means that the task had already ended with another outcome. */
-const Fate = { unknown: 0, taken: 1, late: 2 } as const;
-type Fate = (typeof Fate)[keyof typeof Fate];
+const ReportStatus = { unknown: 0, accepted: 1, late: 2 } as const;
+type ReportStatus = (typeof ReportStatus)[keyof typeof ReportStatus];
 
 /**
  * Handles results and progress that name a task id and an executor instead of a lease.
@@ -59,41 +65,41 @@ type Fate = (typeof Fate)[keyof typeof Fate];
  * broadcast to all subscriptions of the namespace.
  */
 export class SettleById {
-  private readonly options: ReportsOptions;
-  private readonly results: ShardRpc<Addressed<ResultReport>, Fate>;
-  private readonly progresses: ShardRpc<Addressed<ProgressReport>, Fate>;
-  private readonly places: ShardRpc<Scoped<string>, Place | undefined>;
-  private readonly strays: BrokerRpc<Scoped<Buffer>, undefined>;
+  private readonly options: SettleByIdOptions;
+  private readonly resultRpc: ShardRpc<Addressed<ResultReport>, ReportStatus>;
+  private readonly progressRpc: ShardRpc<Addressed<ProgressReport>, ReportStatus>;
+  private readonly locateRpc: ShardRpc<Scoped<string>, DeliveryLocation | undefined>;
+  private readonly broadcastRpc: BrokerRpc<Scoped<Buffer>, undefined>;
 
-  constructor(options: ReportsOptions) {
+  constructor(options: SettleByIdOptions) {
     const { broker, clock, subscriptions } = options;
     const { router } = broker;
     this.options = options;
-    this.results = router.defineShardRpc(
-      { name: 'ReportResult', request: reportOf(readResult), response: fate },
+    this.resultRpc = router.defineShardRpc(
+      { name: 'ReportResult', request: reportCodec(readResult), response: statusCodec },
       false,
-      (request, _shards, done) => this.resultHere(request, done),
+      (request, _shards, done) => this.applyResult(request, done),
     );
-    this.progresses = router.defineShardRpc(
-      { name: 'ReportProgress', request: reportOf(readProgress), response: fate },
+    this.progressRpc = router.defineShardRpc(
+      { name: 'ReportProgress', request: reportCodec(readProgress), response: statusCodec },
       false,
-      (request, _shards, done) => done(undefined, this.progressHere(request)),
+      (request, _shards, done) => done(undefined, this.applyProgress(request)),
     );
-    this.places = router.defineShardRpc(
-      { name: 'AwaitedIn', request: scoped(text), response: place },
+    this.locateRpc = router.defineShardRpc(
+      { name: 'AwaitedIn', request: scoped(text), response: locationCodec },
       true,
       ({ namespace, request: id }, shards, done) =>
         done(
           undefined,
-          placeIn(
+          findDelivery(
             shards.flatMap((shard) => broker.shards.owner(shard) ?? []),
             namespace,
             id,
           ),
         ),
     );
-    this.strays = router.toBrokers(
-      { name: 'ResultForAll', request: scoped(bytes), response: nothing },
+    this.broadcastRpc = router.defineBrokerRpc(
+      { name: 'ResultForAll', request: scoped(bytesCodec), response: nothing },
       ({ namespace, request }, done) => {
         const report = readResult(request);
         const result = nativeResult(report, { to: '', type: '', requester: '', now: clock.now() });
@@ -106,22 +112,22 @@ export class SettleById {
   /** Ends a task with a result. Resolves with false if the task has already ended differently. */
   async result(report: ResultReport, caller: Caller): Promise<boolean> {
     this.checkSize(report.bytes, 'result');
-    const taken = await this.take(this.results, report, caller);
+    const reportStatus = await this.submit(this.resultRpc, report, caller);
     const { namespace } = caller.names;
-    if (taken === Fate.unknown)
-      this.strays.ofEach({ namespace, request: report.request }, FOR_ALL_MS, () => {});
-    return taken !== Fate.late;
+    if (reportStatus === ReportStatus.unknown)
+      this.broadcastRpc.callEach({ namespace, request: report.request }, BROADCAST_TIMEOUT_MS, () => {});
+    return reportStatus !== ReportStatus.late;
   }
 
   /** Passes progress to the requester of its task. */
   async progress(report: ProgressReport, caller: Caller): Promise<void> {
     const { broker, clock } = this.options;
     this.checkSize(report.bytes, 'progress');
-    if ((await this.take(this.progresses, report, caller)) !== Fate.unknown) return;
+    if ((await this.submit(this.progressRpc, report, caller)) !== ReportStatus.unknown) return;
     const { namespace } = caller.names;
     // Carries the namespace, even if there is no executor.
     const to = qualified(namespace, report.message.executorAgentId);
-    broker.progress.passToAll(namespace, nativeProgress(report, { to, requester: '', now: clock.now() }));
+    broker.progress.publishToAll(namespace, nativeProgress(report, { to, requester: '', now: clock.now() }));
   }
 
   /**
@@ -130,95 +136,95 @@ export class SettleById {
    * @throws HubError `permission` if the caller may not act as the executor, or `not_found` if the task is unknown and
    * the caller may not broadcast.
    */
-  private async take<T extends Report>(
-    question: ShardRpc<Addressed<T>, Fate>,
+  private async submit<T extends Report>(
+    rpc: ShardRpc<Addressed<T>, ReportStatus>,
     report: T,
     caller: Caller,
-  ): Promise<Fate> {
+  ): Promise<ReportStatus> {
     const { taskId: id, executorAgentId } = report.message;
     const executor = caller.names.qualify(executorAgentId, 'executor_agent_id');
     const permissions = caller.currentPermissions();
     if (permissions.limited) caller.require({ verb: 'be', resource: executor }, 'executor_agent_id');
-    const taken = await this.takeFrom(question, report, caller);
-    if (taken !== Fate.unknown || permissions.reaches(BROADCAST)) return taken;
+    const reportStatus = await this.forwardToOwner(rpc, report, caller);
+    if (reportStatus !== ReportStatus.unknown || permissions.mayPublishTo(BROADCAST)) return reportStatus;
     throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
       field: 'task_id',
     });
   }
 
-  private async takeFrom<T extends Report>(
-    question: ShardRpc<Addressed<T>, Fate>,
+  private async forwardToOwner<T extends Report>(
+    rpc: ShardRpc<Addressed<T>, ReportStatus>,
     report: T,
     caller: Caller,
-  ): Promise<Fate> {
+  ): Promise<ReportStatus> {
     const { broker } = this.options;
     const { names } = caller;
     const permissions = caller.currentPermissions();
     const { taskId: id, executorAgentId: executor } = report.message;
-    if (Buffer.byteLength(id) > MAX_ID_BYTES) return Fate.unknown;
-    const ask = (mailbox: string): Promise<Fate> =>
-      promised((done) => question.ofShard(broker.shardOf(mailbox), { mailbox, report }, done));
+    if (Buffer.byteLength(id) > MAX_ID_BYTES) return ReportStatus.unknown;
+    const callOwner = (mailbox: string): Promise<ReportStatus> =>
+      promised((done) => rpc.call(broker.shardOf(mailbox), { mailbox, report }, done));
     if (isAgentId(executor)) {
-      const taken = await ask(names.qualify(executor, 'executor_agent_id'));
-      if (taken !== Fate.unknown) return taken;
+      const reportStatus = await callOwner(names.qualify(executor, 'executor_agent_id'));
+      if (reportStatus !== ReportStatus.unknown) return reportStatus;
     }
-    const awaits = (one: Place | undefined): boolean =>
+    const awaits = (one: DeliveryLocation | undefined): boolean =>
       one?.answered === false && permissions.owns(one.mailbox);
-    const asked = { namespace: names.namespace, request: id };
-    const places = await promised<readonly (Place | undefined)[]>((done) =>
-      this.places.ofAll(asked, done, awaits),
+    const scopedId = { namespace: names.namespace, request: id };
+    const locations = await promised<readonly (DeliveryLocation | undefined)[]>((done) =>
+      this.locateRpc.callAll(scopedId, done, awaits),
     );
-    const found = places.find(awaits) ?? places.find((one) => one && permissions.owns(one.mailbox));
-    return found ? ask(found.mailbox) : Fate.unknown;
+    const found = locations.find(awaits) ?? locations.find((one) => one && permissions.owns(one.mailbox));
+    return found ? callOwner(found.mailbox) : ReportStatus.unknown;
   }
 
-  private resultHere({ mailbox, report: result }: Addressed<ResultReport>, done: Done<Fate>): void {
+  private applyResult({ mailbox, report: result }: Addressed<ResultReport>, done: Done<ReportStatus>): void {
     const { broker, clock } = this.options;
     const { taskId, executorAgentId: executor, status, errorMessage } = result.message;
-    const asked = askedIn(broker, mailbox, taskId);
+    const target = findTarget(broker, mailbox, taskId);
     const outcome = outcomeOf(status);
-    if (!asked) return done(undefined, Fate.unknown);
+    if (!target) return done(undefined, ReportStatus.unknown);
     // Repeating the same outcome is idempotent.
-    const again = asked.state === 'ended' && asked.outcome === outcome && outcome !== 0;
-    if (asked.state === 'ended') return done(undefined, again ? Fate.taken : Fate.late);
-    const { owner } = asked;
-    const { requester, ...task } = requesterOf(asked)!;
-    const durable = (): void => done(undefined, Fate.taken);
-    if (asked.state === 'awaited' || outcome === 0) {
+    const again = target.state === 'ended' && target.outcome === outcome && outcome !== 0;
+    if (target.state === 'ended') return done(undefined, again ? ReportStatus.accepted : ReportStatus.late);
+    const { owner } = target;
+    const { requester, ...task } = requesterOf(target)!;
+    const durable = (): void => done(undefined, ReportStatus.accepted);
+    if (target.state === 'awaited' || outcome === 0) {
       if (requester === '') return durable();
       const awaited =
-        asked.state === 'awaited'
-          ? asked.awaited
-          : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, asked.slot) };
+        target.state === 'awaited'
+          ? target.awaited
+          : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, target.slot) };
       const native = nativeResult(result, { ...task, requester, now: clock.now() });
       const ends = endsTask(owner, mailbox, taskId, executor);
-      owner.endings.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
+      owner.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
       return owner.settled(durable);
     }
-    const by = { executor, payload: answerOf(result.bytes) };
+    const by = { executor, payload: resultPayloadOf(result.bytes) };
     const inTime =
       outcome === Outcome.cancelled
-        ? owner.endings.cancel(asked.slot, errorMessage, clock.now())
-        : answer(owner, asked.slot, outcome === Outcome.succeeded, errorMessage, by, clock.now());
+        ? owner.transitions.cancel(target.slot, errorMessage, clock.now())
+        : settleById(owner, target.slot, outcome === Outcome.succeeded, errorMessage, by, clock.now());
     if (inTime) owner.settled(durable);
-    else done(undefined, Fate.late);
+    else done(undefined, ReportStatus.late);
   }
 
-  private progressHere({ mailbox, report: progress }: Addressed<ProgressReport>): Fate {
+  private applyProgress({ mailbox, report: progress }: Addressed<ProgressReport>): ReportStatus {
     const { broker, clock } = this.options;
-    const asked = askedIn(broker, mailbox, progress.message.taskId);
-    if (!asked) return Fate.unknown;
-    const by = requesterOf(asked);
-    if (by) broker.progress.pass(nativeProgress(progress, { ...by, now: clock.now() }), by.origin);
-    return Fate.taken;
+    const target = findTarget(broker, mailbox, progress.message.taskId);
+    if (!target) return ReportStatus.unknown;
+    const by = requesterOf(target);
+    if (by) broker.progress.publish(nativeProgress(progress, { ...by, now: clock.now() }), by.origin);
+    return ReportStatus.accepted;
   }
 
-  private checkSize(bytesOf: Buffer, name: string): void {
+  private checkSize(serialized: Buffer, name: string): void {
     const { taskBytes } = this.options;
-    if (bytesOf.length <= taskBytes) return;
+    if (serialized.length <= taskBytes) return;
     throw limitReached(
       'limits.taskBytes',
-      `the ${name} has ${bytesOf.length} bytes; at most ${taskBytes} are accepted`,
+      `the ${name} has ${serialized.length} bytes; at most ${taskBytes} are accepted`,
     );
   }
 }
@@ -232,7 +238,7 @@ function isAgentId(name: string): boolean {
   }
 }
 
-function reportOf<T extends Report>(read: (request: Buffer) => T): Codec<Addressed<T>> {
+function reportCodec<T extends Report>(read: (request: Buffer) => T): Codec<Addressed<T>> {
   return {
     write({ mailbox, report: { request } }) {
       const writer = new ByteWriter(mailbox.length + request.length + 16);
@@ -249,17 +255,18 @@ function reportOf<T extends Report>(read: (request: Buffer) => T): Codec<Address
   };
 }
 
-const fate: Codec<Fate> = {
+const statusCodec: Codec<ReportStatus> = {
   write: (value) => Buffer.of(value),
-  read: ([value]) => (value === Fate.taken || value === Fate.late ? value : Fate.unknown),
+  read: ([value]) =>
+    value === ReportStatus.accepted || value === ReportStatus.late ? value : ReportStatus.unknown,
 };
 /** The mailbox, preceded by a line feed if the task already has a result. Mailbox names can't contain line feeds. */
-const place: Codec<Place | undefined> = {
+const locationCodec: Codec<DeliveryLocation | undefined> = {
   write: (one) => Buffer.from(one ? `${one.answered ? '\n' : ''}${one.mailbox}` : ''),
   read(written) {
-    const said = written.toString();
-    const answered = said.startsWith('\n');
-    return said === '' ? undefined : { mailbox: answered ? said.slice(1) : said, answered };
+    const decoded = written.toString();
+    const answered = decoded.startsWith('\n');
+    return decoded === '' ? undefined : { mailbox: answered ? decoded.slice(1) : decoded, answered };
   },
 };
-const bytes: Codec<Buffer> = { write: (value) => value, read: (written) => written };
+const bytesCodec: Codec<Buffer> = { write: (value) => value, read: (written) => written };

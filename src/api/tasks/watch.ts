@@ -17,21 +17,21 @@ import { promised } from '../../std/done.ts';
 /** Reads the task events of a mailbox from the owners of its partitions. */
 export class TaskWatch {
   private readonly broker: Broker;
-  private readonly question: ShardRpc<WatchTasksRequest, WatchTasksResponse>;
+  private readonly rpc: ShardRpc<WatchTasksRequest, WatchTasksResponse>;
 
   constructor(broker: Broker) {
     this.broker = broker;
-    this.question = broker.router.defineShardRpc(
+    this.rpc = broker.router.defineShardRpc(
       rpcMethodOf(BrokerDescriptor.method.watchTasks),
       true,
-      (request, [shard], done) => done(undefined, broker.shards.owner(shard!)!.recorder.read(request)),
+      (request, [shard], done) => done(undefined, broker.shards.owner(shard!)!.watchBuffer.read(request)),
     );
   }
 
   /** Returns the events since the last call. @throws HubError `permission` if the caller may not read the mailbox. */
   async read(request: WatchTasksRequest, caller: Caller): Promise<WatchTasksResponse> {
     const { mailbox, after } = request;
-    const { atlas } = this.broker;
+    const { shardMap } = this.broker;
     checkQualified(mailbox, 'mailbox');
     const { kind } = parseMailbox(bareName(mailbox));
     if (kind !== 'agent' && kind !== 'capability')
@@ -41,22 +41,22 @@ export class TaskWatch {
     caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
     // The cursor is a list of `shard:position`, one for each shard with a partition of the mailbox.
     const positions = new Map(after.split(',').map((part) => part.split(':') as [string, string]));
-    const shards = new Set(atlas.partitions(mailbox).map((lane) => atlas.shardOf(lane)));
-    const answers = await Promise.all(
+    const shards = new Set(shardMap.partitions(mailbox).map((partition) => shardMap.shardOf(partition)));
+    const responses = await Promise.all(
       [...shards].map(async (shard) => {
         // A shard that is missing from the cursor has received a partition since the last call.
         const position = after === '' ? '' : (positions.get(String(shard)) ?? 'none');
-        const question = create(WatchTasksRequestSchema, { ...request, after: position });
-        const answer = await promised<WatchTasksResponse>((done) =>
-          this.question.ofShard(shard, question, done),
+        const shardRequest = create(WatchTasksRequestSchema, { ...request, after: position });
+        const response = await promised<WatchTasksResponse>((done) =>
+          this.rpc.call(shard, shardRequest, done),
         );
-        return { ...answer, next: `${shard}:${answer.next}` };
+        return { ...response, next: `${shard}:${response.next}` };
       }),
     );
     return create(WatchTasksResponseSchema, {
-      events: answers.flatMap(({ events }) => events).sort((a, b) => Number(a.atMs - b.atMs)),
-      next: answers.map(({ next }) => next).join(),
-      incomplete: answers.some(({ incomplete }) => incomplete),
+      events: responses.flatMap(({ events }) => events).sort((a, b) => Number(a.atMs - b.atMs)),
+      next: responses.map(({ next }) => next).join(),
+      incomplete: responses.some(({ incomplete }) => incomplete),
     });
   }
 }

@@ -1,33 +1,39 @@
 import { z } from 'zod';
 import {
   DEFAULT_NAMESPACE,
-  DEFAULT_NAMESPACE_WORD,
+  DEFAULT_NAMESPACE_NAME,
   isNamespace,
   NAMESPACE_ADVICE,
 } from '../../core/namespace.ts';
 import { HubError } from '../../std/errors.ts';
-import { Who } from './policy.ts';
+import { PrincipalMatcher } from './policy.ts';
 import type { Principal } from './principal.ts';
 
 const MAX_NAMESPACES = 10_000;
 const MAX_PATTERNS = 1000;
 const MAX_PATTERN = 512;
 /** Name of the entry for all namespaces that have none of their own. */
-const REST = '*';
+const FALLBACK_ENTRY = '*';
 
-const most = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
+const limitSchema = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
 
 const namespaceSchema = z.strictObject({
   name: z
     .string()
     .refine(
-      (name) => isNamespace(name) || name === REST || name === DEFAULT_NAMESPACE_WORD,
+      (name) => isNamespace(name) || name === FALLBACK_ENTRY || name === DEFAULT_NAMESPACE_NAME,
       NAMESPACE_ADVICE,
     ),
   who: z.array(z.string().min(1).max(MAX_PATTERN)).max(MAX_PATTERNS).default([]),
   weight: z.number().int().min(1).max(1000).default(1),
   limits: z
-    .strictObject({ agents: most, sessions: most, queued: most, queuedBytes: most, tasksPerSecond: most })
+    .strictObject({
+      agents: limitSchema,
+      sessions: limitSchema,
+      queued: limitSchema,
+      queuedBytes: limitSchema,
+      tasksPerSecond: limitSchema,
+    })
     .default({}),
 });
 
@@ -44,7 +50,7 @@ export interface NamespaceLimits {
 }
 
 /** Settings of a namespace. */
-export interface NamespaceTerms {
+export interface NamespaceSettings {
   /** Its share of a busy broker, relative to other namespaces. */
   readonly weight: number;
   readonly limits: NamespaceLimits;
@@ -59,22 +65,22 @@ const UNLIMITED: NamespaceLimits = {
   queuedBytes: Infinity,
   tasksPerSecond: Infinity,
 };
-const NO_TERMS: NamespaceTerms = { weight: 1, limits: UNLIMITED, limited: false };
+const DEFAULT_SETTINGS: NamespaceSettings = { weight: 1, limits: UNLIMITED, limited: false };
 
 /** Maps principals to namespaces, and namespaces to their settings. */
 export class Namespaces {
   /** For a broker without configured namespaces. */
   static readonly none = new Namespaces([]);
-  private readonly members: readonly { readonly namespace: string; readonly who: Who }[];
-  private readonly terms: ReadonlyMap<string, NamespaceTerms>;
+  private readonly members: readonly { readonly namespace: string; readonly who: PrincipalMatcher }[];
+  private readonly settings: ReadonlyMap<string, NamespaceSettings>;
   /** Cache of {@link of}, which runs for every call. */
-  private readonly known = new WeakMap<object, string>();
+  private readonly cache = new WeakMap<object, string>();
 
   private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
     this.members = entries
       .filter(({ who }) => who.length > 0)
-      .map(({ name, who }) => ({ namespace: idOf(name), who: new Who(who) }));
-    this.terms = new Map(
+      .map(({ name, who }) => ({ namespace: idOf(name), who: new PrincipalMatcher(who) }));
+    this.settings = new Map(
       entries.map(({ name, weight, limits }) => [
         idOf(name),
         {
@@ -94,49 +100,51 @@ export class Namespaces {
    */
   static read(document: unknown, source: string): Namespaces {
     const result = documentSchema.safeParse(document ?? {});
-    const faults = result.success
-      ? faultsOf(result.data.namespaces)
+    const problems = result.success
+      ? problemsOf(result.data.namespaces)
       : result.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
-    if (result.success && faults.length === 0) return new Namespaces(result.data.namespaces);
-    throw new HubError('invalid', `${source} is not a valid namespaces file: ${faults.join('; ')}`);
+    if (result.success && problems.length === 0) return new Namespaces(result.data.namespaces);
+    throw new HubError('invalid', `${source} is not a valid namespaces file: ${problems.join('; ')}`);
   }
 
   /** Whether no namespaces are configured. */
   get empty(): boolean {
-    return this.terms.size === 0;
+    return this.settings.size === 0;
   }
 
   /** The namespace of a principal: that of the first entry that names it, or else the default one. */
   of(principal: Pick<Principal, 'name' | 'groups'>): string {
     if (this.members.length === 0) return DEFAULT_NAMESPACE;
-    let namespace = this.known.get(principal);
+    let namespace = this.cache.get(principal);
     if (namespace === undefined) {
       namespace = this.members.find(({ who }) => who.has(principal))?.namespace ?? DEFAULT_NAMESPACE;
-      this.known.set(principal, namespace);
+      this.cache.set(principal, namespace);
     }
     return namespace;
   }
 
   /** The settings of a namespace, or those for all without an entry. */
-  termsOf(namespace: string): NamespaceTerms {
-    const own = this.terms.get(namespace);
+  settingsOf(namespace: string): NamespaceSettings {
+    const own = this.settings.get(namespace);
     if (own) return own;
     // The entry `*` is for other namespaces, and does not apply to the default one.
-    return (namespace === DEFAULT_NAMESPACE ? undefined : this.terms.get(REST)) ?? NO_TERMS;
+    return (
+      (namespace === DEFAULT_NAMESPACE ? undefined : this.settings.get(FALLBACK_ENTRY)) ?? DEFAULT_SETTINGS
+    );
   }
 }
 
-function faultsOf(entries: z.output<typeof documentSchema>['namespaces']): string[] {
+function problemsOf(entries: z.output<typeof documentSchema>['namespaces']): string[] {
   const seen = new Set<string>();
   return entries.flatMap(({ name, who }) => {
     if (seen.has(name)) return [`${name} is listed twice`];
     seen.add(name);
-    return name === REST && who.length > 0 ? ['the entry * cannot have members (who)'] : [];
+    return name === FALLBACK_ENTRY && who.length > 0 ? ['the entry * cannot have members (who)'] : [];
   });
 }
 
 function idOf(name: string): string {
-  return name === DEFAULT_NAMESPACE_WORD ? DEFAULT_NAMESPACE : name;
+  return name === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : name;
 }
 
 function defined<T extends object>(limits: T): Partial<NamespaceLimits> {

@@ -1,12 +1,12 @@
 import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK } from '../../core/namespace.ts';
-import { laneOf } from '../../core/placement/rules.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import { BROADCAST, routingKey, sourceMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Grant, Policy, Rule } from './policy.ts';
 import type { Principal } from './principal.ts';
 
 /** Administrative actions that can be limited to one namespace. */
-const OWN_ACTS: ReadonlySet<string> = new Set([
+const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
   'listMailboxes',
   'listAgents',
   'replayDeadLetters',
@@ -16,10 +16,10 @@ const OWN_ACTS: ReadonlySet<string> = new Set([
 ]);
 
 /** Administrative actions that agents may use if there is no policy, in which case they can reach all agents anyway. */
-const OPEN_ACTS: ReadonlySet<string> = new Set(['metrics', 'listAgents']);
+const AGENT_ACTIONS: ReadonlySet<string> = new Set(['metrics', 'listAgents']);
 
 /** Size of each cache. A full cache is cleared. */
-const REMEMBERED = 65_536;
+const CACHE_SIZE = 65_536;
 
 /** An action, in the terms of a policy. */
 export type Action =
@@ -98,10 +98,10 @@ export class Permissions {
   }
 
   /** Decides whether an action is allowed. Its names are qualified with their namespace. */
-  judge(named: Action): AccessDecision {
-    const act = this.inside(named);
-    if (act === undefined) return { allowed: false, rule: 0, why: 'it is in another namespace' };
-    if (act.verb === 'admin' && !this.administers(act.resource)) {
+  decide(qualifiedAction: Action): AccessDecision {
+    const action = this.unqualifyAction(qualifiedAction);
+    if (action === undefined) return { allowed: false, rule: 0, why: 'it is in another namespace' };
+    if (action.verb === 'admin' && !this.mayAdminister(action.resource)) {
       return {
         allowed: false,
         rule: 0,
@@ -111,53 +111,57 @@ export class Permissions {
     if (this.blanket === 'everything')
       return { allowed: true, rule: 0, why: `${this.who} is an administrator` };
     if (this.blanket !== undefined) {
-      return act.verb === 'admin' && !OPEN_ACTS.has(act.resource)
+      return action.verb === 'admin' && !AGENT_ACTIONS.has(action.resource)
         ? { allowed: false, rule: 0, why: 'only an administrator may' }
         : { allowed: true, rule: 0, why: 'without a policy, agents may do this' };
     }
-    if (act.verb === 'publish' && act.requester !== '' && !this.beRule(act.requester)) {
-      return this.denied(`it names ${act.requester} as the requester, which no rule lets ${this.who} be`);
+    if (action.verb === 'publish' && action.requester !== '' && !this.actAsRule(action.requester)) {
+      return this.denied(`it names ${action.requester} as the requester, which no rule lets ${this.who} be`);
     }
-    const rule = this.ruleFor(act);
+    const rule = this.ruleFor(action);
     return rule
       ? { allowed: true, rule: rule.number, why: `${rule.label} of ${this.source}` }
       : this.denied(undefined);
   }
 
   /** @throws HubError `permission`, naming the field and the rules, if the action is not allowed. */
-  require(act: Action, field: string): void {
-    const refusal = this.refusal(act, field);
+  require(action: Action, field: string): void {
+    const refusal = this.refusal(action, field);
     if (refusal) throw refusal;
   }
 
   /** The error of {@link require}, or `undefined` if the action is allowed. */
-  refusal(act: Action, field: string): HubError | undefined {
+  refusal(action: Action, field: string): HubError | undefined {
     if (this.unbounded) return undefined;
-    const { allowed, why } = this.judge(act);
+    const { allowed, why } = this.decide(action);
     return allowed
       ? undefined
-      : new HubError('permission', `${this.who} may not ${wordsOf(this.inside(act) ?? act)}: ${why}`, {
-          field,
-        });
+      : new HubError(
+          'permission',
+          `${this.who} may not ${describeAction(this.unqualifyAction(action) ?? action)}: ${why}`,
+          {
+            field,
+          },
+        );
   }
 
   /** Whether an action is allowed. */
-  may(act: Action): boolean {
-    return this.unbounded || this.judge(act).allowed;
+  may(action: Action): boolean {
+    return this.unbounded || this.decide(action).allowed;
   }
 
   /**
    * Whether the principal may publish a task. This is the fast path for {@link limited} permissions: consecutive tasks
    * are usually alike, so the last allowed combination is cached.
    */
-  publishes(mailbox: string, type: string, requester: string): boolean {
+  mayPublish(mailbox: string, type: string, requester: string): boolean {
     if (mailbox === this.lastMailbox && type === this.lastType && requester === this.lastRequester)
       return true;
-    const to = this.ownName(mailbox);
-    const by = this.ownName(requester);
-    if (to === undefined || by === undefined) return false;
-    if (by !== '' && !this.beRule(by)) return false;
-    if (!this.publishRule(to, type)) return false;
+    const resource = this.unqualify(mailbox);
+    const by = this.unqualify(requester);
+    if (resource === undefined || by === undefined) return false;
+    if (by !== '' && !this.actAsRule(by)) return false;
+    if (!this.publishRule(resource, type)) return false;
     this.lastMailbox = mailbox;
     this.lastType = type;
     this.lastRequester = requester;
@@ -165,15 +169,15 @@ export class Permissions {
   }
 
   /** Whether the principal may publish tasks of at least one type to a mailbox. */
-  reaches(mailbox: string): boolean {
-    const name = this.ownName(mailbox);
-    return name !== undefined && (!this.limited || this.fitting(name).length > 0);
+  mayPublishTo(mailbox: string): boolean {
+    const name = this.unqualify(mailbox);
+    return name !== undefined && (!this.limited || this.publishRules(name).length > 0);
   }
 
   /** Whether the principal owns a mailbox: that of an agent that it may act as, or a capability that it may work on. */
   owns(mailbox: string): boolean {
-    const name = this.ownName(mailbox);
-    return name !== undefined && (!this.limited || this.ownRule(name) !== undefined);
+    const name = this.unqualify(mailbox);
+    return name !== undefined && (!this.limited || this.ownerRule(name) !== undefined);
   }
 
   /** Whether the principal may do everything, in all namespaces. */
@@ -182,81 +186,86 @@ export class Permissions {
   }
 
   /** Whether an administrative action is possible in the principal's namespace. */
-  private administers(verb: string): boolean {
-    return this.namespace === DEFAULT_NAMESPACE || OWN_ACTS.has(verb);
+  private mayAdminister(verb: string): boolean {
+    return this.namespace === DEFAULT_NAMESPACE || NAMESPACE_ACTIONS.has(verb);
   }
 
   /** The name without its namespace, as in rules; `undefined` if it is in another namespace. */
-  private ownName(name: string): string | undefined {
+  private unqualify(name: string): string | undefined {
     if (name === '' || name === BROADCAST) return name;
     if (this.namespace === DEFAULT_NAMESPACE) return name.includes(NAMESPACE_MARK) ? undefined : name;
     return isIn(this.namespace, name) ? bareName(name) : undefined;
   }
 
   /** The action with names as in rules; `undefined` if it concerns another namespace. */
-  private inside(act: Action): Action | undefined {
-    if (act.verb === 'admin') return act;
-    const to = this.ownName(act.resource);
-    if (to === undefined) return undefined;
-    if (act.verb !== 'publish') return { ...act, resource: to };
-    const requester = this.ownName(act.requester);
-    return requester === undefined ? undefined : { ...act, resource: to, requester };
+  private unqualifyAction(action: Action): Action | undefined {
+    if (action.verb === 'admin') return action;
+    const resource = this.unqualify(action.resource);
+    if (resource === undefined) return undefined;
+    if (action.verb !== 'publish') return { ...action, resource };
+    const requester = this.unqualify(action.requester);
+    return requester === undefined ? undefined : { ...action, resource, requester };
   }
 
-  private ruleFor(act: Action): Rule | undefined {
-    const { resource: to } = act;
-    switch (act.verb) {
+  private ruleFor(action: Action): Rule | undefined {
+    const { resource } = action;
+    switch (action.verb) {
       case 'be':
-        return this.beRule(to);
+        return this.actAsRule(resource);
       case 'publish':
-        return this.publishRule(to, act.type);
+        return this.publishRule(resource, action.type);
       case 'work':
-        return this.ownRule(to);
+        return this.ownerRule(resource);
       case 'read':
-        return this.ownRule(to) ?? this.granting('read', wholeOf(to));
+        return this.ownerRule(resource) ?? this.ruleGranting('read', withoutPartition(resource));
       case 'manage':
-        return this.agentsOwn(to) ?? this.granting('manage', wholeOf(sourceMailbox(to)));
+        return (
+          this.agentOwnerRule(resource) ??
+          this.ruleGranting('manage', withoutPartition(sourceMailbox(resource)))
+        );
       case 'admin':
-        return this.granting('admin', to);
+        return this.ruleGranting('admin', resource);
     }
   }
 
   /** The rule that makes the principal an owner of a mailbox. A partition counts as its whole capability. */
-  private ownRule(part: string): Rule | undefined {
-    const mailbox = wholeOf(part);
+  private ownerRule(part: string): Rule | undefined {
+    const mailbox = withoutPartition(part);
     return (
-      this.agentsOwn(mailbox) ?? (mailbox.startsWith('type:') ? this.granting('work', mailbox) : undefined)
+      this.agentOwnerRule(mailbox) ??
+      (mailbox.startsWith('type:') ? this.ruleGranting('work', mailbox) : undefined)
     );
   }
 
-  private agentsOwn(mailbox: string): Rule | undefined {
+  private agentOwnerRule(mailbox: string): Rule | undefined {
     const agent = routingKey(mailbox);
-    return mailbox !== BROADCAST && parseMailbox(agent).kind === 'agent' ? this.beRule(agent) : undefined;
+    return mailbox !== BROADCAST && parseMailbox(agent).kind === 'agent' ? this.actAsRule(agent) : undefined;
   }
 
-  private beRule(agent: string): Rule | undefined {
+  private actAsRule(agent: string): Rule | undefined {
     const known = this.agents.get(agent);
     if (known !== undefined) return known;
-    const rule = this.granting('be', agent);
-    if (rule) remember(this.agents, agent, rule);
+    const rule = this.ruleGranting('be', agent);
+    if (rule) cachePut(this.agents, agent, rule);
     return rule;
   }
 
   private publishRule(mailbox: string, type: string): Rule | undefined {
-    for (const rule of this.fitting(mailbox)) if (rule.types.all || rule.types.matches(type)) return rule;
+    for (const rule of this.publishRules(mailbox))
+      if (rule.types.all || rule.types.matches(type)) return rule;
     return undefined;
   }
 
   /** The rules that allow publishing to a mailbox, if the task type matches. */
-  private fitting(mailbox: string): readonly Rule[] {
+  private publishRules(mailbox: string): readonly Rule[] {
     const known = this.mailboxes.get(mailbox);
     if (known !== undefined) return known;
-    const fitting = this.rules.filter(({ grants }) => grants.publish.matches(mailbox));
-    remember(this.mailboxes, mailbox, fitting);
-    return fitting;
+    const publishRules = this.rules.filter(({ grants }) => grants.publish.matches(mailbox));
+    cachePut(this.mailboxes, mailbox, publishRules);
+    return publishRules;
   }
 
-  private granting(grant: Grant, text: string): Rule | undefined {
+  private ruleGranting(grant: Grant, text: string): Rule | undefined {
     return this.rules.find(({ grants }) => grants[grant].matches(text));
   }
 
@@ -273,33 +282,33 @@ export class Permissions {
   }
 }
 
-function remember<V>(map: Map<string, V>, key: string, value: V): void {
-  if (map.size >= REMEMBERED) map.clear();
+function cachePut<V>(map: Map<string, V>, key: string, value: V): void {
+  if (map.size >= CACHE_SIZE) map.clear();
   map.set(key, value);
 }
 
 /** The mailbox without its partition suffix, such as `~0`. */
-function wholeOf(mailbox: string): string {
-  return laneOf(mailbox)?.base ?? mailbox;
+function withoutPartition(mailbox: string): string {
+  return parsePartition(mailbox)?.base ?? mailbox;
 }
 
-function wordsOf(act: Action): string {
-  const { resource: to } = act;
-  switch (act.verb) {
+function describeAction(action: Action): string {
+  const { resource } = action;
+  switch (action.verb) {
     case 'be':
-      return `be the agent ${to}`;
+      return `be the agent ${resource}`;
     case 'publish':
-      if (to === BROADCAST) return 'publish to all agents (publish: ["*"] would allow it)';
-      return `publish ${act.type === '' ? 'tasks without a type' : `tasks of type ${act.type}`} to ${to}`;
+      if (resource === BROADCAST) return 'publish to all agents (publish: ["*"] would allow it)';
+      return `publish ${action.type === '' ? 'tasks without a type' : `tasks of type ${action.type}`} to ${resource}`;
     case 'work':
-      return `work on ${to}`;
+      return `work on ${resource}`;
     case 'read':
-      return to === BROADCAST
+      return resource === BROADCAST
         ? 'read all mailboxes; name a mailbox, or a requester that it may act as'
-        : `read ${to}`;
+        : `read ${resource}`;
     case 'manage':
-      return `cancel, replay or purge tasks in ${to}`;
+      return `cancel, replay or purge tasks in ${resource}`;
     case 'admin':
-      return `administer (${to})`;
+      return `administer (${resource})`;
   }
 }

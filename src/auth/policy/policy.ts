@@ -64,7 +64,7 @@ export class Patterns {
 }
 
 /** A list of principals, and of groups with the prefix `group:`. */
-export class Who {
+export class PrincipalMatcher {
   private readonly names: Patterns;
   private readonly groups: Patterns;
 
@@ -86,7 +86,7 @@ export class Policy {
   readonly source: string;
   private readonly rules: readonly {
     readonly rule: Rule;
-    readonly who: Who;
+    readonly who: PrincipalMatcher;
   }[];
 
   private constructor(source: string, rules: z.output<typeof policySchema>['rules']) {
@@ -105,7 +105,7 @@ export class Policy {
         },
         types: new Patterns(types),
       },
-      who: new Who(who),
+      who: new PrincipalMatcher(who),
     }));
   }
 
@@ -118,9 +118,9 @@ export class Policy {
   static read(document: unknown, source: string): Policy {
     const result = policySchema.safeParse(document ?? {});
     if (result.success) return new Policy(source, result.data.rules);
-    const faults = result.error.issues.map(({ path, message }) => `${spelled(path)}: ${message}`);
-    throw new HubError('invalid', `${source} is not a valid policy: ${faults.join('; ')}`, {
-      field: spelled(result.error.issues[0]?.path ?? []),
+    const problems = result.error.issues.map(({ path, message }) => `${formatPath(path)}: ${message}`);
+    throw new HubError('invalid', `${source} is not a valid policy: ${problems.join('; ')}`, {
+      field: formatPath(result.error.issues[0]?.path ?? []),
     });
   }
 
@@ -131,7 +131,7 @@ export class Policy {
 }
 
 /** Formats a path, such as `rules[2].publish[0]`. */
-function spelled(path: readonly PropertyKey[]): string {
+function formatPath(path: readonly PropertyKey[]): string {
   const text = path
     .map((part) => (typeof part === 'number' ? `[${part}]` : `.${String(part)}`))
     .join('')

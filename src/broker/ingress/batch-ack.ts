@@ -9,25 +9,25 @@ export interface Refused {
 /** Collects the outcomes of a batch whose items complete independently, and calls back when all have completed. */
 export class BatchAck {
   readonly refused: Refused[] = [];
-  private left: number;
-  private readonly settled: (ticket: BatchAck) => void;
+  private remaining: number;
+  private readonly settled: (ack: BatchAck) => void;
 
   /** `settled` is called once, after `count` outcomes; synchronously if `count` is 0. */
-  constructor(count: number, settled: (ticket: BatchAck) => void) {
-    this.left = count;
+  constructor(count: number, settled: (ack: BatchAck) => void) {
+    this.remaining = count;
     this.settled = settled;
     if (count === 0) settled(this);
   }
 
   /** Waits for one more call of {@link done}. */
   expectOneMore(): void {
-    this.left++;
+    this.remaining++;
   }
 
   /** Reports that `count` items are committed. */
   done(count: number): void {
-    this.left -= count;
-    if (this.left === 0) this.settled(this);
+    this.remaining -= count;
+    if (this.remaining === 0) this.settled(this);
   }
 
   refuse(index: number, error: HubError): void {

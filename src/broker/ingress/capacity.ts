@@ -9,16 +9,16 @@ import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
 
 /** The share of a log's capacity that is reserved: tasks are refused when less than this is free. */
-export const FULL_SHARE = 0.25;
+export const RESERVED_SHARE = 0.25;
 
 /** Results from other shards must wait when a log is this many times as large as its limit. */
 const OVERFLOW = 2;
 
 /** Maximum number of full mailboxes in a load report. */
-const FULL_TOLD = 1000;
+const MAX_REPORTED_FULL = 1000;
 
 /** Maximum number of broadcast recipient counts, by shard and namespace, in a load report. */
-const RECIPIENTS_TOLD = 10_000;
+const MAX_REPORTED_RECIPIENTS = 10_000;
 
 /** Limits on mailboxes. Errors name the configuration key of the limit that was reached. */
 export interface MailboxLimits {
@@ -28,9 +28,9 @@ export interface MailboxLimits {
 }
 
 /** Options of {@link CapacityTracker}. */
-export interface OccupancyOptions {
+export interface CapacityTrackerOptions {
   readonly log: Log;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly cluster: Cluster;
   readonly shards: ShardManager;
   readonly limits: MailboxLimits;
@@ -42,9 +42,9 @@ export interface OccupancyOptions {
  * shards. For other shards they come from the owner's last load report, which is at most half a second old.
  */
 export class CapacityTracker {
-  private readonly options: OccupancyOptions;
+  private readonly options: CapacityTrackerOptions;
 
-  constructor(options: OccupancyOptions) {
+  constructor(options: CapacityTrackerOptions) {
     this.options = options;
   }
 
@@ -52,13 +52,13 @@ export class CapacityTracker {
    * The error if the log of the shard has no room for tasks, given that `waiting` bytes are already being appended. The
    * last quarter is reserved for transitions and results, because settling tasks grows a log before it can shrink.
    */
-  crammed(shard: number, waiting: number): HubError | undefined {
+  logFull(shard: number, waiting: number): HubError | undefined {
     const { log, shards } = this.options;
-    const { taken, limit } = log.fill(shard);
-    if (limit === Infinity || taken + waiting <= limit * (1 - FULL_SHARE))
-      return shards.owner(shard) ? undefined : this.fullElsewhere(shard, '');
+    const { taken, limit } = log.usage(shard);
+    if (limit === Infinity || taken + waiting <= limit * (1 - RESERVED_SHARE))
+      return shards.owner(shard) ? undefined : this.reportedFull(shard, '');
     return limitReached(
-      this.bound,
+      this.limitKey,
       'the log is full except for the space that is reserved for settlements; add workers, free its disk, or raise its limit',
       1000,
     );
@@ -71,23 +71,23 @@ export class CapacityTracker {
    */
   overflowing(shard: number, source: number): HubError | undefined {
     const { log } = this.options;
-    const { taken, limit } = log.fill(shard);
-    if (taken <= limit * OVERFLOW || log.fill(source).taken >= taken) return undefined;
-    return limitReached(this.bound, 'the log is too full to accept results');
+    const { taken, limit } = log.usage(shard);
+    if (taken <= limit * OVERFLOW || log.usage(source).taken >= taken) return undefined;
+    return limitReached(this.limitKey, 'the log is too full to accept results');
   }
 
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined {
-    const { limits, shards, atlas } = this.options;
+    const { limits, shards, shardMap } = this.options;
     const owner = shards.owner(shard);
-    if (!owner) return this.fullElsewhere(shard, mailbox);
+    if (!owner) return this.reportedFull(shard, mailbox);
     const { mailboxes, tasks, bytes } = owner.state;
-    const roomy = tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes;
-    const peers = atlas.peers(shard);
-    if (roomy && mailboxes.size * peers < limits.mailboxes) return undefined;
+    const hasRoom = tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes;
+    const poolSize = shardMap.poolSize(shard);
+    if (hasRoom && mailboxes.size * poolSize < limits.mailboxes) return undefined;
     const id = mailboxes.find(mailbox);
     if (id < 0) {
-      if (mailboxes.size * peers < limits.mailboxes) return undefined;
+      if (mailboxes.size * poolSize < limits.mailboxes) return undefined;
       return limitReached(
         'limits.mailboxes',
         `there are ${limits.mailboxes} mailboxes already; purge some`,
@@ -117,13 +117,17 @@ export class CapacityTracker {
     const owner = shards.owner(shard);
     if (owner) return owner.audience.size(namespace);
     const claim = cluster.claim(shard);
-    const vitals = claim && cluster.vitals(claim.broker);
-    if (namespace === DEFAULT_NAMESPACE) return vitals?.recipients.find(([of]) => of === shard)?.[1] ?? 0;
-    return vitals?.recipientsOf?.find(([of, whose]) => of === shard && whose === namespace)?.[2] ?? 0;
+    const loadReport = claim && cluster.loadReport(claim.broker);
+    if (namespace === DEFAULT_NAMESPACE) return loadReport?.recipients.find(([of]) => of === shard)?.[1] ?? 0;
+    return (
+      loadReport?.recipientsOf?.find(
+        ([of, reportedNamespace]) => of === shard && reportedNamespace === namespace,
+      )?.[2] ?? 0
+    );
   }
 
   /** The part of the load report that other brokers need to accept tasks for this broker's shards. */
-  vitals(): Pick<LoadReport, 'full' | 'recipients' | 'recipientsOf'> {
+  loadReport(): Pick<LoadReport, 'full' | 'recipients' | 'recipientsOf'> {
     const full: (readonly [number, string, string])[] = [];
     const counts: (readonly [number, number])[] = [];
     const recipientsOf: (readonly [number, string, number])[] = [];
@@ -131,35 +135,37 @@ export class CapacityTracker {
       for (const namespace of owner.audience.namespaces) {
         const count = owner.audience.size(namespace);
         if (namespace === DEFAULT_NAMESPACE) counts.push([owner.shard, count]);
-        else if (recipientsOf.length < RECIPIENTS_TOLD) recipientsOf.push([owner.shard, namespace, count]);
+        else if (recipientsOf.length < MAX_REPORTED_RECIPIENTS)
+          recipientsOf.push([owner.shard, namespace, count]);
       }
-      const most = this.crammed(owner.shard, 0) ?? this.options.memory.exceeded();
-      if (most?.limit !== undefined) full.push([owner.shard, '', most.limit]);
-      for (const [mailbox] of this.crowded(owner)) {
-        const met = this.full(owner.shard, mailbox)?.limit;
-        if (met !== undefined && full.length < FULL_TOLD) full.push([owner.shard, mailbox, met]);
+      const shardFull = this.logFull(owner.shard, 0) ?? this.options.memory.exceeded();
+      if (shardFull?.limit !== undefined) full.push([owner.shard, '', shardFull.limit]);
+      for (const [mailbox] of this.nearLimit(owner)) {
+        const reached = this.full(owner.shard, mailbox)?.limit;
+        if (reached !== undefined && full.length < MAX_REPORTED_FULL)
+          full.push([owner.shard, mailbox, reached]);
       }
     }
     return { full, recipients: counts, ...(recipientsOf.length === 0 ? {} : { recipientsOf }) };
   }
 
   /** Mailboxes that may have reached a limit. */
-  private crowded({ state }: Owner): Iterable<readonly [string, number]> {
+  private nearLimit({ state }: Owner): Iterable<readonly [string, number]> {
     const { limits } = this.options;
     const { mailboxes, tasks, bytes } = state;
     return tasks.count >= limits.mailboxDepth || bytes >= limits.mailboxBytes ? mailboxes.entries() : [];
   }
 
-  private get bound(): string {
-    return this.options.log.bound ?? 'data.maxBytes';
+  private get limitKey(): string {
+    return this.options.log.limitKey ?? 'data.maxBytes';
   }
 
-  private fullElsewhere(shard: number, mailbox: string): HubError | undefined {
+  private reportedFull(shard: number, mailbox: string): HubError | undefined {
     const { cluster } = this.options;
     const claim = cluster.claim(shard);
-    const full = claim && cluster.vitals(claim.broker)?.full;
-    const met = full?.find(([of, name]) => of === shard && name === mailbox);
+    const full = claim && cluster.loadReport(claim.broker)?.full;
+    const reached = full?.find(([of, name]) => of === shard && name === mailbox);
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
-    return met && limitReached(met[2], `${what} is full; add workers`, 1000);
+    return reached && limitReached(reached[2], `${what} is full; add workers`, 1000);
   }
 }

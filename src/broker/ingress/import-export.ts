@@ -12,15 +12,15 @@ import {
   namespaceOf,
 } from '../../core/namespace.ts';
 import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
-import type { DeadLetterInfo, DeathReason, ShardState } from '../../core/shard/state.ts';
-import { DEATHS } from '../../core/shard/state.ts';
+import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../core/shard/state.ts';
+import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { checkRepeat } from '../../core/cron.ts';
 import { HubError } from '../../std/errors.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
-import { checkAddress, LAST_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
+import { checkAddress, MAX_DATE_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ImportedTaskSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -43,14 +43,14 @@ export interface ImportedEntry {
 
 /** Exports the task, dead letter or result in this slot for another cluster. `generation` is that of its log. */
 export function exportTask(state: ShardState, slot: number, generation: string): ImportedTask {
-  const { tasks, batches, mailboxes, deaths } = state;
+  const { tasks, batches, mailboxes, deadLetters } = state;
   const record = batches.bytes(tasks.batch[slot]!);
   const offset = tasks.offset[slot]!;
   const value = entryBody(record, offset);
   const isResult = tasks.kind[slot] === Kind.result;
   const flags = tasks.flags[slot]!;
   const name = mailboxes.name(tasks.mailbox[slot]!);
-  const death = deaths.get(slot);
+  const death = deadLetters.get(slot);
   const failure = readFailure(death?.error ?? '');
   return create(ImportedTaskSchema, {
     content: { case: isResult ? 'result' : 'task', value },
@@ -72,55 +72,55 @@ export function exportTask(state: ShardState, slot: number, generation: string):
 /** Validates exported tasks and converts them into entries for this cluster's log. */
 export class TaskImporter {
   private readonly key: IdKey;
-  private readonly atlas: ShardMap;
+  private readonly shardMap: ShardMap;
   private readonly scan: TaskScan;
 
   /** @param key the log's key for id hashes */
-  constructor(key: IdKey, atlas: ShardMap) {
+  constructor(key: IdKey, shardMap: ShardMap) {
     this.key = key;
-    this.atlas = atlas;
+    this.shardMap = shardMap;
     this.scan = new TaskScan(key, new TextCache(1024), true);
   }
 
   /** @throws HubError `invalid` for input that {@link exportTask} can't have produced */
-  unpack(task: ImportedTask): ImportedEntry {
+  convert(task: ImportedTask): ImportedEntry {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
     const namespace = namespaceOf(mailbox);
     if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))
-      throw bad('mailbox', 'must have a valid namespace, or none');
+      throw invalid('mailbox', 'must have a valid namespace, or none');
     checkTime(task.acceptedAtMs, 'accepted_at_ms');
     checkTime(task.notBeforeMs, 'not_before_ms');
     checkTime(task.deadlineMs, 'deadline_ms');
     checkTime(task.deadAtMs, 'dead_at_ms');
-    if (!SESSION.test(sessionId)) throw bad('session_id', 'must have 16 hexadecimal digits');
-    if (task.attempts > 255) throw bad('attempts', 'must be at most 255');
+    if (!SESSION.test(sessionId)) throw invalid('session_id', 'must have 16 hexadecimal digits');
+    if (task.attempts > 255) throw invalid('attempts', 'must be at most 255');
     if (content.case === 'task') return this.task(task, content.value);
     if (content.case === 'result')
       return task.deadReason === '' ? this.result(task, content.value) : this.kept(task, content.value);
-    throw bad('task', 'is required');
+    throw invalid('task', 'is required');
   }
 
   private task(task: ImportedTask, body: Uint8Array): ImportedEntry {
-    const { scan, atlas } = this;
+    const { scan, shardMap } = this;
     scan.read(body, 0, body.length);
     const { head, type } = scan;
-    if (scan.idStart === scan.idEnd) throw bad('task.id', 'must not be empty');
+    if (scan.idStart === scan.idEnd) throw invalid('task.id', 'must not be empty');
     const namespace = namespaceOf(task.mailbox);
     if (!isIn(namespace, scan.mailbox) || (scan.requester !== '' && !isIn(namespace, scan.requester)))
-      throw bad('task', 'must not name agents outside the namespace of its mailbox');
+      throw invalid('task', 'must not name agents outside the namespace of its mailbox');
     const isCopy = isBroadcast(scan.mailbox);
     const named = isCopy ? task.mailbox : scan.mailbox;
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
-      throw bad('mailbox', 'must be that of an agent or a capability');
-    const mailbox = atlas.partitionOf(named, head.hash[1]!);
+      throw invalid('mailbox', 'must be that of an agent or a capability');
+    const mailbox = shardMap.partitionOf(named, head.hash[1]!);
     const hash = Uint32Array.from(head.hash);
     hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
     const words = sessionWords(task.sessionId);
     head.originHigh = words.high;
     head.originLow = words.low;
     if (isCopy) head.flags |= Flag.once;
-    const death = deathOf(task);
+    const death = deadLetterInfoOf(task);
     if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
     const entry = entryOf(task, kind, head, hash, death, body);
@@ -129,8 +129,8 @@ export class TaskImporter {
 
   private result(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { mailbox, resultId } = task;
-    if (!mailbox.startsWith(REPLY)) throw bad('mailbox', 'must be a reply mailbox');
-    if (resultId === '') throw bad('result_id', 'must not be empty');
+    if (!mailbox.startsWith(REPLY)) throw invalid('mailbox', 'must be a reply mailbox');
+    if (resultId === '') throw invalid('result_id', 'must not be empty');
     const hash = new Uint32Array(4);
     const name = Buffer.from(resultId);
     hashId(name, 0, name.length, this.key, hash);
@@ -143,12 +143,12 @@ export class TaskImporter {
     const { to, taskId, type } = readResult(body);
     checkAddress(bareName(to), 'result.to');
     if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
-      throw bad('result.to', 'must be an agent or a capability in the namespace of its mailbox');
+      throw invalid('result.to', 'must be an agent or a capability in the namespace of its mailbox');
     const hash = new Uint32Array(4);
     taskHash(this.key, to, taskId, hash);
-    const mailbox = this.atlas.partitionOf(to, hash[1]!);
+    const mailbox = this.shardMap.partitionOf(to, hash[1]!);
     hash[0] = rehashed(hash[0]!, to, mailbox);
-    const entry = entryOf(task, Kind.result, resultHead(hash), hash, deathOf(task), body);
+    const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };
   }
 }
@@ -177,7 +177,7 @@ function entryOf(
   return movedEntry(moved, hash, encodeEntry(head, body));
 }
 
-function deathOf({
+function deadLetterInfoOf({
   deadReason,
   deadError,
   deadExecutor,
@@ -185,8 +185,9 @@ function deathOf({
   deadAtMs,
 }: ImportedTask): DeadLetterInfo | undefined {
   if (deadReason === '') return undefined;
-  const reason = deadReason as DeathReason;
-  if (!DEATHS.includes(reason)) throw bad('dead_reason', `must be one of ${DEATHS.join(', ')}`);
+  const reason = deadReason as DeadLetterReason;
+  if (!DEAD_LETTER_REASONS.includes(reason))
+    throw invalid('dead_reason', `must be one of ${DEAD_LETTER_REASONS.join(', ')}`);
   const error = writeFailure({ error: deadError, executor: deadExecutor, stack: deadStack });
   return { reason, error, at: Number(deadAtMs) };
 }
@@ -203,9 +204,9 @@ function readResult(body: Uint8Array): Result {
 }
 
 function checkTime(time: bigint, field: string): void {
-  if (time < 0n || time > LAST_MS) throw bad(field, 'must be Unix milliseconds');
+  if (time < 0n || time > MAX_DATE_MS) throw invalid(field, 'must be Unix milliseconds');
 }
 
-function bad(field: string, what: string): HubError {
+function invalid(field: string, what: string): HubError {
   return new HubError('invalid', `${field}: ${what}`, { field });
 }

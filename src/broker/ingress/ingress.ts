@@ -10,7 +10,7 @@ import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId, idKey } from '../../std/hash/id-hash.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
-import { LAST_MS, rehashed, TaskScan, withId } from '../../wire/native/task-scan.ts';
+import { MAX_DATE_MS, rehashed, TaskScan, withId } from '../../wire/native/task-scan.ts';
 import { SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
@@ -36,7 +36,7 @@ export interface Capacity {
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined;
   /** Tasks with known ids need no room. */
-  readonly known: KnownIdsQuery;
+  readonly duplicateCheck: KnownIdsQuery;
   /** The error if the broker accepts no tasks at all. */
   closed(): HubError | undefined;
   /** Number of attached agents of the namespace in the shard. For a remote shard, from its owner's last report. */
@@ -48,9 +48,9 @@ export interface Capacity {
 /** Options of {@link Ingress}. */
 export interface IngressOptions extends TaskAppenderOptions {
   /** Shared with the owners. */
-  readonly known: TextCache;
-  readonly atlas: ShardMap;
-  readonly fullness: Capacity;
+  readonly textCache: TextCache;
+  readonly shardMap: ShardMap;
+  readonly capacity: Capacity;
   readonly taskBytes: number;
   readonly batchTasks: number;
   /** The feature level of the cluster, see `Cluster.level`. */
@@ -65,7 +65,7 @@ export interface CallMetadata {
 /** The publisher of a batch: its identity, its permissions and the receivers of the outcomes. */
 export interface PublishContext {
   /** The metadata of a unary call. Used only for tracing. */
-  readonly carried?: CallMetadata | undefined;
+  readonly metadata?: CallMetadata | undefined;
   /** The id of the publishing session, or ''. */
   readonly origin: string;
   /** Whether the session reads the results of this agent. Default: true. */
@@ -78,9 +78,9 @@ export interface PublishContext {
    * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
    */
   readonly refusal?: ((index: number) => HubError | undefined) | undefined;
-  readonly ticket: BatchAck;
+  readonly ack: BatchAck;
   /** Counts the shard of each task. */
-  readonly traffic?: { note(shard: number): void } | undefined;
+  readonly traffic?: { record(shard: number): void } | undefined;
   /** Called for each task without an id, with the id that it was assigned. */
   readonly assigned: (index: number, id: string) => void;
   /** Called for each broadcast, with the number of recipients. */
@@ -112,9 +112,9 @@ export class Ingress {
   constructor(options: IngressOptions) {
     this.options = options;
     this.key = idKey(options.log.generation);
-    this.scan = this.bareScan = new TaskScan(this.key, options.known);
+    this.scan = this.bareScan = new TaskScan(this.key, options.textCache);
     this.idPrefix = options.random.token(6);
-    this.refusals = new Refusals(options.metrics, options.fullness.known);
+    this.refusals = new Refusals(options.metrics, options.capacity.duplicateCheck);
     this.appender = new TaskAppender(options, this.refusals, this.idPrefix);
   }
 
@@ -125,18 +125,18 @@ export class Ingress {
 
   /** Publishes the serialized tasks in `bytes`, and reports the outcome of each to the context's {@link BatchAck}. */
   publish(bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {
-    const { batchTasks, fullness } = this.options;
-    const { ticket } = context;
+    const { batchTasks, capacity } = this.options;
+    const { ack } = context;
     this.beginBatch(context);
-    const closed = fullness.closed();
+    const closed = capacity.closed();
     // One error for all surplus tasks, because creating an error is expensive.
     const tooMany =
       tasks.count > batchTasks
         ? limitReached('limits.batchTasks', `a batch has at most ${batchTasks} tasks; split it`)
         : undefined;
     for (let index = 0; index < tasks.count; index++) {
-      if (closed?.code === 'unavailable') this.refusals.refuse(ticket, index, closed);
-      else if (tooMany && index >= batchTasks) this.refusals.refuse(ticket, index, tooMany);
+      if (closed?.code === 'unavailable') this.refusals.refuse(ack, index, closed);
+      else if (tooMany && index >= batchTasks) this.refusals.refuse(ack, index, tooMany);
       else this.accept(bytes, tasks.start(index), tasks.end(index), index, context, closed);
     }
   }
@@ -153,16 +153,16 @@ export class Ingress {
 
   /** Appends an entry from another cluster, if there is room. Its outcome goes to item `index` of `ack`. */
   import(imported: ImportedEntry, index: number, ack: BatchAck): void {
-    const { fullness, atlas, taskBytes, level } = this.options;
+    const { capacity, shardMap, taskBytes, level } = this.options;
     const { mailbox, entry } = imported;
     if (versionOf(entry) > level()) return this.refusals.refuse(ack, index, schedulesUnsupported());
     if (entry.length > taskBytes + IMPORT_EXTRA_BYTES)
       return this.refusals.refuse(ack, index, tooLarge(entry.length, taskBytes));
-    const shard = atlas.shardOf(mailbox);
+    const shard = shardMap.shardOf(mailbox);
     const full =
-      fullness.closed() ??
-      fullness.logFull(shard, this.appender.waitingBytesOf(shard)) ??
-      fullness.full(shard, mailbox);
+      capacity.closed() ??
+      capacity.logFull(shard, this.appender.waitingBytesOf(shard)) ??
+      capacity.full(shard, mailbox);
     if (full) this.refusals.refuse(ack, index, full);
     else this.appender.addImported(shard, imported, index, ack);
   }
@@ -171,7 +171,7 @@ export class Ingress {
     this.scan =
       namespace === DEFAULT_NAMESPACE
         ? this.bareScan
-        : (this.qualifiedScan ??= new TaskScan(this.key, this.options.known, true));
+        : (this.qualifiedScan ??= new TaskScan(this.key, this.options.textCache, true));
     this.schedules = 0;
     this.fullLogs.clear();
     this.last = { mailbox: '', full: undefined };
@@ -198,7 +198,7 @@ export class Ingress {
       context.assigned(index, id);
       this.route(task, 0, task.length, index, context, limit);
     } catch (error) {
-      this.refusals.refuse(context.ticket, index, toHubError(error));
+      this.refusals.refuse(context.ack, index, toHubError(error));
     }
   }
 
@@ -212,8 +212,8 @@ export class Ingress {
     scan.read(bytes, start, end);
     if (scan.head.kind === Kind.schedule) scan.head.notBefore = this.firstDueTime();
     else {
-      if (scan.delay > 0) scan.head.notBefore = Math.min(LAST_MS, clock.now() + scan.delay);
-      if (scan.ttl > 0) scan.head.deadline = Math.min(LAST_MS, clock.now() + scan.ttl);
+      if (scan.delay > 0) scan.head.notBefore = Math.min(MAX_DATE_MS, clock.now() + scan.delay);
+      if (scan.ttl > 0) scan.head.deadline = Math.min(MAX_DATE_MS, clock.now() + scan.ttl);
     }
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
@@ -254,15 +254,14 @@ export class Ingress {
     const { scan } = this;
     if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
     const shard = this.resolveShard();
-    context.traffic?.note(shard);
+    context.traffic?.record(shard);
     const full = limit ?? this.full(shard, scan.mailbox);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;
-    if (!full)
-      return this.appender.addTask(shard, scan, bytes, start, end, index, context.ticket, duplicates);
+    if (!full) return this.appender.addTask(shard, scan, bytes, start, end, index, context.ack, duplicates);
     const hash = Uint32Array.from(scan.head.hash);
-    const items = [{ ack: context.ticket, index }];
+    const items = [{ ack: context.ack, index }];
     // An earlier copy of the task may still be in flight.
     this.appender.afterPending(shard, () =>
       this.refusals.refuseUnknown(shard, hash, items, full, duplicates),
@@ -272,15 +271,15 @@ export class Ingress {
   /** Returns the shard of the current task, and readdresses the task to a partition if its capability is split. */
   private resolveShard(): number {
     const { scan } = this;
-    const { atlas } = this.options;
-    if (atlas.isPlain) return atlas.shardOfHash(scan.mailbox, scan.mailboxHash);
+    const { shardMap } = this.options;
+    if (shardMap.isPlain) return shardMap.shardOfHash(scan.mailbox, scan.mailboxHash);
     const { hash } = scan.head;
-    const mailbox = atlas.partitionOf(scan.mailbox, hash[1]!);
+    const mailbox = shardMap.partitionOf(scan.mailbox, hash[1]!);
     if (mailbox !== scan.mailbox) {
       hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
       scan.mailbox = mailbox;
     }
-    return atlas.shardOf(mailbox);
+    return shardMap.shardOf(mailbox);
   }
 
   /** Like {@link route}, for every shard that may have recipients. */
@@ -293,21 +292,21 @@ export class Ingress {
     limit: HubError | undefined,
   ): void {
     const { scan, appender, refusals } = this;
-    const { fullness, log } = this.options;
+    const { capacity, log } = this.options;
     const shards: number[] = [];
     let count = 0;
     for (let shard = 0; shard < log.shards; shard++) {
-      const recipients = fullness.recipients(shard, context.namespace);
-      if (recipients > 0 || !fullness.isExact(shard)) shards.push(shard);
+      const recipients = capacity.recipients(shard, context.namespace);
+      if (recipients > 0 || !capacity.isExact(shard)) shards.push(shard);
       count += recipients;
     }
     const full = shards.reduce((error, shard) => error ?? this.logFull(shard), limit);
     if (full && shards.length === 0) throw full;
     if (!full) context.recipients(index, count);
     const all = new BatchAck(shards.length, ({ refused: [first] }) => {
-      if (first) return context.ticket.refuse(index, first.error);
+      if (first) return context.ack.refuse(index, first.error);
       if (full) context.recipients(index, count);
-      context.ticket.done(1);
+      context.ack.done(1);
     });
     if (full) {
       const hash = Uint32Array.from(scan.head.hash);
@@ -319,7 +318,7 @@ export class Ingress {
   /** Checks the capacity once for consecutive tasks to the same mailbox, because it does not change within a batch. */
   private full(shard: number, mailbox: string): HubError | undefined {
     if (mailbox !== this.last.mailbox)
-      this.last = { mailbox, full: this.logFull(shard) ?? this.options.fullness.full(shard, mailbox) };
+      this.last = { mailbox, full: this.logFull(shard) ?? this.options.capacity.full(shard, mailbox) };
     return this.last.full;
   }
 
@@ -327,7 +326,7 @@ export class Ingress {
   private logFull(shard: number): HubError | undefined {
     const { fullLogs } = this;
     if (fullLogs.has(shard)) return fullLogs.get(shard);
-    const error = this.options.fullness.logFull(shard, this.appender.waitingBytesOf(shard));
+    const error = this.options.capacity.logFull(shard, this.appender.waitingBytesOf(shard));
     fullLogs.set(shard, error);
     return error;
   }

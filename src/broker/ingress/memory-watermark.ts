@@ -5,14 +5,14 @@ import type { Clock } from '../../std/clock.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** The interval of memory checks, in milliseconds. A flood of tasks can fill 100 MB per second. */
-const LOOK_MS = 100;
+const CHECK_MS = 100;
 /** The interval of forced garbage collections while the watermark is exceeded, in milliseconds. */
 const COLLECT_MS = 5000;
 /** The memory that a queued task takes in addition to its record, in bytes. */
 const TASK_BYTES = 200;
 
 /** Options of {@link MemoryWatermark}. */
-export interface MemoryMarkOptions {
+export interface MemoryWatermarkOptions {
   readonly clock: Clock;
   readonly cluster: Cluster;
   readonly owners: () => readonly Owner[];
@@ -33,22 +33,22 @@ export interface MemoryMarkOptions {
 export class MemoryWatermark {
   /** Bytes in use, plus the reserve. */
   needed: number;
-  private readonly options: MemoryMarkOptions;
-  private lookedAt = -Infinity;
+  private readonly options: MemoryWatermarkOptions;
+  private checkedAt = -Infinity;
   private collectedAt = -Infinity;
 
-  constructor(options: MemoryMarkOptions) {
+  constructor(options: MemoryWatermarkOptions) {
     this.options = options;
     this.needed = options.memory();
   }
 
   /** Samples the memory usage, at most once per {@link CHECK_MS}. */
-  look(): void {
+  check(): void {
     const { clock, memory, collect } = this.options;
     const now = clock.now();
     // The clock may have been set back.
-    if (Math.abs(now - this.lookedAt) < LOOK_MS) return;
-    this.lookedAt = now;
+    if (Math.abs(now - this.checkedAt) < CHECK_MS) return;
+    this.checkedAt = now;
     this.needed = memory() + this.reserve();
     if (this.needed <= this.options.mark || Math.abs(now - this.collectedAt) < COLLECT_MS) return;
     this.collectedAt = now;

@@ -5,8 +5,8 @@ import { Ranges } from '../../wire/native/client-frame.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
 import type { TraceContext, TracedTask } from '../../wire/native/trace-context.ts';
 import {
-  mayBeKept,
-  mayNameSpans,
+  mayBeSampled,
+  mayHaveTraceContext,
   SpanNames,
   traceContextOf,
   TracedTaskReader,
@@ -21,7 +21,7 @@ import { BatchAck } from './batch-ack.ts';
 export type Intake = Pick<Ingress, 'publish'>;
 
 /** A delivery of a task to a worker. */
-export interface HandOut {
+export interface DeliveryInfo {
   readonly shard: number;
   readonly session: string;
   readonly attempt: number;
@@ -46,7 +46,7 @@ const CONTEXT_BYTES = 1024;
  * The headers for a task that is not sampled, so that its worker does not sample it either. They refer to a span that
  * does not exist, the same for all tasks.
  */
-const NOT_KEPT = headersOf({ traceId: 'f'.repeat(32), spanId: 'f'.repeat(16), sampled: false, state: '' });
+const NOT_SAMPLED = headersOf({ traceId: 'f'.repeat(32), spanId: 'f'.repeat(16), sampled: false, state: '' });
 
 /**
  * Creates the spans of a broker. Each sampled task has two: its acceptance, until it is committed, and its delivery,
@@ -68,17 +68,17 @@ export class TaskTraces {
   }
 
   /** Wraps an ingress with tracing. */
-  over(ingress: Intake): Intake {
-    return { publish: (bytes, tasks, publication) => this.publish(ingress, bytes, tasks, publication) };
+  wrap(ingress: Intake): Intake {
+    return { publish: (bytes, tasks, context) => this.publish(ingress, bytes, tasks, context) };
   }
 
   /** Records the delivery span of the task in `bytes[start, end)`. */
-  delivered(bytes: Uint8Array, start: number, end: number, handOut: HandOut): void {
-    if (!mayBeKept(bytes, start, end)) return;
+  delivered(bytes: Uint8Array, start: number, end: number, delivery: DeliveryInfo): void {
+    if (!mayBeSampled(bytes, start, end)) return;
     const { spans, clock, broker } = this.options;
     const task = this.reader.read(bytes, start, end);
     if (!task.context?.sampled) return;
-    const { shard, session, attempt, acceptedMs } = handOut;
+    const { shard, session, attempt, acceptedMs } = delivery;
     const now = clock.now();
     spans
       .start({
@@ -88,7 +88,7 @@ export class TaskTraces {
         // The clock of the broker that accepted the task may be ahead.
         startMs: Math.min(acceptedMs, now),
         attributes: {
-          ...about(task, 'deliver'),
+          ...attributesOf(task, 'deliver'),
           'agenthub.broker.id': broker,
           'agenthub.shard': shard,
           'agenthub.session.id': session,
@@ -98,42 +98,42 @@ export class TaskTraces {
       .end(now);
   }
 
-  private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
+  private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {
     const { spans, clock, taskBytes } = this.options;
     // The caller has reused `tasks` by the time the outcomes arrive.
     const { count } = tasks;
-    const caller = publication.carried && callerOf(publication.carried);
-    const named =
-      caller !== undefined || (count > 0 && mayNameSpans(bytes, tasks.start(0), tasks.end(count - 1)));
-    const kept = Array.from({ length: count }, () => named || spans.keeps());
-    const mostBytes = taskBytes - CONTEXT_BYTES;
-    const began: (Span | undefined)[] = [];
-    const places = new Ranges();
+    const caller = context.metadata && parentOf(context.metadata);
+    const hasContext =
+      caller !== undefined || (count > 0 && mayHaveTraceContext(bytes, tasks.start(0), tasks.end(count - 1)));
+    const sampled = Array.from({ length: count }, () => hasContext || spans.sampleRoot());
+    const maxBytes = taskBytes - CONTEXT_BYTES;
+    const started: (Span | undefined)[] = [];
+    const ranges = new Ranges();
     const { writer } = this;
     for (let index = 0; index < count; index++) {
       const [start, end] = [tasks.start(index), tasks.end(index)];
       const from = writer.length;
-      const span = kept[index] === true ? this.begin(bytes, start, end, caller) : undefined;
-      if (span !== undefined) began[index] = span.span;
+      const span = sampled[index] === true ? this.begin(bytes, start, end, caller) : undefined;
+      if (span !== undefined) started[index] = span.span;
       writer.bytes(bytes, start, end);
-      if (end - start <= mostBytes) {
-        if (kept[index] === false) writer.bytes(NOT_KEPT);
-        else if (span?.named === false) writeContext(writer, span.span.context);
+      if (end - start <= maxBytes) {
+        if (sampled[index] === false) writer.bytes(NOT_SAMPLED);
+        else if (span?.hasContext === false) writeContext(writer, span.span.context);
       }
-      places.add(from, writer.length);
+      ranges.add(from, writer.length);
     }
-    const { ticket } = publication;
+    const { ack } = context;
     const traced = new BatchAck(count, ({ refused }) => {
       const now = clock.now();
       for (const { index, error } of refused) {
-        began[index]?.end(now, error.message);
-        began[index] = undefined;
-        ticket.refuse(index, error);
+        started[index]?.end(now, error.message);
+        started[index] = undefined;
+        ack.refuse(index, error);
       }
-      for (const span of began) span?.end(now);
-      if (count > refused.length) ticket.done(count - refused.length);
+      for (const span of started) span?.end(now);
+      if (count > refused.length) ack.done(count - refused.length);
     });
-    ingress.publish(writer.take(), places, { ...publication, ticket: traced });
+    ingress.publish(writer.take(), ranges, { ...context, ack: traced });
   }
 
   /**
@@ -145,7 +145,7 @@ export class TaskTraces {
     start: number,
     end: number,
     caller: TraceContext | undefined,
-  ): { readonly span: Span; readonly named: boolean } | undefined {
+  ): { readonly span: Span; readonly hasContext: boolean } | undefined {
     const { spans, clock, broker } = this.options;
     let task: TracedTask;
     try {
@@ -154,21 +154,21 @@ export class TaskTraces {
       // The ingress reports the error.
       return undefined;
     }
-    const named = task.context !== undefined;
-    const operation = named ? 'accept' : 'publish';
+    const hasContext = task.context !== undefined;
+    const operation = hasContext ? 'accept' : 'publish';
     const span = spans.start({
       name: this.names.of(operation, task.type),
-      kind: named ? 'server' : 'producer',
+      kind: hasContext ? 'server' : 'producer',
       parent: task.context ?? caller,
       startMs: clock.now(),
-      attributes: { ...about(task, operation), 'agenthub.broker.id': broker },
+      attributes: { ...attributesOf(task, operation), 'agenthub.broker.id': broker },
     });
-    return { span, named };
+    return { span, hasContext };
   }
 }
 
 /** https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/ */
-function about({ id, to, type }: TracedTask, operation: string): Record<string, string> {
+function attributesOf({ id, to, type }: TracedTask, operation: string): Record<string, string> {
   return {
     'messaging.system': 'agenthub',
     'messaging.operation.name': operation,
@@ -185,9 +185,9 @@ function headersOf(context: TraceContext): Uint8Array {
   return writer.take();
 }
 
-function callerOf(carried: CallMetadata): TraceContext | undefined {
-  const [parent] = carried.get(TRACEPARENT);
+function parentOf(metadata: CallMetadata): TraceContext | undefined {
+  const [parent] = metadata.get(TRACEPARENT);
   if (typeof parent !== 'string') return undefined;
-  const state = carried.get(TRACESTATE).filter((part) => typeof part === 'string');
+  const state = metadata.get(TRACESTATE).filter((part) => typeof part === 'string');
   return traceContextOf(parent, state.join(','));
 }

@@ -11,7 +11,7 @@ import type { Transitions } from './transitions.ts';
 import type { Journal } from './journal.ts';
 
 /** Maximum number of copies in one operation. */
-const FANOUT = 4000;
+const MAX_FANOUT = 4000;
 
 /**
  * The recipients of broadcasts in a shard: the attached agents, indexed by namespace, so that a broadcast costs time
@@ -29,7 +29,7 @@ export class Audience {
   }
 
   /** Call after an attachment to the mailbox was added or removed, while the mailbox still exists. */
-  review(mailbox: number): void {
+  update(mailbox: number): void {
     const name = this.state.mailboxes.name(mailbox);
     if (name.startsWith('type:') || name.startsWith('reply:')) return;
     const namespace = namespaceOf(name);
@@ -64,10 +64,10 @@ export class Audience {
     // `slice` on a Buffer would not copy, and the record must not be modified.
     const entry = Uint8Array.from(bytes.subarray(offset, offset + entryLength(bytes, offset)));
     entry[10] = entry[10]! | Flag.once;
-    for (let first = 0; first < names.length; first += FANOUT) {
-      const some = names.slice(first, first + FANOUT);
-      journal.reserve(some.length);
-      journal.record.fanout(some, type, entry);
+    for (let first = 0; first < names.length; first += MAX_FANOUT) {
+      const chunk = names.slice(first, first + MAX_FANOUT);
+      journal.reserve(chunk.length);
+      journal.record.fanout(chunk, type, entry);
     }
   }
 }
@@ -77,13 +77,13 @@ export interface BroadcastsOptions {
   readonly state: ShardState;
   readonly audience: Audience;
   readonly journal: Journal;
-  readonly endings: Transitions;
-  readonly decisions: Uncommitted;
-  readonly agenda: TaskTimers;
+  readonly transitions: Transitions;
+  readonly uncommitted: Uncommitted;
+  readonly timers: TaskTimers;
   /** See `OwnerOptions.graceMs`. */
   readonly graceMs: number;
   /** See `OwnerOptions.recoveryGraceUntil`. */
-  readonly strangersUntil: () => number;
+  readonly recoveryGraceUntil: () => number;
 }
 
 /** Fans out broadcasts once their recipients have had time to attach, which takes a grace period after a restart. */
@@ -100,7 +100,7 @@ export class Broadcasts {
   /** Call when sessions have reported their attachments. */
   open(now: number): void {
     this.isOpen = true;
-    for (const slot of this.early.splice(0)) if (this.waits(slot)) this.fanOut(slot, now);
+    for (const slot of this.early.splice(0)) if (this.isPending(slot)) this.fanOut(slot, now);
   }
 
   arrived(slot: number, now: number): void {
@@ -109,23 +109,23 @@ export class Broadcasts {
   }
 
   /** Call when a replayed broadcast has waited `graceMs` for its recipients to reconnect. */
-  waited(slot: number, now: number): void {
-    const { agenda, graceMs, strangersUntil } = this.options;
-    const until = strangersUntil();
+  graceElapsed(slot: number, now: number): void {
+    const { timers, graceMs, recoveryGraceUntil } = this.options;
+    const until = recoveryGraceUntil();
     if (until <= now) this.fanOut(slot, now);
-    else agenda.after(slot, Math.min(until - now, graceMs));
+    else timers.after(slot, Math.min(until - now, graceMs));
   }
 
   /** Whether the slot still holds a broadcast that has not been fanned out. */
-  private waits(slot: number): boolean {
+  private isPending(slot: number): boolean {
     const { state, kind } = this.options.state.tasks;
-    const isDecided = this.options.decisions.decided[slot] !== PendingTransition.nothing;
+    const isDecided = this.options.uncommitted.transition[slot] !== PendingTransition.none;
     return state[slot] === State.queued && kind[slot] === Kind.broadcast && !isDecided;
   }
 
   private fanOut(slot: number, now: number): void {
-    const { audience, journal, endings } = this.options;
+    const { audience, journal, transitions } = this.options;
     audience.fanOut(slot, journal);
-    endings.finishSilently(slot, Outcome.delivered, now);
+    transitions.finishSilently(slot, Outcome.delivered, now);
   }
 }

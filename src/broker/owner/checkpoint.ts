@@ -1,4 +1,4 @@
-import type { Awaited } from '../../core/shard/pending-replies.ts';
+import type { PendingReply } from '../../core/shard/pending-replies.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
 import type { CheckpointPart } from '../../wire/records/owner-record.ts';
@@ -10,19 +10,19 @@ import type { CheckpointPart } from '../../wire/records/owner-record.ts';
 export interface Checkpoint {
   readonly sequence: number;
   /** The tasks that were live at `sequence` are in this record or later ones. */
-  readonly cut: number;
+  readonly floor: number;
   readonly ring: Uint8Array;
   /** Order and tag of the duplicates that have no `drop` operation yet. */
   readonly undropped: readonly (readonly [number, number])[];
   readonly forwarded: readonly number[];
   readonly received: readonly number[];
-  readonly awaiting: readonly (readonly [string, Awaited])[];
-  readonly answered: readonly (readonly [string, Awaited])[];
+  readonly pendingReplies: readonly (readonly [string, PendingReply])[];
+  readonly repliedTasks: readonly (readonly [string, PendingReply])[];
 }
 
 /** The approximate size of a checkpoint of the current state, in bytes. */
-export function checkpointBytes({ dedup, awaiting, answered }: ShardState): number {
-  return dedup.size * 17 + (awaiting.size + answered.size) * 100;
+export function checkpointBytes({ dedup, pendingReplies, repliedTasks }: ShardState): number {
+  return dedup.size * 17 + (pendingReplies.size + repliedTasks.size) * 100;
 }
 
 /**
@@ -47,10 +47,10 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
   writer.u16(marks.forwarded.length);
   for (const number of marks.forwarded) writer.f64(number);
   for (const number of marks.received) writer.f64(number);
-  writer.u32(state.awaiting.size + state.answered.size);
+  writer.u32(state.pendingReplies.size + state.repliedTasks.size);
   for (const [id, { mailbox, type, requester }] of [
-    ...state.awaiting.entries(),
-    ...state.answered.entries(),
+    ...state.pendingReplies.entries(),
+    ...state.repliedTasks.entries(),
   ]) {
     writer.text(id);
     writer.text(mailbox);
@@ -61,30 +61,30 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
 }
 
 /** Reads the head of a checkpoint from its first part. Throws a RangeError if `bytes` is too short. */
-export function readCheckpointHead(bytes: Uint8Array): { readonly sequence: number; readonly cut: number } {
+export function readCheckpointHead(bytes: Uint8Array): { readonly sequence: number; readonly floor: number } {
   const reader = new ByteReader(bytes);
-  return { sequence: reader.f64(), cut: reader.f64() };
+  return { sequence: reader.f64(), floor: reader.f64() };
 }
 
 /** Reads what {@link writeCheckpoint} has written. Throws a RangeError if it is incomplete. */
 export function readCheckpoint(bytes: Uint8Array): Checkpoint {
   const reader = new ByteReader(bytes);
   const sequence = reader.f64();
-  const cut = reader.f64();
+  const floor = reader.f64();
   const ring = reader.take(reader.u32());
   const undropped: [number, number][] = [];
   for (let left = reader.u32(); left > 0; left--) undropped.push([reader.f64(), reader.u32()]);
   const shards = reader.u16();
   const forwarded = Array.from({ length: shards }, () => reader.f64());
   const received = Array.from({ length: shards }, () => reader.f64());
-  const awaiting: [string, Awaited][] = [];
-  const answered: [string, Awaited][] = [];
+  const pendingReplies: [string, PendingReply][] = [];
+  const repliedTasks: [string, PendingReply][] = [];
   for (let left = reader.u32(); left > 0; left--) {
     const id = reader.text();
-    const awaited = { mailbox: reader.text(), type: reader.text(), requester: reader.text() };
-    (awaited.requester === '' ? answered : awaiting).push([id, awaited]);
+    const reply = { mailbox: reader.text(), type: reader.text(), requester: reader.text() };
+    (reply.requester === '' ? repliedTasks : pendingReplies).push([id, reply]);
   }
-  return { sequence, cut, ring, undropped, forwarded, received, awaiting, answered };
+  return { sequence, floor, ring, undropped, forwarded, received, pendingReplies, repliedTasks };
 }
 
 /**
@@ -94,7 +94,7 @@ export class CheckpointParts {
   private parts: Uint8Array[] = [];
 
   /** Whether a checkpoint is incomplete. */
-  get begun(): boolean {
+  get isIncomplete(): boolean {
     return this.parts.length > 0;
   }
 

@@ -16,17 +16,17 @@ export interface CompactionPolicy {
   readonly checkpointBytes: number;
   readonly checkpointShare: number;
   /** Live entries are copied forward when the garbage in the log reaches this many bytes, and the live bytes. */
-  readonly wasteBytes: number;
+  readonly garbageBytes: number;
   /** Number of bytes that one step copies. */
   readonly copyBytes: number;
   /** Number of bytes of a checkpoint in one record. New tasks wait until such a record is on disk. */
   readonly partBytes: number;
   /** `Log.truncateEveryMs` is ignored once the log has grown by this many bytes. */
-  readonly restBytes: number;
+  readonly forceTruncateBytes: number;
 }
 
 /** With more undropped duplicates than this, a checkpoint would be too large for a record. */
-const UNDROPPED = 50_000;
+const MAX_UNDROPPED = 50_000;
 
 /** When the log is almost full, copies are worth writing if they save 1/16 of it. */
 const URGENT_SHARE = 16;
@@ -35,15 +35,15 @@ const HEAD_BYTES = 64;
 /** Each round copies 1/4 of the live bytes. */
 const ROUNDS = 4;
 /** `Log.truncateEveryMs` is ignored once 1/4 of the log's capacity is used. */
-const REST_SHARE = 4;
+const FORCE_TRUNCATE_SHARE = 4;
 
-const USUAL: CompactionPolicy = {
+const DEFAULT_POLICY: CompactionPolicy = {
   checkpointBytes: 1024 * 1024,
   checkpointShare: 8,
-  wasteBytes: 4 * 1024 * 1024,
+  garbageBytes: 4 * 1024 * 1024,
   copyBytes: 128 * 1024,
   partBytes: 64 * 1024,
-  restBytes: 12 * 1024 * 1024,
+  forceTruncateBytes: 12 * 1024 * 1024,
 };
 
 /**
@@ -56,12 +56,12 @@ export class Compactor {
   private readonly owner: Owner;
   private readonly log: Log;
   private readonly clock: Clock;
-  private readonly thrift: CompactionPolicy;
+  private readonly compaction: CompactionPolicy;
   private readonly buffers: ByteWriter[];
   private checkpointedAt = 0;
   /** The {@link period} of the last checkpoint. */
   private checkpointedIn: number | undefined;
-  private cutAt = 0;
+  private truncatedAt = 0;
   private busy = false;
   /** The current round copies the records below this sequence number, then writes a checkpoint; 0 if none. */
   private copyBelow = 0;
@@ -80,13 +80,13 @@ export class Compactor {
     owner: Owner,
     log: Log,
     clock: Clock,
-    thrift: Partial<CompactionPolicy> = {},
+    compaction: Partial<CompactionPolicy> = {},
     buffers: ByteWriter[] = [],
   ) {
     this.owner = owner;
     this.log = log;
     this.clock = clock;
-    this.thrift = { ...USUAL, ...thrift };
+    this.compaction = { ...DEFAULT_POLICY, ...compaction };
     this.buffers = buffers;
   }
 
@@ -96,22 +96,22 @@ export class Compactor {
   }
 
   /** Call while the log is filling up. Compacts at once, even if the gain is small. */
-  makeRoom(): void {
+  reclaim(): void {
     this.compact(true);
   }
 
   /** Number of bytes that will leave the log without any task being delivered: results and garbage. */
-  passing(): number {
+  reclaimableBytes(): number {
     const { state, shard } = this.owner;
     const { bytes } = this.log.extent(shard);
-    const stays = state.bytes - state.resultBytes + this.known;
-    return Math.max(0, bytes - stays - this.residue - bytes / URGENT_SHARE);
+    const retained = state.bytes - state.resultBytes + this.checkpointSize;
+    return Math.max(0, bytes - retained - this.residue - bytes / URGENT_SHARE);
   }
 
   /** Number of bytes that a checkpoint would take in the log. */
-  private get known(): number {
+  private get checkpointSize(): number {
     const bytes = sizeOfCheckpoint(this.owner.state);
-    return bytes + HEAD_BYTES * Math.ceil(bytes / this.thrift.partBytes);
+    return bytes + HEAD_BYTES * Math.ceil(bytes / this.compaction.partBytes);
   }
 
   /**
@@ -127,8 +127,11 @@ export class Compactor {
   private get isTooSoon(): boolean {
     const { period, owner } = this;
     if (period === undefined || period !== this.checkpointedIn || this.copyUntil > 0) return false;
-    const { taken, limit } = this.log.fill(owner.shard);
-    return owner.appliedBytes - this.checkpointedAt < this.thrift.restBytes && taken < limit / REST_SHARE;
+    const { taken, limit } = this.log.usage(owner.shard);
+    return (
+      owner.appliedBytes - this.checkpointedAt < this.compaction.forceTruncateBytes &&
+      taken < limit / FORCE_TRUNCATE_SHARE
+    );
   }
 
   /**
@@ -141,64 +144,67 @@ export class Compactor {
   private compact(urgent: boolean): void {
     if (this.busy || !this.owner.serving) return;
     const { state, shard } = this.owner;
-    const { checkpointBytes, checkpointShare, wasteBytes } = this.thrift;
-    const cut = state.truncationPoint();
-    if (cut > this.log.extent(shard).first && cut > this.cutAt) {
-      this.cutAt = cut;
-      this.log.truncate(shard, cut);
+    const { checkpointBytes, checkpointShare, garbageBytes } = this.compaction;
+    const truncateAt = state.truncationPoint();
+    if (truncateAt > this.log.extent(shard).first && truncateAt > this.truncatedAt) {
+      this.truncatedAt = truncateAt;
+      this.log.truncate(shard, truncateAt);
     }
     const extent = this.log.extent(shard);
-    const { known } = this;
+    const { checkpointSize } = this;
     // The last checkpoint is not garbage, and copying tasks does not shrink it.
-    const waste = extent.bytes - state.bytes - known;
-    const least = urgent ? extent.bytes / URGENT_SHARE : Math.max(wasteBytes, state.bytes);
-    this.residue = Math.min(this.residue, Math.max(0, waste));
-    const isWorth = waste - this.residue >= least;
+    const garbage = extent.bytes - state.bytes - checkpointSize;
+    const minGain = urgent ? extent.bytes / URGENT_SHARE : Math.max(garbageBytes, state.bytes);
+    this.residue = Math.min(this.residue, Math.max(0, garbage));
+    const isWorthCopying = garbage - this.residue >= minGain;
     const oldest = state.batches.oldest();
-    const lives = oldest === NONE ? Infinity : state.batches.sequence(oldest);
-    const copied = this.copyBelow > 0 && lives >= this.copyBelow;
-    const gained = this.owner.appliedBytes - this.checkpointedAt;
+    const oldestLive = oldest === NONE ? Infinity : state.batches.sequence(oldest);
+    const copied = this.copyBelow > 0 && oldestLive >= this.copyBelow;
+    const growth = this.owner.appliedBytes - this.checkpointedAt;
     // A checkpoint in the middle of a round would follow copies that stay, and so stay too. Raise its threshold.
     const copying = this.copyBelow > 0;
     const share = copying ? Math.max(checkpointShare, 4) : checkpointShare;
-    const pays =
+    const isCheckpointDue =
       copied ||
-      gained >= Math.max(checkpointBytes, known * share) ||
-      (!copying && this.freed(extent) >= Math.max(wasteBytes, known * 4)) ||
-      (!copying && isWorth && (urgent || waste >= known * 2));
-    if (copied || !isWorth) this.copyBelow = 0;
+      growth >= Math.max(checkpointBytes, checkpointSize * share) ||
+      (!copying && this.truncatableBytes(extent) >= Math.max(garbageBytes, checkpointSize * 4)) ||
+      (!copying && isWorthCopying && (urgent || garbage >= checkpointSize * 2));
+    if (copied || !isWorthCopying) this.copyBelow = 0;
     // A checkpoint that does not allow further truncation would only delay the copies that do.
-    const helps = state.heldByCheckpoint && state.undropped.size <= UNDROPPED;
-    if (pays && helps && (urgent || !this.isTooSoon)) {
+    const allowsTruncation = state.heldByCheckpoint && state.undropped.size <= MAX_UNDROPPED;
+    if (isCheckpointDue && allowsTruncation && (urgent || !this.isTooSoon)) {
       this.checkpointedAt = this.owner.appliedBytes;
       this.checkpointedIn = this.period;
-      if (copied) this.overhead += known;
+      if (copied) this.overhead += checkpointSize;
       return this.checkpoint(urgent);
     }
-    if (this.copyUntil > 0 && (!isWorth || (lives >= this.copyUntil && cut >= lives))) {
+    if (
+      this.copyUntil > 0 &&
+      (!isWorthCopying || (oldestLive >= this.copyUntil && truncateAt >= oldestLive))
+    ) {
       // All entries that were live when the series began have been copied, or enough of them.
       this.copyUntil = 0;
-      this.residue = Math.min(waste, this.overhead);
+      this.residue = Math.min(garbage, this.overhead);
       return;
     }
-    if (oldest === NONE || !isWorth) return;
+    if (oldest === NONE || !isWorthCopying) return;
     if (this.copyBelow === 0) {
-      if (lives > cut) return;
+      if (oldestLive > truncateAt) return;
       if (this.copyUntil === 0) {
         this.copyUntil = state.sequence + 1;
         this.overhead = 0;
       }
-      this.copyBelow = this.nextRound(Math.max(state.bytes / ROUNDS, known * 2));
+      this.copyBelow = this.nextRound(Math.max(state.bytes / ROUNDS, checkpointSize * 2));
     }
     this.write(
       (record) => this.copyForward(record),
-      () => this.done(urgent),
+      () => this.endStep(urgent),
     );
   }
 
   /** Writes a checkpoint, one part per record. */
   private checkpoint(urgent: boolean): void {
-    const { partBytes } = this.thrift;
+    const { partBytes } = this.compaction;
     const buffer = this.buffers.pop() ?? new ByteWriter();
     let checkpoint: Uint8Array = new Uint8Array(0);
     let count = 1;
@@ -218,7 +224,7 @@ export class Compactor {
           }
           buffer.clear(Infinity);
           if (this.buffers.length === 0) this.buffers.push(buffer);
-          this.done(urgent);
+          this.endStep(urgent);
         },
       );
     };
@@ -232,7 +238,7 @@ export class Compactor {
   }
 
   /** Ends a step. In urgent mode, schedules the next one at once. */
-  private done(urgent: boolean): void {
+  private endStep(urgent: boolean): void {
     this.busy = false;
     // The record is applied right after this.
     if (urgent) this.clock.soon(() => this.compact(true));
@@ -251,11 +257,11 @@ export class Compactor {
   }
 
   /** Estimates how many bytes could be truncated after a checkpoint, assuming records of equal size. */
-  private freed({ first, last, bytes }: Extent): number {
+  private truncatableBytes({ first, last, bytes }: Extent): number {
     const { batches, outbox, ownerSequence } = this.owner.state;
     const oldest = batches.oldest();
-    const lives = oldest === NONE ? Infinity : batches.sequence(oldest);
-    return (bytes * (Math.min(lives, outbox.oldest(), ownerSequence) - first)) / (last - first + 1);
+    const oldestLive = oldest === NONE ? Infinity : batches.sequence(oldest);
+    return (bytes * (Math.min(oldestLive, outbox.oldest(), ownerSequence) - first)) / (last - first + 1);
   }
 
   /** Writes the tasks of the oldest records again, in their current state. */
@@ -264,9 +270,9 @@ export class Compactor {
     const before = record.length;
     let bytes = 0;
     for (const batch of batches.inOrder()) {
-      if (batches.sequence(batch) >= this.copyBelow || record.length > this.thrift.copyBytes) break;
+      if (batches.sequence(batch) >= this.copyBelow || record.length > this.compaction.copyBytes) break;
       for (const slot of this.slotsOf(batch)) {
-        if (record.length > this.thrift.copyBytes) break;
+        if (record.length > this.compaction.copyBytes) break;
         copySlot(this.owner.state, slot, record);
         bytes += tasks.length[slot]!;
       }
@@ -289,7 +295,7 @@ export class Compactor {
 
 /** Writes the task or result in this slot again, in its current state. */
 export function copySlot(state: ShardState, slot: number, record: OwnerRecordWriter): void {
-  const { tasks, batches, mailboxes, types, sessions, deaths } = state;
+  const { tasks, batches, mailboxes, types, sessions, deadLetters } = state;
   const offset = tasks.offset[slot]!;
   record.copy(
     {
@@ -305,7 +311,7 @@ export function copySlot(state: ShardState, slot: number, record: OwnerRecordWri
       deadline: tasks.deadline[slot]!,
       flags: tasks.flags[slot]!,
       session: tasks.state[slot] === State.leased ? sessions.text(tasks.session[slot]!) : '',
-      death: deaths.get(slot),
+      death: deadLetters.get(slot),
     },
     batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!),
   );

@@ -3,7 +3,7 @@ import { CreditWindow } from '../../core/credit.ts';
 import type { Attachment } from '../../core/shard/subscription.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import type { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 
 /** How fast adaptive windows follow the speed of a worker: the time constant, in milliseconds. */
 const SMOOTHING_MS = 500;
@@ -25,17 +25,17 @@ export interface Sink {
   ready(consumer: Consumer): boolean;
   deliver(delivery: Delivery): void;
   /** The session keeps a lease that predates this owner or this sink. All lease objects passed to a sink are reused. */
-  leaseKept(lease: LeaseName): void;
+  leaseKept(lease: LeaseId): void;
   /** A lease of the session has ended. */
-  leaseEnded(lease: LeaseName): void;
+  leaseEnded(lease: LeaseId): void;
   /** The holder must stop working, because it no longer has the lease. */
-  abort(lease: LeaseName, reason: string): void;
+  abort(lease: LeaseId, reason: string): void;
   /** Forwards the progress of a task that an agent of the session requested. Best effort. */
-  tell(progress: Progress): void;
+  sendProgress(progress: Progress): void;
 }
 
 /** The abort reason for a lease that a session reports but no longer holds. */
-export const NOT_YOURS = 'the task was given to another worker, or has ended';
+export const LEASE_LOST = 'the task was given to another worker, or has ended';
 
 /** A progress report for the requester of a task. */
 export type Progress = MessageInitShape<typeof ProgressSchema>;
@@ -60,7 +60,7 @@ export interface ConsumerSpec {
 }
 
 /** A window that adapts to the worker's speed. */
-class Adaptive {
+class AdaptiveWindow {
   private readonly credit: CreditWindow;
   private settled = 0;
   private busyMs = 0;
@@ -77,15 +77,15 @@ class Adaptive {
     this.busyMs += tookMs;
     const elapsed = now - this.adaptedAt;
     // The clock was set back. Start over instead of waiting for it to catch up.
-    if (elapsed < 0) this.begin(now);
+    if (elapsed < 0) this.restart(now);
     if (this.settled < window || elapsed <= 0) return window;
     // Little's law. The result can't be much more than the window, unless the clock was set forward.
     this.credit.observe(Math.min(this.busyMs / elapsed, 2 * window), now);
-    this.begin(now);
+    this.restart(now);
     return this.credit.window;
   }
 
-  private begin(now: number): void {
+  private restart(now: number): void {
     this.settled = 0;
     this.busyMs = 0;
     this.adaptedAt = now;
@@ -120,13 +120,13 @@ export class Consumer implements Attachment {
   /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
   delay: { over: boolean } | undefined;
   /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */
-  private readonly first: Consumer;
+  private readonly primary: Consumer;
   private size = 0;
   private held = 0;
   /**
    * Whether the window is adaptive. The object is created when the first task ends, because most attachments are idle.
    */
-  private adaptive: Adaptive | boolean = false;
+  private adaptive: AdaptiveWindow | boolean = false;
 
   /** `id` and `mailbox` are assigned by the owner, see `Owner.attach`. */
   constructor(id: number, mailbox: number, spec: ConsumerSpec, twin?: Consumer) {
@@ -136,7 +136,7 @@ export class Consumer implements Attachment {
     this.sink = spec.sink;
     this.listener = spec.listener;
     this.filtered = spec.types.size > 0;
-    this.first = twin ?? this;
+    this.primary = twin ?? this;
     this.twin = twin;
     if (twin) twin.twin = this;
     else this.resize(spec.window);
@@ -152,23 +152,23 @@ export class Consumer implements Attachment {
 
   /** The maximum number of tasks in flight, shared with the twin. */
   get window(): number {
-    return this.first.size;
+    return this.primary.size;
   }
 
   /** Sets the window that the client requests; 0 means adaptive. */
   resize(window: number): void {
-    const { first, spec } = this;
-    if (window === 0 && first.adaptive !== false) return;
-    first.adaptive = window === 0;
-    first.size = window === 0 ? creditOf(spec.maxWindow).window : Math.min(window, spec.maxWindow);
+    const { primary, spec } = this;
+    if (window === 0 && primary.adaptive !== false) return;
+    primary.adaptive = window === 0;
+    primary.size = window === 0 ? creditOf(spec.maxWindow).window : Math.min(window, spec.maxWindow);
   }
 
   get inFlight(): number {
-    return this.first.held;
+    return this.primary.held;
   }
 
   set inFlight(tasks: number) {
-    this.first.held = tasks;
+    this.primary.held = tasks;
   }
 
   /** The free credit, in tasks. */
@@ -178,10 +178,10 @@ export class Consumer implements Attachment {
 
   /** Counts a task that ended `tookMs` after its delivery, and updates an adaptive window. */
   settledOne(tookMs: number, now: number): void {
-    const { first } = this;
-    first.held--;
-    if (first.adaptive === false) return;
-    if (first.adaptive === true) first.adaptive = new Adaptive(this.spec);
-    first.size = first.adaptive.settledOne(first.size, tookMs, now);
+    const { primary } = this;
+    primary.held--;
+    if (primary.adaptive === false) return;
+    if (primary.adaptive === true) primary.adaptive = new AdaptiveWindow(this.spec);
+    primary.size = primary.adaptive.settledOne(primary.size, tookMs, now);
   }
 }

@@ -4,14 +4,14 @@ import type { Consumer } from './consumer.ts';
 import type { Uncommitted } from './uncommitted.ts';
 
 /** The attachments of one session in a shard. */
-interface Attached {
+interface SessionAttachments {
   readonly consumers: Set<Consumer>;
   /** Whether the attachments track their leases, see `Consumer.slots`. */
-  listed: boolean;
+  tracksSlots: boolean;
 }
 
 /** The leases that one session holds in one mailbox, and that count in no window. */
-interface Loose {
+interface UnassignedLeases {
   readonly key: string;
   readonly slots: Set<number>;
   /** The agent of the last worker that had no credit for these leases. */
@@ -19,9 +19,9 @@ interface Loose {
 }
 
 /** Options of {@link CreditWindows}. */
-export interface WindowsOptions {
+export interface CreditWindowsOptions {
   readonly tasks: TaskTable;
-  readonly decisions: Uncommitted;
+  readonly uncommitted: Uncommitted;
   /** Slots of the tasks that the session holds. */
   readonly heldBy: (session: string) => readonly number[];
   /** The attachment in whose window the lease counts. */
@@ -37,13 +37,13 @@ export interface WindowsOptions {
  * operation scans all workers or all leases per attachment.
  */
 export class CreditWindows {
-  private readonly options: WindowsOptions;
-  private readonly sessions = new Map<string, Attached>();
+  private readonly options: CreditWindowsOptions;
+  private readonly sessions = new Map<string, SessionAttachments>();
   /** By {@link keyOf} their session and mailbox, and by slot. */
-  private readonly unassigned = new Map<string, Loose>();
-  private readonly looseBySlot = new Map<number, Loose>();
+  private readonly unassigned = new Map<string, UnassignedLeases>();
+  private readonly unassignedBySlot = new Map<number, UnassignedLeases>();
 
-  constructor(options: WindowsOptions) {
+  constructor(options: CreditWindowsOptions) {
     this.options = options;
   }
 
@@ -55,9 +55,10 @@ export class CreditWindows {
   /** Adds an attachment to its session, and fills its window. */
   attach(consumer: Consumer): void {
     let attached = this.sessions.get(consumer.session);
-    if (!attached) this.sessions.set(consumer.session, (attached = { consumers: new Set(), listed: false }));
+    if (!attached)
+      this.sessions.set(consumer.session, (attached = { consumers: new Set(), tracksSlots: false }));
     attached.consumers.add(consumer);
-    if (attached.listed) consumer.slots = new Set();
+    if (attached.tracksSlots) consumer.slots = new Set();
     this.fill(consumer);
   }
 
@@ -68,52 +69,52 @@ export class CreditWindows {
     const { session } = consumer;
     const attached = this.sessions.get(session);
     if (!attached?.consumers.has(consumer)) return undefined;
-    if (consumer.inFlight > 0 && !attached.listed) this.list(session, attached);
+    if (consumer.inFlight > 0 && !attached.tracksSlots) this.trackSlots(session, attached);
     attached.consumers.delete(consumer);
     if (attached.consumers.size === 0) this.sessions.delete(session);
     const slots = [...(consumer.slots ?? [])].filter((slot) => this.options.consumer(slot) === consumer);
     for (const slot of slots) {
       this.uncount(slot, consumer);
       consumer.inFlight--;
-      this.loosen(slot, session);
+      this.addUnassigned(slot, session);
     }
     return slots;
   }
 
   /** Counts a lease in the window of the worker. */
   count(slot: number, worker: Consumer): void {
-    this.options.decisions.holder[slot] = worker.id;
+    this.options.uncommitted.holder[slot] = worker.id;
     worker.slots?.add(slot);
     worker.inFlight++;
   }
 
   /** Removes a lease from the worker's window. The caller restores the credit. */
   uncount(slot: number, worker: Consumer): void {
-    this.options.decisions.holder[slot] = NONE;
+    this.options.uncommitted.holder[slot] = NONE;
     worker.slots?.delete(slot);
   }
 
   /** Adds a lease of the session that belongs to none of its attachments. */
-  loosen(slot: number, session: string): void {
+  addUnassigned(slot: number, session: string): void {
     const key = keyOf(session, this.options.tasks.mailbox[slot]!);
     let unassigned = this.unassigned.get(key);
     if (!unassigned) this.unassigned.set(key, (unassigned = { key, slots: new Set(), agent: '' }));
     unassigned.slots.add(slot);
-    this.looseBySlot.set(slot, unassigned);
+    this.unassignedBySlot.set(slot, unassigned);
   }
 
   /** Removes a lease from the unassigned ones, if it is among them. */
-  forget(slot: number): void {
-    const unassigned = this.looseBySlot.size > 0 ? this.looseBySlot.get(slot) : undefined;
+  removeUnassigned(slot: number): void {
+    const unassigned = this.unassignedBySlot.size > 0 ? this.unassignedBySlot.get(slot) : undefined;
     if (!unassigned) return;
-    this.looseBySlot.delete(slot);
+    this.unassignedBySlot.delete(slot);
     unassigned.slots.delete(slot);
     if (unassigned.slots.size === 0) this.unassigned.delete(unassigned.key);
   }
 
   /** The agent that presumably works on an unassigned lease, or ''. */
   agentOf(slot: number): string {
-    return this.looseBySlot.get(slot)?.agent ?? '';
+    return this.unassignedBySlot.get(slot)?.agent ?? '';
   }
 
   /** Moves unassigned leases into the window of an attachment while it has credit. Returns false if they fill it. */
@@ -130,13 +131,13 @@ export class CreditWindows {
     unassigned.agent = worker.spec.agent;
     for (const slot of unassigned.slots) {
       if (worker.free === 0) return;
-      this.forget(slot);
+      this.removeUnassigned(slot);
       this.count(slot, worker);
     }
   }
 
-  private list(session: string, attached: Attached): void {
-    attached.listed = true;
+  private trackSlots(session: string, attached: SessionAttachments): void {
+    attached.tracksSlots = true;
     for (const consumer of attached.consumers) consumer.slots = new Set();
     for (const slot of this.options.heldBy(session)) this.options.consumer(slot)?.slots?.add(slot);
   }

@@ -3,12 +3,12 @@ import type { ReadyQueues } from '../../core/shard/ready-queues.ts';
 import { isOverdue } from '../../core/shard/ready-queues.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import type { Subscriptions } from '../../core/shard/subscription.ts';
-import { takes } from '../../core/shard/subscription.ts';
+import { acceptsType } from '../../core/shard/subscription.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
 import { Delivery, NO_BYTES } from '../../wire/native/delivery.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import { entryBodyStart } from '../../wire/records/entry.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ReadBarrier } from './read-barrier.ts';
@@ -26,19 +26,19 @@ import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
 
 /** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
-const LOOKED_AT = 4000;
+const MAX_SCANNED = 4000;
 /** The cost of checking one receiver, as a fraction of scanning one task. */
-const ASKING = 1 / 16;
+const RECEIVER_COST = 1 / 16;
 /** How many bytes a mailbox delivers in one round of its namespace. */
-const SHARE = 64 * 1024;
+const ROUND_BYTES = 64 * 1024;
 /** The fixed cost of a delivery in addition to the size of its task, in bytes. */
-const LEAST = 256;
+const DELIVERY_OVERHEAD = 256;
 
 /** How long ready listeners wait for one that is not ready, in milliseconds. */
-const PATIENCE_MS = 1000;
+const SLOW_LISTENER_MS = 1000;
 
 /** The polling interval for mailboxes whose workers may become eligible without an event, in milliseconds. */
-const LOOK_MS = 1000;
+const POLL_MS = 1000;
 
 /** Options of {@link Dispatcher}. */
 export interface DispatcherOptions {
@@ -46,23 +46,23 @@ export interface DispatcherOptions {
   readonly state: ShardState;
   readonly ready: ReadyQueues;
   readonly subscriptions: Subscriptions<Consumer>;
-  readonly lanes: ReplyQueues;
-  readonly holders: LeaseTable;
-  readonly endings: Transitions;
-  readonly recorder: WatchBuffer;
+  readonly replyQueues: ReplyQueues;
+  readonly leaseTable: LeaseTable;
+  readonly transitions: Transitions;
+  readonly watchBuffer: WatchBuffer;
   readonly metrics: Metrics;
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   /** See `OwnerOptions.recoveryGraceUntil`. */
-  readonly strangersUntil: () => number;
+  readonly recoveryGraceUntil: () => number;
   /** Whether tasks must wait because settling them could fill the log. Results are still delivered. */
-  readonly starved: () => boolean;
+  readonly deliveryBlocked: () => boolean;
   readonly throttling: Throttling;
-  readonly trials: PoisonDetector;
-  readonly turns: NamespaceScheduler;
-  readonly standing: OwnershipCheck;
+  readonly poisonDetector: PoisonDetector;
+  readonly scheduler: NamespaceScheduler;
+  readonly ownership: OwnershipCheck;
   readonly journal: Journal;
-  readonly catchUp: ReadBarrier;
+  readonly readBarrier: ReadBarrier;
   readonly clock: Clock;
 }
 
@@ -79,21 +79,21 @@ export class Dispatcher {
   private isPaused = false;
   private running = false;
   /** Caches `options.deliveryBlocked()` for one run. The call takes 0.2 µs. */
-  private starved: boolean | undefined;
+  private deliveryBlocked: boolean | undefined;
   private now = 0;
   /** Mailboxes that wait for a round of their namespace, and the one whose round it is. */
   private readonly waiting = new Set<number>();
   private served = NONE;
   /** Bytes delivered in this run, and the limit after which the run yields. */
   private sent = 0;
-  private most = Infinity;
+  private maxBytes = Infinity;
   /** Mailboxes to dispatch again after {@link POLL_MS}. */
-  private readonly watched = new Set<number>();
+  private readonly polled = new Set<number>();
   private readonly isReady = (consumer: Consumer): boolean => consumer.sink.ready(consumer);
-  private readonly takesMore = (worker: Consumer): boolean =>
-    this.options.holders.windows.fill(worker) && worker.sink.ready(worker);
-  private readonly takesSuspects = ({ session }: Consumer): boolean =>
-    this.options.trials.accepts(session, this.now);
+  private readonly hasCredit = (worker: Consumer): boolean =>
+    this.options.leaseTable.windows.fill(worker) && worker.sink.ready(worker);
+  private readonly acceptsSuspects = ({ session }: Consumer): boolean =>
+    this.options.poisonDetector.accepts(session, this.now);
 
   constructor(options: DispatcherOptions) {
     this.options = options;
@@ -107,9 +107,9 @@ export class Dispatcher {
   /** Call when the attachment has more credit. Marks its mailbox and the orphaned reply queues that it may serve. */
   markFor(consumer: Consumer): void {
     const { mailbox } = consumer;
-    const { lanes } = this.options;
+    const { replyQueues } = this.options;
     this.wake(mailbox, consumer.filtered ? consumer.types : undefined);
-    if (lanes.hasOrphans) for (const lane of lanes.takeOrphans(mailbox)) this.wake(lane);
+    if (replyQueues.hasOrphans) for (const queue of replyQueues.takeOrphans(mailbox)) this.wake(queue);
   }
 
   /** Marks the mailbox, and unparks its tasks of these types, or of all types. */
@@ -120,19 +120,19 @@ export class Dispatcher {
 
   /** Call after an attachment was added. Reconsiders the unwanted tasks and the reply queues of its mailbox. */
   receiversChanged(consumer: Consumer): void {
-    const { ready, lanes } = this.options;
+    const { ready, replyQueues } = this.options;
     ready.reconsider(consumer.mailbox);
-    for (const lane of lanes.of(consumer.mailbox)) {
-      if (ready.count(lane) === 0) continue;
-      ready.reconsider(lane);
-      this.wake(lane);
+    for (const queue of replyQueues.of(consumer.mailbox)) {
+      if (ready.count(queue) === 0) continue;
+      ready.reconsider(queue);
+      this.wake(queue);
     }
   }
 
   /** Starts delivering. Sessions must have reported their leases, or have had the chance to. */
   open(): void {
     this.isOpen = true;
-    this.lookAtAll();
+    this.pollAll();
   }
 
   /** Stops delivering for good. */
@@ -143,38 +143,38 @@ export class Dispatcher {
   /** Pauses or resumes deliveries. */
   pause(paused: boolean): void {
     this.isPaused = paused;
-    if (!paused) this.lookAtAll();
+    if (!paused) this.pollAll();
   }
 
   /** Whether the shard can deliver now. Individual mailboxes and workers may still have to wait. */
-  delivers(now: number): boolean {
-    return this.isOpen && !this.isPaused && this.options.standing.answered(now);
+  canDeliver(now: number): boolean {
+    return this.isOpen && !this.isPaused && this.options.ownership.isLogResponsive(now);
   }
 
   /** Delivers what is deliverable in the mailbox. */
-  look(mailbox: number): void {
+  poll(mailbox: number): void {
     this.mark(mailbox);
     this.run(this.options.clock.now());
   }
 
   /** Like {@link poll}, including the parked tasks. */
-  private lookAfresh(mailbox: number): void {
+  private unparkAndPoll(mailbox: number): void {
     this.wake(mailbox);
     this.run(this.options.clock.now());
   }
 
   /** Dispatches all mailboxes, after a change outside the shard. */
-  lookAtAll(): void {
+  pollAll(): void {
     for (const mailbox of this.options.subscriptions.mailboxes()) this.mark(mailbox);
-    this.lookAtLanes();
+    this.pollReplyQueues();
   }
 
   /**
    * Delivers the results in the reply queues of ended sessions to other sessions of the agent. Call periodically: the
    * owner is not notified of the end of a session that had no attachment.
    */
-  lookAtLanes(): void {
-    for (const lane of this.options.lanes.all()) this.wake(lane);
+  pollReplyQueues(): void {
+    for (const queue of this.options.replyQueues.all()) this.wake(queue);
     this.run(this.options.clock.now());
   }
 
@@ -182,12 +182,12 @@ export class Dispatcher {
    * Holds deliveries from these mailboxes until the tasks that were just requeued are back in their positions. Further
    * requeues don't extend the hold, so that flapping sessions can't block a shared mailbox.
    */
-  holdUntilBack(mailboxes: ReadonlySet<number>): void {
-    const { journal, catchUp, clock } = this.options;
+  holdUntilRequeued(mailboxes: ReadonlySet<number>): void {
+    const { journal, readBarrier, clock } = this.options;
     const held = [...mailboxes].filter((mailbox) => !this.held.has(mailbox));
     for (const mailbox of held) this.held.add(mailbox);
     journal.after(() =>
-      catchUp.to(journal.written, () => {
+      readBarrier.waitFor(journal.written, () => {
         for (const mailbox of held) {
           this.held.delete(mailbox);
           this.mark(mailbox);
@@ -199,11 +199,11 @@ export class Dispatcher {
 
   /** Delivers what it can from the marked mailboxes. */
   run(now: number): void {
-    if (!this.delivers(now) || this.dirty.empty) return;
-    const { standing, clock } = this.options;
-    if (standing.confirmed) this.dispatchAll(now);
+    if (!this.canDeliver(now) || this.dirty.empty) return;
+    const { ownership, clock } = this.options;
+    if (ownership.confirmed) this.dispatchAll(now);
     // The owner may have been replaced without noticing, so the log must confirm its ownership first.
-    else standing.prove(() => this.run(clock.now()));
+    else ownership.confirm(() => this.run(clock.now()));
   }
 
   /** Dispatches the marked mailboxes at once, or in the rounds of their namespaces. */
@@ -211,62 +211,62 @@ export class Dispatcher {
     if (this.running) return;
     this.running = true;
     this.now = now;
-    this.starved = undefined;
+    this.deliveryBlocked = undefined;
     this.sent = 0;
-    const together = this.options.turns.none;
-    this.most = together ? Infinity : SHARE;
-    this.dirty.drain(together ? this.dispatch : this.inTurn);
+    const isUnscheduled = this.options.scheduler.isIdle;
+    this.maxBytes = isUnscheduled ? Infinity : ROUND_BYTES;
+    this.dirty.drain(isUnscheduled ? this.dispatch : this.dispatchFairly);
     // Drop the reference to the record, which may be large.
     this.delivery.bytes = NO_BYTES;
     this.running = false;
   }
 
-  private readonly inTurn = (mailbox: number): void => {
-    const { state, ready, turns } = this.options;
+  private readonly dispatchFairly = (mailbox: number): void => {
+    const { state, ready, scheduler } = this.options;
     if (ready.count(mailbox) === 0) return;
     if (mailbox === this.served) {
       this.served = NONE;
       this.dispatch(mailbox);
-      turns.took(this.sent);
+      scheduler.charge(this.sent);
     } else if (!this.waiting.has(mailbox)) {
       this.waiting.add(mailbox);
-      turns.queue(state.mailboxes.name(mailbox), () => {
+      scheduler.queue(state.mailboxes.name(mailbox), () => {
         this.waiting.delete(mailbox);
         this.served = mailbox;
-        this.look(mailbox);
+        this.poll(mailbox);
         this.served = NONE;
       });
     }
   };
 
   private readonly dispatch = (mailbox: number): void => {
-    const { state, ready, subscriptions, lanes, endings } = this.options;
+    const { state, ready, subscriptions, replyQueues, transitions } = this.options;
     if (ready.count(mailbox) === 0 || (this.held.size > 0 && this.held.has(mailbox))) return;
-    const receivers = lanes.receiversOf(mailbox);
+    const receivers = replyQueues.receiversOf(mailbox);
     const hasWorkers = subscriptions.hasWorkers(receivers);
     const listeners = subscriptions.listeners(receivers);
     if (!hasWorkers && listeners.length === 0) return;
     const filtered = subscriptions.filtered(receivers) || listeners.some((one) => one.spec.taskIds.size > 0);
     const gate = this.options.throttling.gate(mailbox);
-    let left = LOOKED_AT;
+    let left = MAX_SCANNED;
     for (;;) {
       const slot = ready.peek(mailbox);
       if (slot === NONE) break;
       if (left <= 0) {
-        this.options.clock.soon(() => this.look(mailbox));
+        this.options.clock.soon(() => this.poll(mailbox));
         break;
       }
-      if (this.sent > this.most) {
+      if (this.sent > this.maxBytes) {
         this.mark(mailbox);
         break;
       }
       if (isOverdue(state, slot, this.now)) {
-        endings.overdue(slot, true, this.now);
+        transitions.overdue(slot, true, this.now);
         left--;
         continue;
       }
-      if (state.tasks.kind[slot] === Kind.task && this.isStarved()) break;
-      if (gate !== undefined && !gate.passes()) break;
+      if (state.tasks.kind[slot] === Kind.task && this.isDeliveryBlocked()) break;
+      if (gate !== undefined && !gate.allowsStart()) break;
       if (ready.isParked(slot)) {
         ready.park(slot);
         left--;
@@ -275,31 +275,31 @@ export class Dispatcher {
       const type = filtered ? state.types.text(state.tasks.type[slot]!) : '';
       if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
-        const suited = isSuspect ? this.takesSuspects : undefined;
-        const worker = subscriptions.choose(receivers, type, this.takesMore, suited);
+        const eligible = isSuspect ? this.acceptsSuspects : undefined;
+        const worker = subscriptions.choose(receivers, type, this.hasCredit, eligible);
         if (worker) {
           if (listeners.length > 0) this.copyTo(listeners, slot, type);
-          this.handOut(slot, worker);
-          if (isSuspect) this.options.holders.tryOut(slot);
-          gate?.runs(slot);
-          gate?.began();
+          this.deliverTo(slot, worker);
+          if (isSuspect) this.options.leaseTable.startProbe(slot);
+          gate?.addRunning(slot);
+          gate?.countStart();
           continue;
         }
-        if (isSuspect) this.lookAgain(mailbox);
-        if (!subscriptions.idle(receivers)) break;
+        if (isSuspect) this.pollLater(mailbox);
+        if (!subscriptions.hasFreeWorker(receivers)) break;
         ready.park(slot);
-      } else if (this.mayGetWorkers(listeners)) {
-        this.lookAgain(mailbox);
+      } else if (this.workersMayReturn(listeners)) {
+        this.pollLater(mailbox);
         break;
       } else if (this.copyToAll(listeners, slot, type)) {
-        gate?.began();
+        gate?.countStart();
         continue;
       } else if (!filtered) break;
-      else if (!listeners.some((listener) => takes(listener, type))) ready.park(slot);
-      else if (this.wanting(listeners, slot, type).length === 0) ready.setUnwanted(slot);
+      else if (!listeners.some((listener) => acceptsType(listener, type))) ready.park(slot);
+      else if (this.interested(listeners, slot, type).length === 0) ready.setUnwanted(slot);
       else if (listeners.some(this.isReady)) ready.park(slot);
       else break;
-      left -= 1 + ASKING * (subscriptions.workers(receivers).length + listeners.length);
+      left -= 1 + RECEIVER_COST * (subscriptions.workers(receivers).length + listeners.length);
     }
   };
 
@@ -307,12 +307,12 @@ export class Dispatcher {
    * Dispatches the mailbox again after a delay. By then its workers may have finished suspects from other mailboxes, or
    * have had time to reconnect.
    */
-  private lookAgain(mailbox: number): void {
-    if (this.watched.has(mailbox)) return;
-    this.watched.add(mailbox);
-    this.options.clock.after(LOOK_MS, () => {
-      this.watched.delete(mailbox);
-      this.lookAfresh(mailbox);
+  private pollLater(mailbox: number): void {
+    if (this.polled.has(mailbox)) return;
+    this.polled.add(mailbox);
+    this.options.clock.after(POLL_MS, () => {
+      this.polled.delete(mailbox);
+      this.unparkAndPoll(mailbox);
     });
   }
 
@@ -321,21 +321,21 @@ export class Dispatcher {
    * only listeners receive is finished, and no worker would ever get it. On the event bus, the listeners are the
    * workers.
    */
-  private mayGetWorkers(listeners: readonly Consumer[]): boolean {
-    const { state, strangersUntil } = this.options;
+  private workersMayReturn(listeners: readonly Consumer[]): boolean {
+    const { state, recoveryGraceUntil } = this.options;
     const isFirst = state.epoch.counter <= 1;
-    return !isFirst && strangersUntil() > this.now && listeners.every(({ sink }) => sink.incarnation > 0);
+    return !isFirst && recoveryGraceUntil() > this.now && listeners.every(({ sink }) => sink.incarnation > 0);
   }
 
-  private isStarved(): boolean {
-    return (this.starved ??= this.options.starved());
+  private isDeliveryBlocked(): boolean {
+    return (this.deliveryBlocked ??= this.options.deliveryBlocked());
   }
 
-  private handOut(slot: number, worker: Consumer): void {
-    const { state, holders, recorder, metrics, traces } = this.options;
-    const lease = holders.take(slot, worker, this.now);
+  private deliverTo(slot: number, worker: Consumer): void {
+    const { state, leaseTable, watchBuffer, metrics, traces } = this.options;
+    const lease = leaseTable.grant(slot, worker, this.now);
     this.write(slot, worker, lease);
-    recorder.record(slot, TaskState.RUNNING);
+    watchBuffer.record(slot, TaskState.RUNNING);
     metrics.delivered.add();
     if (lease.delivery > 1) metrics.redelivered.add();
     else metrics.routing.observe((this.now - state.tasks.accepted[slot]!) / 1000);
@@ -354,12 +354,12 @@ export class Dispatcher {
     });
   }
 
-  private write(slot: number, consumer: Consumer, lease: LeaseName | undefined): void {
+  private write(slot: number, consumer: Consumer, lease: LeaseId | undefined): void {
     const { tasks, batches } = this.options.state;
     const { delivery } = this;
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
-    this.sent += tasks.length[slot]! + LEAST;
+    this.sent += tasks.length[slot]! + DELIVERY_OVERHEAD;
     delivery.attachment = consumer.spec.number;
     delivery.lease = lease;
     delivery.attempt = tasks.attempts[slot]! + 1;
@@ -378,7 +378,7 @@ export class Dispatcher {
   private copyTo(listeners: readonly Consumer[], slot: number, type: string): void {
     const { state, metrics } = this.options;
     if (state.tasks.deliveries[slot]! > 0) return;
-    for (const listener of this.wanting(listeners, slot, type)) {
+    for (const listener of this.interested(listeners, slot, type)) {
       if (this.isReady(listener)) this.write(slot, listener, undefined);
       else metrics.copiesDropped.add();
     }
@@ -389,42 +389,42 @@ export class Dispatcher {
    * and skips them after a timeout. Returns false if no copy was sent.
    */
   private copyToAll(listeners: readonly Consumer[], slot: number, type: string): boolean {
-    const { state, metrics, endings } = this.options;
-    const takers: Consumer[] = [];
+    const { state, metrics, transitions } = this.options;
+    const readyListeners: Consumer[] = [];
     const late: Consumer[] = [];
-    for (const listener of this.wanting(listeners, slot, type))
-      (this.isReady(listener) ? takers : late).push(listener);
-    if (takers.length === 0 || this.areWaitedFor(late, state.tasks.mailbox[slot]!)) return false;
-    for (const listener of takers) {
+    for (const listener of this.interested(listeners, slot, type))
+      (this.isReady(listener) ? readyListeners : late).push(listener);
+    if (readyListeners.length === 0 || this.waitsForSlow(late, state.tasks.mailbox[slot]!)) return false;
+    for (const listener of readyListeners) {
       listener.delay = undefined;
       this.write(slot, listener, undefined);
     }
-    metrics.delivered.add(takers.length);
+    metrics.delivered.add(readyListeners.length);
     metrics.copiesDropped.add(late.length);
     metrics.routing.observe((this.now - state.tasks.accepted[slot]!) / 1000);
-    endings.delivered(slot, this.now);
+    transitions.delivered(slot, this.now);
     return true;
   }
 
-  private areWaitedFor(late: readonly Consumer[], mailbox: number): boolean {
+  private waitsForSlow(late: readonly Consumer[], mailbox: number): boolean {
     for (const listener of late) {
       if (listener.delay) continue;
       const delay = { over: false };
       listener.delay = delay;
-      this.options.clock.after(PATIENCE_MS, () => {
+      this.options.clock.after(SLOW_LISTENER_MS, () => {
         delay.over = true;
         if (listener.delay !== delay) return;
-        this.lookAfresh(mailbox);
+        this.unparkAndPoll(mailbox);
       });
     }
     return late.some(({ delay }) => !delay!.over);
   }
 
   /** The listeners that want the task. */
-  private wanting(listeners: readonly Consumer[], slot: number, type: string): Consumer[] {
+  private interested(listeners: readonly Consumer[], slot: number, type: string): Consumer[] {
     let id: string | undefined;
     return listeners.filter((listener) => {
-      if (!takes(listener, type)) return false;
+      if (!acceptsType(listener, type)) return false;
       const { taskIds } = listener.spec;
       return taskIds.size === 0 || taskIds.has((id ??= fieldsOf(this.options.state, slot).id));
     });

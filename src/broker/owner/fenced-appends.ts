@@ -9,7 +9,7 @@ import type { Logger } from '../../std/logger.ts';
 import type { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 
 /** One in this many attempts is logged, which is at most every ten seconds. */
-const REPORT_TRIES = 60;
+const LOG_EVERY_ATTEMPTS = 60;
 
 /** Options of {@link FencedAppends}. */
 export interface FencedAppendsOptions {
@@ -52,13 +52,13 @@ export class FencedAppends {
   }
 
   /** Appends the first record of an epoch unconditionally. `committed` is called when the log has accepted it. */
-  begin(epoch: Epoch, record: OwnerRecordWriter, taken: () => void): void {
+  begin(epoch: Epoch, record: OwnerRecordWriter, committed: () => void): void {
     this.epoch = epoch;
-    this.append(record, taken, true);
+    this.append(record, committed, true);
   }
 
   /** Appends a record. Its writer can be reused at once. Only one append may be in flight. */
-  append(record: OwnerRecordWriter, taken: () => void, beginsEpoch = false): void {
+  append(record: OwnerRecordWriter, committed: () => void, beginsEpoch = false): void {
     const { random, clock, shard } = this.options;
     const { revision, counter } = this.epoch;
     const tag = random.uint32();
@@ -68,7 +68,7 @@ export class FencedAppends {
     this.id = `o${shard}-${revision}-${counter}-${this.appended}-${tag.toString(36)}`;
     this.inFlight = true;
     this.sentAt = clock.now();
-    this.send(bytes, beginsEpoch ? undefined : this.last, taken, 0);
+    this.send(bytes, beginsEpoch ? undefined : this.last, committed, 0);
   }
 
   /** Stops, without calling any further callback. */
@@ -79,7 +79,7 @@ export class FencedAppends {
   private send(
     bytes: Uint8Array,
     expectedOwner: number | undefined,
-    taken: () => void,
+    committed: () => void,
     attempt: number,
   ): void {
     const { log, shard, clock, random, logger, metrics } = this.options;
@@ -93,15 +93,15 @@ export class FencedAppends {
     log.append(shard, append, (error, sequence) => {
       if (error) metrics?.appendFailures.of(error.code).add();
       if (this.closed) return;
-      if (error && mayPass(error)) {
-        if (attempt % REPORT_TRIES === 1)
+      if (error && isTransient(error)) {
+        if (attempt % LOG_EVERY_ATTEMPTS === 1)
           logger.warn(
             { attempt, error: error.message },
             "the log does not accept the owner's records; retrying",
           );
         const wait = backoff(attempt, backoffFor(error), random.float());
         clock.after(wait, () => {
-          if (!this.closed) this.send(bytes, expectedOwner, taken, attempt + 1);
+          if (!this.closed) this.send(bytes, expectedOwner, committed, attempt + 1);
         });
         return;
       }
@@ -112,7 +112,7 @@ export class FencedAppends {
       this.confirmedAt = this.sentAt;
       this.last = sequence;
       this.inFlight = false;
-      taken();
+      committed();
     });
   }
 }
@@ -121,6 +121,6 @@ export class FencedAppends {
  * Whether the same append may succeed later: when the log is reachable again, has room, or an operator has restored the
  * write permission. Other errors are final, and an owner that can't write must stop.
  */
-function mayPass(error: HubError): boolean {
+function isTransient(error: HubError): boolean {
   return error.code === 'permission' || (error.code !== 'aborted' && retryable(error));
 }

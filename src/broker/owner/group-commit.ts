@@ -1,7 +1,7 @@
 import type { Clock } from '../../std/clock.ts';
 
 /** With fewer transitions per record than this, lingering would save little and double the latency of a request. */
-const MANY = 50;
+const BUSY_THRESHOLD = 50;
 
 /**
  * The linger time that the busy owners of a broker share, so that their records leave together: in one disk commit or
@@ -10,7 +10,7 @@ const MANY = 50;
 export class GroupCommitWindow {
   private readonly clock: Clock;
   private readonly ms: number;
-  private readonly many: number;
+  private readonly busyThreshold: number;
   private endsAt = -Infinity;
   private waiting: (() => void)[] = [];
 
@@ -18,21 +18,21 @@ export class GroupCommitWindow {
    * @param ms the length of a window, in milliseconds.
    * @param busyThreshold the number of transitions per record at which an owner counts as busy.
    */
-  constructor(clock: Clock, ms: number, many = MANY) {
+  constructor(clock: Clock, ms: number, busyThreshold = BUSY_THRESHOLD) {
     this.clock = clock;
     this.ms = ms;
-    this.many = many;
+    this.busyThreshold = busyThreshold;
   }
 
   /** Whether a window is open. */
-  get runs(): boolean {
+  get isOpen(): boolean {
     return this.waiting.length > 0 || this.clock.elapsed() < this.endsAt;
   }
 
   /** Call when an owner has sent a record. Returns whether the owner is busy, and opens a window if so. */
-  written(decisions: number): boolean {
-    if (decisions < this.many) return false;
-    if (!this.runs) this.endsAt = this.clock.elapsed() + this.ms;
+  written(transitions: number): boolean {
+    if (transitions < this.busyThreshold) return false;
+    if (!this.isOpen) this.endsAt = this.clock.elapsed() + this.ms;
     return true;
   }
 

@@ -2,7 +2,7 @@ import type { Epoch } from '../../core/shard/state.ts';
 import type { Timer } from '../../std/clock.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
-import type { DecidedLease } from './pending-leases.ts';
+import type { PendingLease } from './pending-leases.ts';
 import { PendingLeases } from './pending-leases.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
@@ -12,16 +12,16 @@ const RECORD_BYTES = 192 * 1024;
 /** Leases are written when they are this old, in milliseconds. Most tasks have ended by then. */
 const LEASE_MS = 20;
 /** Number of writers that are kept for reuse. */
-const SPARE = 2;
+const MAX_SPARE = 2;
 /**
  * Leases and prologues share a record with transitions only up to this size, in bytes. Logs accept 8 MiB, and each part
  * alone is smaller, see `limits.taskBytes`.
  */
-const JOINT_BYTES = 6 * 1024 * 1024;
+const MAX_COMBINED_BYTES = 6 * 1024 * 1024;
 /** Maximum number of leases in one record. */
-const LEASES = 16_384;
+const MAX_LEASES = 16_384;
 /** Maximum number of broadcast copies in one record, slightly below the number of tasks that a record can index. */
-const FANNED_TASKS = 8000;
+const MAX_FANOUT_TASKS = 8000;
 
 /** Called when a transition is committed, or when it is known that it never will be. */
 export type Waiter = () => void;
@@ -29,9 +29,9 @@ export type Waiter = () => void;
 /** Options of {@link Journal}. */
 export interface JournalOptions extends FencedAppendsOptions {
   /** Under load, transitions are batched until the end of this window. */
-  readonly tick: GroupCommitWindow;
+  readonly groupCommit: GroupCommitWindow;
   /** Returns the tag of the task if the pending lease is still valid. */
-  readonly leaseTag: (lease: DecidedLease) => number | undefined;
+  readonly leaseTag: (lease: PendingLease) => number | undefined;
   /** Returns the sequence number of the last owner record that was applied. */
   readonly applied: () => number;
 }
@@ -40,14 +40,14 @@ interface Batch {
   readonly record: OwnerRecordWriter;
   readonly waiters: Waiter[];
   /** Called instead of the waiters if the owner is fenced. */
-  readonly losers: Waiter[];
+  readonly onFenced: Waiter[];
 }
 
 /** Writes the transitions of an owner to its shard's log. While one record is in flight, the next one is filled. */
 export class Journal {
   private readonly options: JournalOptions;
   private readonly appends: FencedAppends;
-  private batch: Batch = { record: new OwnerRecordWriter(), waiters: [], losers: [] };
+  private batch: Batch = { record: new OwnerRecordWriter(), waiters: [], onFenced: [] };
   /** Full records that wait for the one in flight. */
   private readonly sealed: Batch[] = [];
   private readonly spare: OwnerRecordWriter[] = [];
@@ -56,17 +56,17 @@ export class Journal {
   private prologues: { write: (record: OwnerRecordWriter) => void; done: Waiter }[] = [];
   private fannedOut = 0;
   /** The approximate number of transitions since the last record was sent, and whether that record had many. */
-  private decisions = 0;
+  private transitionCount = 0;
   private isBusy = false;
   /** The `onFenced` callbacks of the record in flight. */
-  private losing: readonly Waiter[] = [];
+  private inFlightOnFenced: readonly Waiter[] = [];
   private closed = false;
   private urgent = false;
   /** Whether the next record is written even if it is empty. */
-  private proving = false;
+  private confirming = false;
   private timer: Timer | undefined;
   /** Called when nothing is left to write. */
-  private finished: Waiter | undefined;
+  private onFlushed: Waiter | undefined;
 
   constructor(options: JournalOptions) {
     this.options = options;
@@ -91,7 +91,7 @@ export class Journal {
   }
 
   /** How long the record in flight has been unacknowledged, in milliseconds. */
-  unanswered(now: number): number {
+  unackedMs(now: number): number {
     return this.appends.inFlight ? now - this.appends.sentAt : 0;
   }
 
@@ -107,7 +107,7 @@ export class Journal {
 
   /** Begins an epoch: appends its first record unconditionally, and then the pending transitions. */
   open(epoch: Epoch, done: Waiter): void {
-    this.appends.begin(epoch, new OwnerRecordWriter(), () => this.taken([done]));
+    this.appends.begin(epoch, new OwnerRecordWriter(), () => this.onCommitted([done]));
   }
 
   /** Queues a lease, which is written after {@link LEASE_MS} if it is still valid. */
@@ -124,21 +124,21 @@ export class Journal {
 
   /** Reserves room for this many broadcast copies, sealing the current record if necessary. */
   reserve(copies: number): void {
-    if (this.fannedOut + copies > FANNED_TASKS || this.batch.record.length > RECORD_BYTES) this.seal();
+    if (this.fannedOut + copies > MAX_FANOUT_TASKS || this.batch.record.length > RECORD_BYTES) this.seal();
     this.fannedOut += copies;
   }
 
   /** Calls `waiter` when all transitions so far are committed, or `lost` if the owner is fenced first. */
   after(waiter: Waiter, lost?: Waiter): void {
     this.batch.waiters.push(waiter);
-    if (lost) this.batch.losers.push(lost);
+    if (lost) this.batch.onFenced.push(lost);
     this.touch();
   }
 
   /** Has the log confirm the ownership, with an empty record if necessary. */
-  prove(proved: Waiter): void {
-    this.proving = true;
-    this.after(proved);
+  confirm(done: Waiter): void {
+    this.confirming = true;
+    this.after(done);
   }
 
   /**
@@ -152,24 +152,24 @@ export class Journal {
 
   /** Call after an owner record was applied. A waiting {@link prologue} may be writable now. */
   caughtUp(): void {
-    if (this.prologues.length > 0 && this.level) this.touch();
+    if (this.prologues.length > 0 && this.isCaughtUp) this.touch();
   }
 
   /** Call after each complete transition, to schedule a write. */
   touch(): void {
-    this.decisions++;
+    this.transitionCount++;
     if (this.batch.record.length > RECORD_BYTES) this.seal();
     if (this.appends.inFlight || this.closed || this.urgent) return;
     this.timer?.cancel();
     this.timer = undefined;
     this.urgent = true;
-    if (this.gathers) this.options.tick.atEnd(() => this.flush());
+    if (this.lingers) this.options.groupCommit.atEnd(() => this.flush());
     else this.options.clock.soon(() => this.flush());
   }
 
   /** Whether writes wait for the group commit window. A quiet shard never waits, however busy the others are. */
-  private get gathers(): boolean {
-    return this.isBusy && this.options.tick.runs;
+  private get lingers(): boolean {
+    return this.isBusy && this.options.groupCommit.isOpen;
   }
 
   /** Schedules a write that is not urgent. */
@@ -179,16 +179,20 @@ export class Journal {
   }
 
   /** Flushes everything, including the newest leases. `done` is called when nothing is left. */
-  writeOut(done: Waiter): void {
-    this.finished = done;
-    if (this.idle) this.closing();
+  flushAll(done: Waiter): void {
+    this.onFlushed = done;
+    if (this.idle) this.notifyFlushed();
     else this.touch();
   }
 
   /** Closes because the owner was fenced, and calls the `lost` callbacks of all uncommitted transitions. */
-  lose(): void {
+  closeFenced(): void {
     this.close();
-    for (const lost of [this.losing, ...this.sealed.map(({ losers }) => losers), this.batch.losers].flat())
+    for (const lost of [
+      this.inFlightOnFenced,
+      ...this.sealed.map(({ onFenced }) => onFenced),
+      this.batch.onFenced,
+    ].flat())
       lost();
   }
 
@@ -203,7 +207,7 @@ export class Journal {
     this.fannedOut = 0;
     if (this.batch.record.empty && this.batch.waiters.length === 0) return;
     this.sealed.push(this.batch);
-    this.batch = { record: this.spare.pop() ?? new OwnerRecordWriter(), waiters: [], losers: [] };
+    this.batch = { record: this.spare.pop() ?? new OwnerRecordWriter(), waiters: [], onFenced: [] };
   }
 
   private flush(): void {
@@ -213,38 +217,38 @@ export class Journal {
     if (this.closed || this.appends.inFlight) return;
     const head = this.spare.pop() ?? new OwnerRecordWriter();
     const waiters: Waiter[] = [];
-    if (this.prologues.length > 0 && this.level) this.writePrologues(head, waiters);
+    if (this.prologues.length > 0 && this.isCaughtUp) this.writePrologues(head, waiters);
     this.leasesInFlight = [];
-    this.leases.take(this.dueUntil(), LEASES, (lease) => {
+    this.leases.drain(this.dueUntil(), MAX_LEASES, (lease) => {
       const tag = this.options.leaseTag(lease);
       if (tag === undefined) return;
       head.lease(lease.session, lease.order, tag, lease.slot, false);
       this.leasesInFlight.push({ slot: lease.slot, session: lease.session });
     });
     // Otherwise a timer would wake the broker only to find that these leases have ended.
-    this.leases.forget((lease) => this.options.leaseTag(lease) === undefined);
+    this.leases.dropEnded((lease) => this.options.leaseTag(lease) === undefined);
     if (this.sealed.length === 0) this.seal();
     const next = this.sealed[0]?.record.length ?? 0;
-    const batch = head.empty || head.length + next <= JOINT_BYTES ? this.sealed.shift() : undefined;
+    const batch = head.empty || head.length + next <= MAX_COMBINED_BYTES ? this.sealed.shift() : undefined;
     if (batch) {
       head.append(batch.record);
       batch.record.reset();
-      this.keep(batch.record);
+      this.recycle(batch.record);
       for (const waiter of batch.waiters) waiters.push(waiter);
     }
-    this.losing = batch?.losers ?? [];
-    if (head.empty && !this.proving) {
-      this.keep(head);
-      this.losing = [];
+    this.inFlightOnFenced = batch?.onFenced ?? [];
+    if (head.empty && !this.confirming) {
+      this.recycle(head);
+      this.inFlightOnFenced = [];
       for (const waiter of waiters) waiter();
       this.touchAgain();
       return;
     }
-    this.proving = false;
-    this.appends.append(head, () => this.taken(waiters));
-    this.isBusy = this.options.tick.written(this.decisions);
-    this.decisions = 0;
-    this.keep(head);
+    this.confirming = false;
+    this.appends.append(head, () => this.onCommitted(waiters));
+    this.isBusy = this.options.groupCommit.written(this.transitionCount);
+    this.transitionCount = 0;
+    this.recycle(head);
   }
 
   /** A plain loop: with `map`, V8 deoptimized {@link flush} whenever a prologue came. */
@@ -256,50 +260,52 @@ export class Journal {
   }
 
   /** Keeps a few writers for reuse. Not all, because their buffers may be large. */
-  private keep(writer: OwnerRecordWriter): void {
-    if (this.spare.length < SPARE) this.spare.push(writer);
+  private recycle(writer: OwnerRecordWriter): void {
+    if (this.spare.length < MAX_SPARE) this.spare.push(writer);
   }
 
-  private closing(): void {
-    const { finished } = this;
-    this.finished = undefined;
-    finished?.();
+  private notifyFlushed(): void {
+    const { onFlushed } = this;
+    this.onFlushed = undefined;
+    onFlushed?.();
   }
 
   private touchAgain(): void {
-    if (this.idle) return this.closing();
-    if (this.pressing) this.touch();
+    if (this.idle) return this.notifyFlushed();
+    if (this.hasUrgentWork) this.touch();
     else if (this.leases.size > 0) this.touchIn(Math.max(1, this.leases.oldest - this.dueUntil()));
   }
 
   /** Leases granted up to this time are due. All are due when flushing, or if the clock was set back. */
   private dueUntil(): number {
     const now = this.options.clock.now();
-    return this.finished || this.leases.oldest > now ? Infinity : now - LEASE_MS;
+    return this.onFlushed || this.leases.oldest > now ? Infinity : now - LEASE_MS;
   }
 
   /** Whether anything more urgent than leases is waiting. */
-  private get pressing(): boolean {
+  private get hasUrgentWork(): boolean {
     const waiting = this.sealed.length + this.batch.waiters.length;
-    const leaving = this.finished !== undefined && this.leases.size > 0;
-    return waiting > 0 || !this.batch.record.empty || leaving || (this.prologues.length > 0 && this.level);
+    const leaving = this.onFlushed !== undefined && this.leases.size > 0;
+    return (
+      waiting > 0 || !this.batch.record.empty || leaving || (this.prologues.length > 0 && this.isCaughtUp)
+    );
   }
 
   /**
    * Whether the state has caught up with the log. If not, {@link caughtUp} will write the prologues. The last record
    * may be followed by the void epoch record of a broker that came too late.
    */
-  private get level(): boolean {
+  private get isCaughtUp(): boolean {
     return this.options.applied() >= this.appends.last;
   }
 
   /** Called when the log has acknowledged the record in flight. */
-  private taken(waiters: readonly Waiter[]): void {
-    this.losing = [];
+  private onCommitted(waiters: readonly Waiter[]): void {
+    this.inFlightOnFenced = [];
     for (const waiter of waiters) waiter();
     // Flush at once, so that a log with group commit adds this record to the next group. Prologues must wait until the
     // acknowledged record has been applied.
-    if (this.pressing && this.prologues.length === 0 && !this.gathers) this.flush();
+    if (this.hasUrgentWork && this.prologues.length === 0 && !this.lingers) this.flush();
     else this.touchAgain();
   }
 }

@@ -3,7 +3,7 @@ import type { ShardState } from '../../core/shard/state.ts';
 import type { Subscriptions } from '../../core/shard/subscription.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
 import type { TaskTimers } from './task-timers.ts';
 import type { Consumer, Sink } from './consumer.ts';
@@ -11,12 +11,12 @@ import { fieldsOf } from './task-fields.ts';
 import type { Uncommitted } from './uncommitted.ts';
 import { PendingTransition } from './uncommitted.ts';
 import type { Journal } from './journal.ts';
-import type { DecidedLease } from './pending-leases.ts';
+import type { PendingLease } from './pending-leases.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import { CreditWindows } from './credit-windows.ts';
 
 /** A lease with the sink of its holder, and the number of the attachment that it was delivered through, or 0. */
-export interface HeldLease extends LeaseName {
+export interface HeldLease extends LeaseId {
   readonly sink: Sink;
   readonly attachment: number;
 }
@@ -27,19 +27,19 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 export type Deliveries = ReadonlyMap<number, number>;
 
 /** Options of {@link LeaseTable}. */
-export interface HoldersOptions {
+export interface LeaseTableOptions {
   readonly shard: number;
   readonly state: ShardState;
   readonly ready: ReadyQueues;
-  readonly agenda: TaskTimers;
+  readonly timers: TaskTimers;
   readonly subscriptions: Subscriptions<Consumer>;
-  readonly decisions: Uncommitted;
+  readonly uncommitted: Uncommitted;
   readonly journal: Journal;
-  readonly trials: PoisonDetector;
+  readonly poisonDetector: PoisonDetector;
   /** The run-time limit for tasks that set none, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
   /** Called when a session reclaims a task that the log shows as queued. */
-  readonly retaken: (slot: number) => void;
+  readonly reclaimed: (slot: number) => void;
   /** Called when the holder of a task is told to abort, before the lease is released. */
   readonly aborted: (slot: number) => void;
   /** Called when the attachment has regained credit. */
@@ -53,11 +53,11 @@ export class LeaseTable {
   /** The epoch of new leases. */
   epoch = 0;
   readonly windows: CreditWindows;
-  private readonly options: HoldersOptions;
+  private readonly options: LeaseTableOptions;
   private readonly state: ShardState;
   private readonly subscriptions: Subscriptions<Consumer>;
-  private readonly decisions: Uncommitted;
-  private readonly lease: Mutable<LeaseName>;
+  private readonly uncommitted: Uncommitted;
+  private readonly lease: Mutable<LeaseId>;
   /** The sinks of holders whose attachment was removed or existed at a former owner, by slot. */
   private readonly detached = new Map<number, Sink>();
   /** The agents that these detached holders work for, where known. */
@@ -67,16 +67,16 @@ export class LeaseTable {
   /** Slots of tasks whose lost holders have reconnected. The log already counts these deliveries. */
   private readonly resumed = new Set<number>();
   /** Slots of reclaimed tasks whose requeue is still uncommitted. The new lease follows it in the log. */
-  private readonly stayed = new Set<number>();
+  private readonly reclaimedEarly = new Set<number>();
 
-  constructor(options: HoldersOptions) {
+  constructor(options: LeaseTableOptions) {
     this.options = options;
     this.state = options.state;
     this.subscriptions = options.subscriptions;
-    this.decisions = options.decisions;
+    this.uncommitted = options.uncommitted;
     this.windows = new CreditWindows({
       tasks: options.state.tasks,
-      decisions: options.decisions,
+      uncommitted: options.uncommitted,
       heldBy: (session) => this.heldBy(session),
       consumer: (slot) => this.consumer(slot),
     });
@@ -84,34 +84,35 @@ export class LeaseTable {
   }
 
   /** Leases the task to the worker. The returned object is reused. */
-  take(slot: number, worker: Consumer, now: number): LeaseName {
-    const { decisions } = this;
-    decisions.decided[slot] = PendingTransition.leasing;
-    decisions.deliveredAt[slot] = now;
+  grant(slot: number, worker: Consumer, now: number): LeaseId {
+    const { uncommitted } = this;
+    uncommitted.transition[slot] = PendingTransition.leasing;
+    uncommitted.deliveredAt[slot] = now;
     this.windows.count(slot, worker);
     const lease = this.leaseOf(slot);
     this.options.journal.lease(slot, lease.order, lease.delivery, worker.session, now);
-    this.leave(slot);
+    this.dequeue(slot);
     return lease;
   }
 
   /** Starts a probe: the holder of this suspect gets no other suspect for a while. */
-  tryOut(slot: number): void {
+  startProbe(slot: number): void {
     const session = this.holderOf(slot);
     const order = this.state.tasks.order[slot]!;
     const isOpen = (): boolean =>
       this.state.tasks.order[slot] === order && this.isHeld(slot) && this.holderOf(slot) === session;
-    this.options.trials.begin(session, {
-      since: this.decisions.deliveredAt[slot]!,
+    this.options.poisonDetector.begin(session, {
+      since: this.uncommitted.deliveredAt[slot]!,
       isOpen,
       suspect: { shard: this.options.shard, order },
     });
   }
 
   /** The tag of the task, if the pending lease is still valid. */
-  tagOf({ slot, order, delivery }: DecidedLease): number | undefined {
+  tagOf({ slot, order, delivery }: PendingLease): number | undefined {
     const { tasks } = this.state;
-    const holds = this.decisions.decided[slot] === PendingTransition.leasing && tasks.order[slot] === order;
+    const holds =
+      this.uncommitted.transition[slot] === PendingTransition.leasing && tasks.order[slot] === order;
     return holds && tasks.deliveries[slot]! + 1 === delivery ? tasks.tag[slot]! : undefined;
   }
 
@@ -127,64 +128,64 @@ export class LeaseTable {
    */
   reconcile(
     sink: Sink,
-    leases: readonly LeaseName[],
+    leases: readonly LeaseId[],
     expected: Deliveries | 'all',
     now: number,
-    giveBack: (slot: number) => void,
-  ): LeaseName[] {
-    const stale: LeaseName[] = [];
-    const listed = new Set<number>();
+    requeue: (slot: number) => void,
+  ): LeaseId[] {
+    const stale: LeaseId[] = [];
+    const reported = new Set<number>();
     for (const lease of leases) {
       const slot = this.state.find(lease.order, lease.tag, lease.slot);
-      if (slot !== NONE && this.believe(slot, sink, lease, now)) listed.add(slot);
+      if (slot !== NONE && this.acceptReported(slot, sink, lease, now)) reported.add(slot);
       else stale.push(lease);
     }
     const isExpected = (slot: number): boolean =>
       expected === 'all' || expected.get(this.state.tasks.order[slot]!) === this.delivery(slot);
-    for (const slot of this.heldBy(sink.session)) if (!listed.has(slot) && isExpected(slot)) giveBack(slot);
+    for (const slot of this.heldBy(sink.session)) if (!reported.has(slot) && isExpected(slot)) requeue(slot);
     // The reported leases count in the session's windows, including those of earlier attachments.
-    if (listed.size > 0) for (const consumer of this.windows.of(sink.session)) this.windows.fill(consumer);
+    if (reported.size > 0) for (const consumer of this.windows.of(sink.session)) this.windows.fill(consumer);
     return stale;
   }
 
   /** Decides whether the session may keep a lease that it reports, and restores the lease if so. */
-  private believe(slot: number, sink: Sink, lease: LeaseName, now: number): boolean {
+  private acceptReported(slot: number, sink: Sink, lease: LeaseId, now: number): boolean {
     const { tasks } = this.state;
-    const decided = this.decisions.decided[slot]!;
-    if (decided >= PendingTransition.returning) return false;
-    const isLeaving = decided === PendingTransition.lost;
-    if (!isLeaving && this.isHolder(slot, sink.session, lease)) {
-      this.keep(slot, sink, lease);
+    const transition = this.uncommitted.transition[slot]!;
+    if (transition >= PendingTransition.requeuing) return false;
+    const isRequeuePending = transition === PendingTransition.lost;
+    if (!isRequeuePending && this.isHolder(slot, sink.session, lease)) {
+      this.bindHolder(slot, sink, lease);
       return true;
     }
-    const isBack = decided === PendingTransition.nothing && tasks.state[slot] === State.queued;
-    const isLost = isLeaving
-      ? tasks.state[slot] === State.leased && !this.stayed.has(slot)
+    const isBack = transition === PendingTransition.none && tasks.state[slot] === State.queued;
+    const isLost = isRequeuePending
+      ? tasks.state[slot] === State.leased && !this.reclaimedEarly.has(slot)
       : isBack && (tasks.flags[slot]! & Flag.lost) !== 0;
     // The session was declared lost, and the task has not been delivered since.
     if (isLost && tasks.deliveries[slot] === lease.delivery) this.resumed.add(slot);
     // Otherwise the broker may have crashed between the delivery and writing the lease.
     else if (!isBack || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
-    if (isLeaving) this.stayed.add(slot);
-    this.retake(slot, sink, lease, now);
+    if (isRequeuePending) this.reclaimedEarly.add(slot);
+    this.reclaim(slot, sink, lease, now);
     return true;
   }
 
   /** Leases a queued task to the session that is still working on it. */
-  private retake(slot: number, sink: Sink, lease: LeaseName, now: number): void {
-    this.decisions.decided[slot] = PendingTransition.leasing;
-    this.decisions.deliveredAt[slot] = now;
-    this.keep(slot, sink, lease);
-    this.windows.loosen(slot, sink.session);
+  private reclaim(slot: number, sink: Sink, lease: LeaseId, now: number): void {
+    this.uncommitted.transition[slot] = PendingTransition.leasing;
+    this.uncommitted.deliveredAt[slot] = now;
+    this.bindHolder(slot, sink, lease);
+    this.windows.addUnassigned(slot, sink.session);
     const { journal } = this.options;
     if (this.resumed.has(slot)) {
       // Write the lease now: every further transition of the task must follow it in the log.
       journal.record.lease(sink.session, lease.order, lease.tag, slot, true);
       journal.touch();
     } else journal.lease(slot, lease.order, lease.delivery, sink.session, now);
-    this.leave(slot);
-    if (this.state.tasks.flags[slot]! & Flag.suspect) this.tryOut(slot);
-    this.options.retaken(slot);
+    this.dequeue(slot);
+    if (this.state.tasks.flags[slot]! & Flag.suspect) this.startProbe(slot);
+    this.options.reclaimed(slot);
   }
 
   /**
@@ -192,17 +193,17 @@ export class LeaseTable {
    */
   inherit(slot: number, now: number): void {
     const { flags, notBefore } = this.state.tasks;
-    this.decisions.deliveredAt[slot] = Math.min(notBefore[slot]! || now, now);
-    this.windows.loosen(slot, this.holderOf(slot));
+    this.uncommitted.deliveredAt[slot] = Math.min(notBefore[slot]! || now, now);
+    this.windows.addUnassigned(slot, this.holderOf(slot));
     this.limitRun(slot);
-    if (flags[slot]! & Flag.suspect) this.tryOut(slot);
+    if (flags[slot]! & Flag.suspect) this.startProbe(slot);
   }
 
   /** Removes the task from the ready queues, cancels its deadline timer and starts its run-time limit. */
-  private leave(slot: number): void {
-    const { ready, agenda } = this.options;
+  private dequeue(slot: number): void {
+    const { ready, timers } = this.options;
     ready.remove(slot);
-    agenda.clear(slot);
+    timers.clear(slot);
     this.limitRun(slot);
   }
 
@@ -211,17 +212,17 @@ export class LeaseTable {
     const { flags, kind } = this.state.tasks;
     const isLimited = (flags[slot]! & Flag.runLimit) !== 0;
     if (!isLimited && (this.options.maxRunMs === 0 || kind[slot] !== Kind.task)) return;
-    const mostMs = runMs || (isLimited ? fieldsOf(this.state, slot).maxRunMs : this.options.maxRunMs);
-    this.options.agenda.after(slot, mostMs);
+    const limitMs = runMs || (isLimited ? fieldsOf(this.state, slot).maxRunMs : this.options.maxRunMs);
+    this.options.timers.after(slot, limitMs);
   }
 
   /** Extends the run-time limit. Throws HubError `precondition` if the session does not hold the lease. */
-  extend(lease: LeaseName, session: string, runMs: number): void {
-    this.limitRun(this.held(lease, session), runMs);
+  extend(lease: LeaseId, session: string, runMs: number): void {
+    this.limitRun(this.slotOfHeld(lease, session), runMs);
   }
 
   /** Records the id by which the session knows a lease, and the session's sink. */
-  private keep(slot: number, sink: Sink, { epoch, slot: former }: LeaseName): void {
+  private bindHolder(slot: number, sink: Sink, { epoch, slot: former }: LeaseId): void {
     const known = this.leaseOf(slot);
     if (epoch !== known.epoch || former !== known.slot) this.tokens.set(slot, { epoch, slot: former });
     // The session may have moved here from another broker, in which case the recorded sink is stale.
@@ -234,17 +235,17 @@ export class LeaseTable {
    * Call when a transition of the task is pending. Ends its lease, and keeps it out of the ready queues until the
    * transition is committed.
    */
-  letGo(slot: number, now: number): void {
-    const { ready, agenda } = this.options;
+  release(slot: number, now: number): void {
+    const { ready, timers } = this.options;
     ready.remove(slot);
-    agenda.clear(slot);
+    timers.clear(slot);
     const consumer = this.consumer(slot);
     (consumer?.sink ?? this.detached.get(slot))?.leaseEnded(this.leaseOf(slot, this.issued(slot)));
     this.forget(slot);
     this.options.ended(slot);
     if (!consumer) return;
     this.windows.uncount(slot, consumer);
-    consumer.settledOne(Math.max(0, now - this.decisions.deliveredAt[slot]!), now);
+    consumer.settledOne(Math.max(0, now - this.uncommitted.deliveredAt[slot]!), now);
     this.free(consumer);
     if (consumer.twin) this.free(consumer.twin);
   }
@@ -268,13 +269,13 @@ export class LeaseTable {
    * Call when a requeue of the task is committed. Returns true, once, if the requeue is obsolete because the lost
    * worker has reclaimed the task.
    */
-  hasStayed(slot: number): boolean {
-    return this.stayed.size > 0 && this.stayed.delete(slot);
+  consumeReclaimed(slot: number): boolean {
+    return this.reclaimedEarly.size > 0 && this.reclaimedEarly.delete(slot);
   }
 
   /** Call when the slot is about to be freed, or its task has been requeued. */
   clear(slot: number): void {
-    this.decisions.clear(slot);
+    this.uncommitted.clear(slot);
     this.forget(slot);
   }
 
@@ -287,49 +288,50 @@ export class LeaseTable {
   /**
    * The slot of a lease whose task has not ended, whoever holds it now. Throws HubError `precondition` if it has ended.
    */
-  open(lease: LeaseName): number {
+  slotOfLive(lease: LeaseId): number {
     const slot = this.state.find(lease.order, lease.tag, lease.slot);
-    if (slot === NONE || this.isOver(slot) || lease.delivery > this.issued(slot)) throw tooLate();
+    if (slot === NONE || this.hasEnded(slot) || lease.delivery > this.issued(slot)) throw leaseEndedError();
     return slot;
   }
 
   /** The slot of a lease that the session holds. Throws HubError `precondition` if it does not. */
-  held(lease: LeaseName, session: string): number {
-    const slot = this.open(lease);
-    if (!this.isHeld(slot) || !this.isHolder(slot, session, lease)) throw tooLate();
+  slotOfHeld(lease: LeaseId, session: string): number {
+    const slot = this.slotOfLive(lease);
+    if (!this.isHeld(slot) || !this.isHolder(slot, session, lease)) throw leaseEndedError();
     return slot;
   }
 
   /** Whether the task has ended, even if that is not committed yet. */
-  isOver(slot: number): boolean {
+  hasEnded(slot: number): boolean {
     return (
-      this.decisions.decided[slot]! >= PendingTransition.ending || this.state.tasks.state[slot] === State.dead
+      this.uncommitted.transition[slot]! >= PendingTransition.ending ||
+      this.state.tasks.state[slot] === State.dead
     );
   }
 
   /** Whether a session holds the task, and no other transition is pending. */
   isHeld(slot: number): boolean {
-    const decided = this.decisions.decided[slot];
-    if (decided === PendingTransition.leasing) return true;
-    return decided === PendingTransition.nothing && this.state.tasks.state[slot] === State.leased;
+    const transition = this.uncommitted.transition[slot];
+    if (transition === PendingTransition.leasing) return true;
+    return transition === PendingTransition.none && this.state.tasks.state[slot] === State.leased;
   }
 
   /** Slots of the tasks that the session holds, including leases that are not in the log yet. */
   heldBy(session: string): number[] {
     const id = this.state.sessions.find(session);
     const logged = id < 0 ? [] : [...this.state.leasesOf(id)].filter((slot) => this.isHeld(slot));
-    const coming = (slot: number): boolean => this.isComing(slot) && this.holderOf(slot) === session;
-    const pending = [...this.options.journal.pendingLeases(session), ...this.resumed];
-    return [...logged, ...new Set(pending.filter(coming))];
+    const isPending = (slot: number): boolean => this.isLeasePending(slot) && this.holderOf(slot) === session;
+    const candidates = [...this.options.journal.pendingLeases(session), ...this.resumed];
+    return [...logged, ...new Set(candidates.filter(isPending))];
   }
 
   /**
    * Whether the session holds the task under this lease. If a broker crashed before it logged a delivery, the next
    * delivery has the same number. So the epoch is compared too, if the holder's epoch is known.
    */
-  isHolder(slot: number, session: string, { delivery, epoch }: LeaseName): boolean {
+  isHolder(slot: number, session: string, { delivery, epoch }: LeaseId): boolean {
     if (this.delivery(slot) !== delivery || this.holderOf(slot) !== session) return false;
-    return !this.isTold(slot) || epoch === (this.token(slot)?.epoch ?? this.epoch);
+    return !this.isReachable(slot) || epoch === (this.token(slot)?.epoch ?? this.epoch);
   }
 
   /** The session that holds the task now, or ''. */
@@ -338,17 +340,17 @@ export class LeaseTable {
     if (consumer) return consumer.session;
     const { tasks, sessions } = this.state;
     if (tasks.state[slot] === State.leased) return sessions.text(tasks.session[slot]!);
-    return this.isComing(slot) ? (this.detached.get(slot)?.session ?? '') : '';
+    return this.isLeasePending(slot) ? (this.detached.get(slot)?.session ?? '') : '';
   }
 
   /** When the current holder received the task, in Unix milliseconds; 0 if there is no holder. */
   since(slot: number): number {
-    return this.isHeld(slot) ? this.decisions.deliveredAt[slot]! : 0;
+    return this.isHeld(slot) ? this.uncommitted.deliveredAt[slot]! : 0;
   }
 
   /** The attachment in whose window the lease counts. */
   consumer(slot: number): Consumer | undefined {
-    return this.subscriptions.get(this.decisions.holder[slot]!);
+    return this.subscriptions.get(this.uncommitted.holder[slot]!);
   }
 
   /** The agent that works on the task, or ''. */
@@ -367,27 +369,29 @@ export class LeaseTable {
 
   /** How many attempts have failed before the current one. */
   attempts(slot: number): number {
-    const isBack = this.resumed.has(slot) && this.isComing(slot);
+    const isBack = this.resumed.has(slot) && this.isLeasePending(slot);
     return isBack ? this.state.attemptsBeforeLoss(slot) : this.state.tasks.attempts[slot]!;
   }
 
   /** The number of the current delivery of the task. */
   delivery(slot: number): number {
-    return this.state.tasks.deliveries[slot]! + (this.isComing(slot) && !this.resumed.has(slot) ? 1 : 0);
+    return (
+      this.state.tasks.deliveries[slot]! + (this.isLeasePending(slot) && !this.resumed.has(slot) ? 1 : 0)
+    );
   }
 
   /** The highest number that any delivery of the task has had. */
   issued(slot: number): number {
     const { tasks } = this.state;
-    const coming =
-      this.decisions.decided[slot] !== PendingTransition.nothing && tasks.state[slot] === State.queued;
-    return tasks.deliveries[slot]! + (coming && !this.resumed.has(slot) ? 1 : 0);
+    const isPending =
+      this.uncommitted.transition[slot] !== PendingTransition.none && tasks.state[slot] === State.queued;
+    return tasks.deliveries[slot]! + (isPending && !this.resumed.has(slot) ? 1 : 0);
   }
 
   /** Whether the task was delivered and its lease is not committed yet. */
-  private isComing(slot: number): boolean {
+  private isLeasePending(slot: number): boolean {
     return (
-      this.decisions.decided[slot] === PendingTransition.leasing &&
+      this.uncommitted.transition[slot] === PendingTransition.leasing &&
       this.state.tasks.state[slot] === State.queued
     );
   }
@@ -398,11 +402,11 @@ export class LeaseTable {
     if (this.executors.size > 0) this.executors.delete(slot);
     if (this.tokens.size > 0) this.tokens.delete(slot);
     if (this.resumed.size > 0) this.resumed.delete(slot);
-    this.windows.forget(slot);
+    this.windows.removeUnassigned(slot);
   }
 
   /** Whether the holder is reachable: this owner delivered the task, or the session has reported the lease. */
-  isTold(slot: number): boolean {
+  isReachable(slot: number): boolean {
     return this.sink(slot) !== undefined;
   }
 
@@ -415,7 +419,7 @@ export class LeaseTable {
   }
 
   /** The lease of a held task, with the id that its holder uses. The returned object is reused. */
-  leaseOf(slot: number, delivery = this.delivery(slot)): LeaseName {
+  leaseOf(slot: number, delivery = this.delivery(slot)): LeaseId {
     const { lease } = this;
     const token = this.token(slot);
     const { tasks } = this.state;
@@ -428,7 +432,7 @@ export class LeaseTable {
   }
 
   /** The leases of all reachable holders, with the ids that they use. The ids of other holders are unknown. */
-  *told(): Generator<HeldLease> {
+  *reachableLeases(): Generator<HeldLease> {
     for (const slot of this.state.tasks.slots()) {
       const sink = this.sink(slot);
       if (!sink || !this.isHeld(slot)) continue;
@@ -451,7 +455,7 @@ export class LeaseTable {
   }
 }
 
-function tooLate(): HubError {
+function leaseEndedError(): HubError {
   return new HubError(
     'precondition',
     'the lease has ended: the task was settled, cancelled, or given to another worker',

@@ -1,7 +1,7 @@
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
-import { broadcastBeside } from '../../core/namespace.ts';
-import { laneOf } from '../../core/placement/rules.ts';
+import { broadcastMailboxFor } from '../../core/namespace.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import { capabilityMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -18,23 +18,23 @@ import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 /** Time between two steps, in milliseconds. */
 const STEP_MS = 5;
 /** The most work that one step does before it yields. */
-const LOOKED_AT = 5000;
-const MOVED = 500;
-const MOVED_BYTES = 256 * 1024;
+const MAX_SCANNED = 5000;
+const MAX_MOVED = 500;
+const MAX_MOVED_BYTES = 256 * 1024;
 /** Migration pauses while the outbox holds more messages than this. */
-const ON_THE_WAY = 4000;
+const MAX_OUTBOX_SIZE = 4000;
 
 const CAPABILITY = capabilityMailbox('');
 
 /** Options of {@link Migrator}. */
-export interface MoverOptions {
+export interface MigratorOptions {
   readonly shard: number;
   readonly idKey: IdKey;
   readonly state: ShardState;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly clock: Clock;
-  readonly decisions: Uncommitted;
-  readonly endings: Transitions;
+  readonly uncommitted: Uncommitted;
+  readonly transitions: Transitions;
 }
 
 /**
@@ -42,36 +42,36 @@ export interface MoverOptions {
  * of acceptance. A leased task stays until it is requeued.
  */
 export class Migrator {
-  private readonly options: MoverOptions;
+  private readonly options: MigratorOptions;
   /** Orders of tasks that may have to move, and how many of them have been scanned. */
   private waiting: number[] = [];
-  private done = 0;
+  private position = 0;
   /** Orders of tasks that were moved here. */
-  private newcomers: number[] = [];
+  private migratedIn: number[] = [];
   private timer: Timer | undefined;
   private closed = false;
 
-  constructor(options: MoverOptions) {
+  constructor(options: MigratorOptions) {
     this.options = options;
   }
 
   /** Scans all tasks. Call after a takeover and when the rules change. */
-  review(): void {
-    const { state, atlas } = this.options;
-    if (atlas.isUntouched) return;
+  scanAll(): void {
+    const { state, shardMap } = this.options;
+    if (shardMap.neverHadRules) return;
     const { tasks } = state;
     const orders: number[] = [];
     for (const slot of tasks.slots()) orders.push(tasks.order[slot]!);
     this.waiting = [...Float64Array.from(orders).sort()];
-    this.done = 0;
-    this.plan();
+    this.position = 0;
+    this.scheduleStep();
   }
 
   /** Checks a task that has arrived, been requeued or been dead-lettered. */
   consider(slot: number): void {
-    if (this.options.atlas.isUntouched || !this.destination(slot)) return;
+    if (this.options.shardMap.neverHadRules || !this.destination(slot)) return;
     this.waiting.push(this.options.state.tasks.order[slot]!);
-    this.plan();
+    this.scheduleStep();
   }
 
   /**
@@ -79,15 +79,15 @@ export class Migrator {
    * rules, so the task stays until {@link reconsider}.
    */
   movedHere(slot: number): void {
-    this.newcomers.push(this.options.state.tasks.order[slot]!);
+    this.migratedIn.push(this.options.state.tasks.order[slot]!);
   }
 
   /** Checks the tasks that were migrated here. */
   reconsider(): void {
-    if (this.newcomers.length === 0) return;
-    this.waiting = this.waiting.concat(this.newcomers);
-    this.newcomers = [];
-    this.plan();
+    if (this.migratedIn.length === 0) return;
+    this.waiting = this.waiting.concat(this.migratedIn);
+    this.migratedIn = [];
+    this.scheduleStep();
   }
 
   close(): void {
@@ -95,7 +95,7 @@ export class Migrator {
     this.timer?.cancel();
   }
 
-  private plan(): void {
+  private scheduleStep(): void {
     if (this.closed) return;
     this.timer ??= this.options.clock.after(STEP_MS, () => {
       this.timer = undefined;
@@ -105,65 +105,72 @@ export class Migrator {
 
   private step(): void {
     const { state } = this.options;
-    let looked = 0;
+    let scanned = 0;
     let moved = 0;
     let bytes = 0;
-    if (state.outbox.size > ON_THE_WAY) return this.plan();
-    while (this.done < this.waiting.length && looked < LOOKED_AT && moved < MOVED && bytes < MOVED_BYTES) {
-      looked++;
-      const slot = state.at(this.waiting[this.done++]!);
+    if (state.outbox.size > MAX_OUTBOX_SIZE) return this.scheduleStep();
+    while (
+      this.position < this.waiting.length &&
+      scanned < MAX_SCANNED &&
+      moved < MAX_MOVED &&
+      bytes < MAX_MOVED_BYTES
+    ) {
+      scanned++;
+      const slot = state.at(this.waiting[this.position++]!);
       const to = slot === NONE ? undefined : this.destination(slot);
       if (!to || !this.isFree(slot)) continue;
       moved++;
       bytes += state.tasks.length[slot]!;
       this.move(slot, to);
     }
-    if (this.done < this.waiting.length) return this.plan();
+    if (this.position < this.waiting.length) return this.scheduleStep();
     this.waiting = [];
-    this.done = 0;
+    this.position = 0;
   }
 
   /** Whether the task is not leased and has no pending transition. */
   private isFree(slot: number): boolean {
-    const { state, decisions } = this.options;
-    return state.tasks.state[slot] !== State.leased && decisions.decided[slot] === PendingTransition.nothing;
+    const { state, uncommitted } = this.options;
+    return (
+      state.tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none
+    );
   }
 
   /** Where the task should be, if not here. */
   private destination(slot: number): { readonly mailbox: string; readonly shard: number } | undefined {
-    const { state, atlas, shard: here, idKey } = this.options;
+    const { state, shardMap, shard: here, idKey } = this.options;
     const { tasks, mailboxes } = state;
     if (tasks.kind[slot] === Kind.broadcast) return undefined;
     const name = mailboxes.name(tasks.mailbox[slot]!);
     let mailbox = sourceMailbox(name);
     const prefix = name.slice(0, -mailbox.length);
     if (mailbox.startsWith(CAPABILITY)) {
-      const part = laneOf(mailbox);
-      if (part || atlas.partitions(mailbox).length > 1) {
+      const part = parsePartition(mailbox);
+      if (part || shardMap.partitions(mailbox).length > 1) {
         const { id, to } = fieldsOf(state, slot);
         // The mailbox is a partition, unless the publisher addressed that name itself.
         if (part && to === part.base) mailbox = part.base;
         const hash = new Uint32Array(4);
         // A run stays in the partition of its schedule, which has to see when the run ends.
         taskHash(idKey, mailbox, scheduleOf(id), hash);
-        mailbox = atlas.partitionOf(mailbox, hash[1]!);
+        mailbox = shardMap.partitionOf(mailbox, hash[1]!);
       }
     }
     mailbox = prefix + mailbox;
-    const shard = atlas.shardOf(mailbox);
+    const shard = shardMap.shardOf(mailbox);
     return shard === here && mailbox === name ? undefined : { mailbox, shard };
   }
 
   private move(slot: number, { mailbox, shard }: { readonly mailbox: string; readonly shard: number }): void {
-    const { state, endings, clock } = this.options;
-    const { tasks, mailboxes, batches, types, deaths } = state;
+    const { state, transitions, clock } = this.options;
+    const { tasks, mailboxes, batches, types, deadLetters } = state;
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
     const entry = bytes.subarray(offset, offset + tasks.length[slot]!);
     const hash = entryHash(bytes, offset);
     // The id hash of a dead letter or a kept result is that of the task.
     const name = sourceMailbox(mailboxes.name(tasks.mailbox[slot]!));
-    const from = tasks.flags[slot]! & Flag.once ? broadcastBeside(name) : name;
+    const from = tasks.flags[slot]! & Flag.once ? broadcastMailboxFor(name) : name;
     if (tasks.kind[slot] !== Kind.result || tasks.state[slot] === State.dead)
       hash[0] = rehashed(hash[0]!, from, sourceMailbox(mailbox));
     const task = {
@@ -175,14 +182,14 @@ export class Migrator {
       accepted: tasks.accepted[slot]!,
       notBefore: tasks.notBefore[slot]!,
       deadline: tasks.deadline[slot]!,
-      death: deaths.get(slot),
+      death: deadLetters.get(slot),
     };
-    const parcel = {
+    const message = {
       destination: shard,
       mailbox,
       type: types.text(tasks.type[slot]!),
       entry: movedEntry(task, hash, entry),
     };
-    endings.send(slot, Outcome.moved, parcel, clock.now());
+    transitions.migrate(slot, Outcome.moved, message, clock.now());
   }
 }

@@ -4,7 +4,7 @@ import type { Flow } from '../../std/fair-queue.ts';
 import { FairQueue } from '../../std/fair-queue.ts';
 
 /** The maximum number of cached {@link Flow}s. The cache is cleared when it is full, which no namespace notices. */
-const REMEMBERED = 10_000;
+const MAX_FLOWS = 10_000;
 
 /**
  * Weighted fair queueing of a broker's deliveries among namespaces, regardless of how many tasks and workers each has.
@@ -13,43 +13,43 @@ const REMEMBERED = 10_000;
 export class NamespaceScheduler {
   private readonly fair: FairQueue;
   private readonly weightOf: (namespace: string) => number;
-  private readonly parties = new Map<string, Flow>();
-  private divided = false;
+  private readonly flows = new Map<string, Flow>();
+  private multiTenant = false;
 
   constructor(clock: Clock, weightOf: (namespace: string) => number) {
     this.weightOf = weightOf;
-    this.fair = new FairQueue({ clock, divided: () => this.divided, congested: () => false });
+    this.fair = new FairQueue({ clock, multiTenant: () => this.multiTenant, congested: () => false });
   }
 
   /** Call when a consumer attaches to the mailbox. */
-  wanted(mailbox: string): void {
-    this.divided ||= namespaceOf(mailbox) !== DEFAULT_NAMESPACE;
+  attached(mailbox: string): void {
+    this.multiTenant ||= namespaceOf(mailbox) !== DEFAULT_NAMESPACE;
   }
 
   /** Whether deliveries may bypass the queue. */
-  get none(): boolean {
+  get isIdle(): boolean {
     return this.fair.isFree;
   }
 
   /** Calls `deliver` in the next round of the mailbox's namespace. */
   queue(mailbox: string, deliver: () => void): void {
     const namespace = namespaceOf(mailbox);
-    let party = this.parties.get(namespace);
-    if (!party) {
-      if (this.parties.size === REMEMBERED) this.parties.clear();
+    let flow = this.flows.get(namespace);
+    if (!flow) {
+      if (this.flows.size === MAX_FLOWS) this.flows.clear();
       const { weightOf } = this;
-      party = {
+      flow = {
         get weight() {
           return weightOf(namespace);
         },
       };
-      this.parties.set(namespace, party);
+      this.flows.set(namespace, flow);
     }
-    this.fair.run(party, 0, deliver);
+    this.fair.run(flow, 0, deliver);
   }
 
   /** Charges the current round for the bytes that it delivered. */
-  took(bytes: number): void {
+  charge(bytes: number): void {
     this.fair.charge(bytes);
   }
 }

@@ -7,19 +7,19 @@ import type { HubError } from '../../std/errors.ts';
 import type { Journal } from './journal.ts';
 
 /** The limits of one append. */
-const PARCELS = 2000;
-const PARCEL_BYTES = 200 * 1024;
+const MAX_MESSAGES = 2000;
+const MAX_BYTES = 200 * 1024;
 
 /** Appends messages with consecutive numbers to the log of a shard. `done` is called when they are durable there. */
 export type Forward = (
   destination: number,
   source: number,
-  parcels: readonly OutboxMessage[],
+  messages: readonly OutboxMessage[],
   done: (error: HubError | undefined) => void,
 ) => void;
 
 /** Options of {@link OutboxRelay}. */
-export interface ForwarderOptions {
+export interface OutboxRelayOptions {
   readonly shard: number;
   readonly state: ShardState;
   readonly journal: Journal;
@@ -33,14 +33,14 @@ export interface ForwarderOptions {
  * destination, and are marked as forwarded when the append is durable. The receiver ignores duplicates.
  */
 export class OutboxRelay {
-  private readonly options: ForwarderOptions;
+  private readonly options: OutboxRelayOptions;
   private readonly busy = new Set<number>();
-  private readonly marked: number[] = [];
+  private readonly forwardedUpTo: number[] = [];
   /** Destinations that have new messages. */
   private readonly dirty = new DirtySet();
   private closed = false;
 
-  constructor(options: ForwarderOptions) {
+  constructor(options: OutboxRelayOptions) {
     this.options = options;
   }
 
@@ -63,23 +63,23 @@ export class OutboxRelay {
   private pump(destination: number, attempt = 0): void {
     const { state, forward, shard, journal, clock, random } = this.options;
     if (this.closed || this.busy.has(destination)) return;
-    const parcels: OutboxMessage[] = [];
+    const messages: OutboxMessage[] = [];
     let bytes = 0;
     const pending = state.outbox.pending(destination);
     // Messages up to the mark have been forwarded, but the `forwarded` operation is not committed yet.
-    for (let at = arrived(pending, this.marked[destination] ?? 0); at < pending.length; at++) {
-      const parcel = pending[at]!;
-      const before = parcels.at(-1);
-      bytes += parcel.entry.length;
-      if (before && (parcels.length === PARCELS || bytes > PARCEL_BYTES)) break;
+    for (let at = countUpTo(pending, this.forwardedUpTo[destination] ?? 0); at < pending.length; at++) {
+      const message = pending[at]!;
+      const before = messages.at(-1);
+      bytes += message.entry.length;
+      if (before && (messages.length === MAX_MESSAGES || bytes > MAX_BYTES)) break;
       // A record stores only the number of its first message, and each new epoch skips numbers.
-      if (before && parcel.number !== before.number + 1) break;
-      parcels.push(parcel);
+      if (before && message.number !== before.number + 1) break;
+      messages.push(message);
     }
-    const last = parcels.at(-1);
+    const last = messages.at(-1);
     if (!last) return;
     this.busy.add(destination);
-    forward(destination, shard, parcels, (error) => {
+    forward(destination, shard, messages, (error) => {
       if (this.closed) return;
       if (error) {
         const wait = backoff(attempt + 1, { initialMs: 20, maxMs: 1000 }, random.float());
@@ -90,7 +90,7 @@ export class OutboxRelay {
         return;
       }
       this.busy.delete(destination);
-      this.marked[destination] = last.number;
+      this.forwardedUpTo[destination] = last.number;
       journal.record.forwarded(destination, last.number);
       journal.touch();
       this.pump(destination);
@@ -103,12 +103,12 @@ export class OutboxRelay {
 }
 
 /** How many of the messages, which are sorted by number, have a number up to `mark`. */
-function arrived(parcels: readonly OutboxMessage[], mark: number): number {
+function countUpTo(messages: readonly OutboxMessage[], mark: number): number {
   let low = 0;
-  let high = parcels.length;
+  let high = messages.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (parcels[middle]!.number <= mark) low = middle + 1;
+    if (messages[middle]!.number <= mark) low = middle + 1;
     else high = middle;
   }
   return low;

@@ -4,7 +4,7 @@ import { keptMailbox } from '../../core/mailbox-name.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
-import { clipped } from '../../std/errors.ts';
+import { truncateMessage } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { ResultFieldsScan } from '../../wire/native/task-scan.ts';
 import {
@@ -17,8 +17,8 @@ import {
   writeOrigin,
 } from '../../wire/records/entry.ts';
 import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
-import type { ResultEnding, ResultPayload } from '../../wire/native/result.ts';
-import { answerBytes, writeResult } from '../../wire/native/result.ts';
+import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
+import { outputBytes, writeResult } from '../../wire/native/result.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { addresseeOf } from './task-fields.ts';
 import type { Journal } from './journal.ts';
@@ -26,18 +26,18 @@ import type { Journal } from './journal.ts';
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
 /** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
-const KEPT_BYTES = 3 * 1024 * 1024;
+const MAX_KEPT_BYTES = 3 * 1024 * 1024;
 /** Older brokers read kept results as dead letters, which need a reason. */
 const KEPT = { reason: 'retention', error: '' } as const;
 
 /** Options of {@link OutboxWriter}. */
-export interface ParcelsOptions {
+export interface OutboxWriterOptions {
   readonly shard: number;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly state: ShardState;
   readonly journal: Journal;
   /** Caches decoded names. */
-  readonly known: TextCache;
+  readonly textCache: TextCache;
 }
 
 /**
@@ -45,90 +45,90 @@ export interface ParcelsOptions {
  * and stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
  */
 export class OutboxWriter {
-  private readonly options: ParcelsOptions;
+  private readonly options: OutboxWriterOptions;
   /** The last number for each destination, including uncommitted messages. */
   private readonly issued: number[] = [];
   private readonly head = resultHead();
-  private readonly echo = new ResultFieldsScan();
+  private readonly fields = new ResultFieldsScan();
   private readonly address = new ByteWriter(512);
 
-  constructor(options: ParcelsOptions) {
+  constructor(options: OutboxWriterOptions) {
     this.options = options;
   }
 
   /** Why the result of a `keep_result` task can't be kept; '' if it can, or need not be. */
-  whyNotKept(slot: number, answer: ResultPayload | undefined): string {
-    const bytes = answer ? answerBytes(answer) : 0;
-    if (bytes <= KEPT_BYTES) return '';
+  keepError(slot: number, sendResult: ResultPayload | undefined): string {
+    const bytes = sendResult ? outputBytes(sendResult) : 0;
+    if (bytes <= MAX_KEPT_BYTES) return '';
     const { tasks, batches } = this.options.state;
-    if (!this.isWanted(slot) || tasks.flags[slot]! & Flag.once) return '';
+    if (!this.wantsResult(slot) || tasks.flags[slot]! & Flag.once) return '';
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
-    if (!this.echo.keeps) return '';
-    return `its result has ${bytes} bytes, and at most ${KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
+    if (!this.fields.keepResult) return '';
+    return `its result has ${bytes} bytes, and at most ${MAX_KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
   }
 
   /**
    * Sends the result of a task to its requester, if the requester wants one. Also keeps the result of a `keep_result`
    * task, unless the task becomes a dead letter, which has the same information.
    */
-  answer(
+  sendResult(
     slot: number,
     outcome: number,
     executor: string,
     error: string,
-    answer: ResultPayload | undefined,
+    sendResult: ResultPayload | undefined,
     now: number,
     attempts: number,
   ): void {
-    const { state, journal, atlas, known } = this.options;
+    const { state, journal, shardMap, textCache } = this.options;
     const { tasks, types, batches } = state;
-    if (!this.isWanted(slot)) return;
-    const { address, echo } = this;
+    if (!this.wantsResult(slot)) return;
+    const { address, fields } = this;
     const record = batches.bytes(tasks.batch[slot]!);
     const at = tasks.offset[slot]!;
     this.scan(record, at);
     address.length = 0;
     address.utf8('reply:');
-    address.bytes(record, echo.requesterStart, echo.requesterEnd);
+    address.bytes(record, fields.requesterStart, fields.requesterEnd);
     if (!(tasks.flags[slot]! & Flag.shared)) writeOrigin(address, '#', record, at);
     const reply = address.written();
-    const to = known.get(reply, 0, reply.length);
-    const writer = this.begin(atlas.shardOfBytes(reply, to), to, types.text(tasks.type[slot]!), now);
+    const to = textCache.get(reply, 0, reply.length);
+    const writer = this.begin(shardMap.shardOfBytes(reply, to), to, types.text(tasks.type[slot]!), now);
     const ending = {
       to: addresseeOf(state, slot),
       outcome,
       executor,
-      error: clipped(error),
+      error: truncateMessage(error),
       attempts,
       finishedAtMs: now,
     };
-    writeResult(writer, record, echo, ending, answer);
+    writeResult(writer, record, fields, ending, sendResult);
     journal.record.endPost();
-    if (echo.keeps && (outcome === Outcome.succeeded || outcome === Outcome.cancelled))
-      this.keep(slot, ending, answer);
+    if (fields.keepResult && (outcome === Outcome.succeeded || outcome === Outcome.cancelled))
+      this.keep(slot, ending, sendResult);
   }
 
   /** Whether the requester wants a result. */
-  private isWanted(slot: number): boolean {
+  private wantsResult(slot: number): boolean {
     const { flags, kind } = this.options.state.tasks;
-    return (flags[slot]! & Flag.answers) !== 0 && kind[slot] === Kind.task;
+    return (flags[slot]! & Flag.wantsResult) !== 0 && kind[slot] === Kind.task;
   }
 
   private scan(record: Uint8Array, at: number): void {
-    this.echo.read(record, entryBodyStart(record, at), at + entryLength(record, at));
+    this.fields.read(record, entryBodyStart(record, at), at + entryLength(record, at));
   }
 
   /**
    * Stores the result of the last scanned task in place of the task, so that the id stays known and leads to the
    * result. The task's `finish` must precede it in the same record.
    */
-  private keep(slot: number, ending: ResultEnding, answer: ResultPayload | undefined): void {
+  private keep(slot: number, ending: ResultOutcome, sendResult: ResultPayload | undefined): void {
     const { state, journal } = this.options;
     const { tasks, mailboxes, types, batches } = state;
     if (tasks.flags[slot]! & Flag.once) return;
     const record = batches.bytes(tasks.batch[slot]!);
-    const result = new ByteWriter(256);
-    writeResult(result, record, this.echo, ending, answer);
+    const sendEncodedResult = new ByteWriter(256);
+    writeResult(sendEncodedResult, record, this.fields, ending, sendResult);
     journal.record.copy(
       {
         order: tasks.order[slot]!,
@@ -147,28 +147,28 @@ export class OutboxWriter {
       },
       encodeEntry(
         entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!)),
-        result.written(),
+        sendEncodedResult.written(),
       ),
     );
   }
 
   /** Sends a serialized result to `agent#session`, or `agent`. */
-  result(recipient: string, type: string, result: Uint8Array, now: number): void {
-    const { atlas, journal } = this.options;
+  sendEncodedResult(recipient: string, type: string, sendEncodedResult: Uint8Array, now: number): void {
+    const { shardMap, journal } = this.options;
     const reply = `reply:${recipient}`;
-    this.begin(atlas.shardOf(reply), reply, type, now).bytes(result);
+    this.begin(shardMap.shardOf(reply), reply, type, now).bytes(sendEncodedResult);
     journal.record.endPost();
   }
 
   /** Sends an entry unchanged. */
-  send(parcel: Omit<OutboxMessageFields, 'number'>, now: number): void {
-    this.options.journal.record.post({ ...parcel, number: this.next(parcel.destination, now) });
+  send(message: Omit<OutboxMessageFields, 'number'>, now: number): void {
+    this.options.journal.record.post({ ...message, number: this.nextNumber(message.destination, now) });
   }
 
   /** Begins a message with a result, which the caller must write to the returned writer. */
   private begin(destination: number, mailbox: string, type: string, now: number): ByteWriter {
     const { shard, journal } = this.options;
-    const number = this.next(destination, now);
+    const number = this.nextNumber(destination, now);
     const { hash } = this.head;
     // Source, destination and number make the id unique, and it stays the same if the result is migrated later. The
     // first word is mixed like the hash of an id, so that consecutive numbers don't cluster in hash tables.
@@ -185,12 +185,12 @@ export class OutboxWriter {
    * numbers. After a pause, numbering restarts at the current time: the process may have been suspended while another
    * one owned the shard.
    */
-  private next(destination: number, now: number): number {
+  private nextNumber(destination: number, now: number): number {
     const time = Math.floor(now) * 1000;
     const last = this.issued[destination];
-    const goesOn = last !== undefined && time - last < PAUSE_US;
+    const continues = last !== undefined && time - last < PAUSE_US;
     const number =
-      1 + (goesOn ? last : Math.max(time, last ?? this.options.state.outbox.issued(destination)));
+      1 + (continues ? last : Math.max(time, last ?? this.options.state.outbox.issued(destination)));
     this.issued[destination] = number;
     return number;
   }

@@ -9,12 +9,12 @@ import type { Epoch } from '../../core/shard/state.ts';
 import { outranks, ShardState } from '../../core/shard/state.ts';
 import { Kind, NONE, sequenceOf, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
-import type { Log, Reading, Subject } from '../../log/log.ts';
+import type { Log, ReadHandle, Subject } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { TaskTimers } from './task-timers.ts';
@@ -48,13 +48,13 @@ import type { ConsumerSpec, Sink } from './consumer.ts';
 import { Consumer } from './consumer.ts';
 
 /** How many schedules create their runs before the timer yields. Computing the times of one takes 0.2 ms. */
-const SCHEDULES = 10;
+const MAX_SCHEDULES_PER_TICK = 10;
 
 /** Options of {@link Owner}. */
 export interface OwnerOptions {
   readonly shard: number;
   readonly log: Log;
-  readonly atlas: ShardMap;
+  readonly shardMap: ShardMap;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -62,31 +62,31 @@ export interface OwnerOptions {
   readonly balance: Balance;
   readonly delivery: DeliveryDefaults;
   /** Caches decoded names. Shared by all owners. */
-  readonly known: TextCache;
+  readonly textCache: TextCache;
   /** The capacity of the deduplication window; `undefined` for the default of `Dedup`. */
-  readonly knownIds: number | undefined;
+  readonly dedupCapacity: number | undefined;
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   readonly throttles: () => Throttles;
   readonly abortGraceMs?: ThrottlingOptions['abortGraceMs'];
   /** These three are shared by all owners of a broker. */
-  readonly tick: GroupCommitWindow;
-  readonly trials: PoisonDetector;
-  readonly turns: NamespaceScheduler;
+  readonly groupCommit: GroupCommitWindow;
+  readonly poisonDetector: PoisonDetector;
+  readonly scheduler: NamespaceScheduler;
   /** How long sessions have to reconnect after a restart, in milliseconds. */
   readonly graceMs: number;
   /**
    * Until when sessions from before a restart may reconnect, in Unix milliseconds; `Infinity` while the broker does not
    * accept sessions yet.
    */
-  readonly strangersUntil: () => number;
+  readonly recoveryGraceUntil: () => number;
   readonly forward: Forward;
   /** Whether the log is so full that no task may be delivered. */
-  readonly starved: () => boolean;
+  readonly deliveryBlocked: () => boolean;
   /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
-  /** See `Cluster.heardSince`. */
-  readonly heardSince: () => number;
+  /** See `Cluster.reachableSince`. */
+  readonly reachableSince: () => number;
   /** Called when this owner has stopped because it was fenced or has failed. */
   readonly lost: (error: HubError) => void;
 }
@@ -105,16 +105,16 @@ export class Owner implements StateListener {
   readonly ready: ReadyQueues;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly audience: Audience;
-  readonly decisions = new Uncommitted();
+  readonly uncommitted = new Uncommitted();
   readonly journal: Journal;
-  readonly endings: Transitions;
-  readonly holders: LeaseTable;
-  readonly mover: Migrator;
-  readonly catchUp: ReadBarrier;
+  readonly transitions: Transitions;
+  readonly leaseTable: LeaseTable;
+  readonly migrator: Migrator;
+  readonly readBarrier: ReadBarrier;
   readonly dispatcher: Dispatcher;
   readonly throttling: Throttling;
-  readonly trials: PoisonDetector;
-  readonly recorder: WatchBuffer;
+  readonly poisonDetector: PoisonDetector;
+  readonly watchBuffer: WatchBuffer;
 
   /** The log's key for id hashes. */
   readonly idKey: IdKey;
@@ -127,13 +127,13 @@ export class Owner implements StateListener {
   arrivals = 0;
 
   private readonly options: OwnerOptions;
-  private readonly applier: Replayer;
-  private readonly agenda: TaskTimers;
-  private readonly lanes: ReplyQueues;
+  private readonly replayer: Replayer;
+  private readonly timers: TaskTimers;
+  private readonly replyQueues: ReplyQueues;
   private readonly schedules: Schedules;
   private readonly broadcasts: Broadcasts;
-  private readonly forwarder: OutboxRelay;
-  private reading: Reading | undefined;
+  private readonly outboxRelay: OutboxRelay;
+  private reading: ReadHandle | undefined;
   private phase: 'following' | 'serving' | 'leaving' | 'stopped' = 'following';
   private epoch: Epoch = { revision: 0, counter: 0 };
   private begunAt = 0;
@@ -143,22 +143,22 @@ export class Owner implements StateListener {
     const { shard, log, clock } = options;
     this.options = options;
     this.shard = shard;
-    this.trials = options.trials;
-    const state = (this.state = new ShardState(log.shards, options.knownIds));
+    this.poisonDetector = options.poisonDetector;
+    const state = (this.state = new ShardState(log.shards, options.dedupCapacity));
     this.idKey = idKey(log.generation);
-    this.applier = new Replayer(state, options.known, this.idKey);
-    this.catchUp = new ReadBarrier({ log, shard, applied: () => state.sequence });
+    this.replayer = new Replayer(state, options.textCache, this.idKey);
+    this.readBarrier = new ReadBarrier({ log, shard, applied: () => state.sequence });
     this.ready = new ReadyQueues(state);
     this.subscriptions = new Subscriptions(options.balance);
     this.audience = new Audience(state, this.subscriptions);
     this.journal = new Journal({
       ...options,
-      leaseTag: (lease) => this.holders.tagOf(lease),
+      leaseTag: (lease) => this.leaseTable.tagOf(lease),
       applied: () => state.ownerSequence,
       fenced: (error) => this.stop(error),
     });
-    this.agenda = new TaskTimers(state, clock, (slots) => this.ring(slots));
-    this.lanes = new ReplyQueues({ ...options, state, subscriptions: this.subscriptions });
+    this.timers = new TaskTimers(state, clock, (slots) => this.onTimers(slots));
+    this.replyQueues = new ReplyQueues({ ...options, state, subscriptions: this.subscriptions });
     // Each part picks from these the dependencies that its options declare.
     const parts = {
       ...options,
@@ -166,20 +166,20 @@ export class Owner implements StateListener {
       state,
       ready: this.ready,
       subscriptions: this.subscriptions,
-      decisions: this.decisions,
+      uncommitted: this.uncommitted,
       journal: this.journal,
-      agenda: this.agenda,
-      lanes: this.lanes,
-      catchUp: this.catchUp,
-      standing: new OwnershipCheck({ ...options, journal: this.journal }),
-      look: (mailbox: number) => this.dispatcher.look(mailbox),
+      timers: this.timers,
+      replyQueues: this.replyQueues,
+      readBarrier: this.readBarrier,
+      ownership: new OwnershipCheck({ ...options, journal: this.journal }),
+      poll: (mailbox: number) => this.dispatcher.poll(mailbox),
     };
-    const holders = (this.holders = new LeaseTable({
+    const leaseTable = (this.leaseTable = new LeaseTable({
       ...parts,
       maxRunMs: options.delivery.maxRunMs,
-      retaken: (slot) => {
-        this.throttling.gate(state.tasks.mailbox[slot]!)?.runs(slot);
-        this.recorder.record(slot, TaskState.RUNNING);
+      reclaimed: (slot) => {
+        this.throttling.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
+        this.watchBuffer.record(slot, TaskState.RUNNING);
       },
       aborted: (slot) => this.throttling.aborted(slot),
       freed: (consumer) => this.dispatcher.markFor(consumer),
@@ -188,15 +188,15 @@ export class Owner implements StateListener {
         this.dispatcher.mark(state.tasks.mailbox[slot]!);
       },
     }));
-    const recorder = (this.recorder = new WatchBuffer({ ...parts, holders }));
-    const parcels = new OutboxWriter(parts);
-    const endings = (this.endings = new Transitions({ ...parts, holders, recorder, parcels }));
-    this.schedules = new Schedules({ ...parts, holders, parcels });
-    this.broadcasts = new Broadcasts({ ...parts, endings, audience: this.audience });
-    this.mover = new Migrator({ ...parts, endings });
-    const throttling = (this.throttling = new Throttling({ ...parts, holders }));
-    this.dispatcher = new Dispatcher({ ...parts, holders, endings, recorder, throttling });
-    this.forwarder = new OutboxRelay(parts);
+    const watchBuffer = (this.watchBuffer = new WatchBuffer({ ...parts, leaseTable }));
+    const outbox = new OutboxWriter(parts);
+    const transitions = (this.transitions = new Transitions({ ...parts, leaseTable, watchBuffer, outbox }));
+    this.schedules = new Schedules({ ...parts, leaseTable, outbox });
+    this.broadcasts = new Broadcasts({ ...parts, transitions, audience: this.audience });
+    this.migrator = new Migrator({ ...parts, transitions });
+    const throttling = (this.throttling = new Throttling({ ...parts, leaseTable }));
+    this.dispatcher = new Dispatcher({ ...parts, leaseTable, transitions, watchBuffer, throttling });
+    this.outboxRelay = new OutboxRelay(parts);
   }
 
   // Lifecycle
@@ -209,12 +209,12 @@ export class Owner implements StateListener {
    * Whether sessions have reported their attachments and leases, so that no broadcast misses them and no task is
    * delivered while a worker still holds it.
    */
-  get informed(): boolean {
+  get isDelivering(): boolean {
     return this.dispatcher.isOpen;
   }
 
   /** The epoch of this owner, once it serves. */
-  get begun(): Epoch {
+  get currentEpoch(): Epoch {
     return this.epoch;
   }
 
@@ -223,7 +223,7 @@ export class Owner implements StateListener {
     const { log, clock, metrics } = this.options;
     const since = clock.now();
     this.reading = log.read(this.shard, log.extent(this.shard).first, {
-      record: (sequence, subject, bytes) => this.record(sequence, subject, bytes),
+      onRecord: (sequence, subject, bytes) => this.onRecord(sequence, subject, bytes),
       caughtUp: () => {
         metrics.replaySeconds.observe((clock.now() - since) / 1000);
         metrics.replayBytes.add(this.appliedBytes);
@@ -254,12 +254,12 @@ export class Owner implements StateListener {
 
   /** Starts delivery, expiry and migration. Sessions must have reported their leases, or have had the chance to. */
   deliver(): void {
-    if (this.phase !== 'serving' || this.informed) return;
+    if (this.phase !== 'serving' || this.isDelivering) return;
     const { clock, metrics } = this.options;
     metrics.handover.of('take').observe((clock.now() - this.begunAt) / 1000);
     this.broadcasts.open(this.now);
-    this.agenda.open();
-    this.mover.review();
+    this.timers.open();
+    this.migrator.scanAll();
     this.dispatcher.open();
   }
 
@@ -269,10 +269,10 @@ export class Owner implements StateListener {
     const { clock, metrics } = this.options;
     const since = clock.now();
     this.phase = 'leaving';
-    this.mover.close();
-    this.agenda.close();
+    this.migrator.close();
+    this.timers.close();
     this.dispatcher.close();
-    this.journal.writeOut(() => {
+    this.journal.flushAll(() => {
       metrics.ownership.of('released').add();
       metrics.handover.of('release').observe((clock.now() - since) / 1000);
       this.stop();
@@ -287,54 +287,54 @@ export class Owner implements StateListener {
     this.phase = 'stopped';
     this.reading?.stop();
     this.journal.close();
-    this.forwarder.close();
-    this.mover.close();
-    this.agenda.close();
+    this.outboxRelay.close();
+    this.migrator.close();
+    this.timers.close();
     this.dispatcher.close();
     if (!error) return;
     this.options.lost(error);
-    this.journal.lose();
+    this.journal.closeFenced();
   }
 
   private serve(): void {
     this.phase = 'serving';
     this.options.metrics.ownership.of('taken').add();
-    this.holders.epoch = this.epoch.counter;
+    this.leaseTable.epoch = this.epoch.counter;
     this.duplicates = new RecentDuplicates(this.state.sequence + 1);
-    this.read(this.state.sequence, () => this.applier.live(this));
+    this.applySafely(this.state.sequence, () => this.replayer.goLive(this));
     if (!this.serving) return;
-    this.decisions.fit(this.state.tasks.capacity);
+    this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     // If the clock was set back since a back-off was written, measure from the log's time, or it would last too long.
-    const since = Math.max(this.now, this.applier.latest);
-    this.ready.rebuild(this.now, (slot) => this.agenda.due(slot, since));
+    const since = Math.max(this.now, this.replayer.latest);
+    this.ready.rebuild(this.now, (slot) => this.timers.due(slot, since));
     const { tasks, mailboxes } = this.state;
     for (const slot of tasks.slots()) {
-      if (tasks.kind[slot] === Kind.result) this.lanes.note(tasks.mailbox[slot]!);
+      if (tasks.kind[slot] === Kind.result) this.replyQueues.track(tasks.mailbox[slot]!);
       // Give the recipients time to reconnect.
-      if (tasks.kind[slot] === Kind.broadcast) this.agenda.after(slot, this.options.graceMs);
-      else if (tasks.state[slot] === State.leased) this.holders.inherit(slot, this.now);
-      else if (this.ready.has(slot)) this.agenda.expiry(slot);
+      if (tasks.kind[slot] === Kind.broadcast) this.timers.after(slot, this.options.graceMs);
+      else if (tasks.state[slot] === State.leased) this.leaseTable.inherit(slot, this.now);
+      else if (this.ready.has(slot)) this.timers.expiry(slot);
     }
     for (const [, mailbox] of mailboxes.entries()) this.dispatcher.mark(mailbox);
-    this.forwarder.runAll();
+    this.outboxRelay.runAll();
   }
 
   // Applying records
 
-  private record(sequence: number, subject: Subject, bytes: Uint8Array): void {
+  private onRecord(sequence: number, subject: Subject, bytes: Uint8Array): void {
     if (this.phase === 'stopped') return;
     this.now = this.options.clock.now();
     this.appliedBytes += bytes.length;
-    this.read(sequence, () => this.applier.apply(sequence, subject, bytes));
+    this.applySafely(sequence, () => this.replayer.apply(sequence, subject, bytes));
     if (subject === 'owner') this.journal.caughtUp();
     if (this.phase !== 'serving') return;
-    this.catchUp.moved();
-    this.forwarder.run();
+    this.readBarrier.advanced();
+    this.outboxRelay.run();
     this.dispatcher.run(this.now);
   }
 
   /** Runs `apply`. Logs and skips an unreadable record, but stops the owner if a later version wrote the record. */
-  private read(sequence: number, apply: () => void): void {
+  private applySafely(sequence: number, apply: () => void): void {
     try {
       apply();
     } catch (error) {
@@ -352,63 +352,63 @@ export class Owner implements StateListener {
       metrics.taskTypes.of(this.state.types.text(tasks.type[slot]!)).accepted.add();
     else if (tasks.kind[slot] === Kind.result) {
       metrics.results.add();
-      this.lanes.note(tasks.mailbox[slot]!);
+      this.replyQueues.track(tasks.mailbox[slot]!);
     }
-    this.recorder.arrived(slot);
+    this.watchBuffer.arrived(slot);
     this.queued(slot);
   }
 
-  movedHere(slot: number): void {
+  migratedIn(slot: number): void {
     const { tasks } = this.state;
     this.arrivals++;
-    if (tasks.kind[slot] === Kind.result) this.lanes.note(tasks.mailbox[slot]!);
-    this.decisions.fit(tasks.capacity);
-    this.mover.movedHere(slot);
+    if (tasks.kind[slot] === Kind.result) this.replyQueues.track(tasks.mailbox[slot]!);
+    this.uncommitted.ensureCapacity(tasks.capacity);
+    this.migrator.movedHere(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
   }
 
   queued(slot: number): void {
-    if (this.holders.hasStayed(slot)) return;
-    this.mover.consider(slot);
+    if (this.leaseTable.consumeReclaimed(slot)) return;
+    this.migrator.consider(slot);
     this.enqueue(slot);
   }
 
   private enqueue(slot: number): void {
     const { tasks } = this.state;
-    this.decisions.fit(tasks.capacity);
+    this.uncommitted.ensureCapacity(tasks.capacity);
     // The task may have ended while its requeue was being written.
-    if (this.decisions.decided[slot]! >= PendingTransition.ending) return;
-    this.holders.clear(slot);
+    if (this.uncommitted.transition[slot]! >= PendingTransition.ending) return;
+    this.leaseTable.clear(slot);
     if (isDue(this.state, slot, this.now)) this.makeReady(slot);
-    else this.agenda.due(slot);
+    else this.timers.due(slot);
   }
 
   private makeReady(slot: number): void {
     this.ready.add(slot);
     this.dispatcher.mark(this.state.tasks.mailbox[slot]!);
-    this.agenda.expiry(slot);
+    this.timers.expiry(slot);
   }
 
   broadcast(slot: number): void {
-    this.decisions.fit(this.state.tasks.capacity);
+    this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.broadcasts.arrived(slot, this.now);
   }
 
   leased(slot: number): void {
-    if (this.decisions.decided[slot] === PendingTransition.leasing)
-      this.decisions.decided[slot] = PendingTransition.nothing;
+    if (this.uncommitted.transition[slot] === PendingTransition.leasing)
+      this.uncommitted.transition[slot] = PendingTransition.none;
   }
 
-  died(slot: number): void {
-    this.decisions.fit(this.state.tasks.capacity);
-    this.holders.clear(slot);
-    this.mover.consider(slot);
+  deadLettered(slot: number): void {
+    this.uncommitted.ensureCapacity(this.state.tasks.capacity);
+    this.leaseTable.clear(slot);
+    this.migrator.consider(slot);
   }
 
-  ending(slot: number): void {
+  removing(slot: number): void {
     // A replaced schedule ends without a transition, which would have cleared these.
-    this.agenda.clear(slot);
-    this.holders.clear(slot);
+    this.timers.clear(slot);
+    this.leaseTable.clear(slot);
   }
 
   duplicate(order: number, tag: number): void {
@@ -420,7 +420,7 @@ export class Owner implements StateListener {
   }
 
   posted(destination: number): void {
-    this.forwarder.mark(destination);
+    this.outboxRelay.mark(destination);
   }
 
   epochBegan(): void {
@@ -432,33 +432,33 @@ export class Owner implements StateListener {
 
   /** Does the work that no event triggers. Call about once a second while serving. */
   housekeep(): void {
-    this.mover.reconsider();
-    this.dispatcher.lookAtLanes();
-    this.recorder.rest();
+    this.migrator.reconsider();
+    this.dispatcher.pollReplyQueues();
+    this.watchBuffer.prune();
   }
 
-  private ring(slots: Iterable<number>): void {
+  private onTimers(slots: Iterable<number>): void {
     if (this.phase !== 'serving') return;
     this.now = this.options.clock.now();
     let schedules = 0;
     for (const slot of slots) {
       const isSchedule = this.state.tasks.kind[slot] === Kind.schedule;
-      this.timeHasCome(slot);
-      if (isSchedule && ++schedules === SCHEDULES) break;
+      this.onTimer(slot);
+      if (isSchedule && ++schedules === MAX_SCHEDULES_PER_TICK) break;
     }
     this.dispatcher.run(this.now);
   }
 
-  private timeHasCome(slot: number): void {
+  private onTimer(slot: number): void {
     const { tasks } = this.state;
-    if (this.holders.isHeld(slot)) {
-      this.holders.abort(slot, 'the task ran longer than its max_run_ms');
-      this.endings.retry(slot, 'it ran longer than its max_run_ms', 0, this.now);
-    } else if (this.decisions.decided[slot] !== PendingTransition.nothing) return;
-    else if (tasks.kind[slot] === Kind.broadcast) this.broadcasts.waited(slot, this.now);
+    if (this.leaseTable.isHeld(slot)) {
+      this.leaseTable.abort(slot, 'the task ran longer than its max_run_ms');
+      this.transitions.retry(slot, 'it ran longer than its max_run_ms', 0, this.now);
+    } else if (this.uncommitted.transition[slot] !== PendingTransition.none) return;
+    else if (tasks.kind[slot] === Kind.broadcast) this.broadcasts.graceElapsed(slot, this.now);
     else if (tasks.kind[slot] === Kind.schedule) this.schedules.due(slot, this.now);
     else if (isOverdue(this.state, slot, this.now))
-      this.endings.overdue(slot, this.subscriptions.hasWorkers(tasks.mailbox[slot]!), this.now);
+      this.transitions.overdue(slot, this.subscriptions.hasWorkers(tasks.mailbox[slot]!), this.now);
     else if (tasks.state[slot] === State.queued && !this.ready.has(slot)) this.makeReady(slot);
   }
 
@@ -467,13 +467,13 @@ export class Owner implements StateListener {
   /** Subscribes to a mailbox. Leases that the session already holds there count in the window of the attachment. */
   attach(mailbox: string, spec: ConsumerSpec, twin?: Consumer): Consumer {
     this.now = this.options.clock.now();
-    this.options.turns.wanted(mailbox);
+    this.options.scheduler.attached(mailbox);
     const { subscriptions, state } = this;
-    const name = this.options.known.same(mailbox);
+    const name = this.options.textCache.intern(mailbox);
     const consumer = new Consumer(subscriptions.nextId(), state.mailboxes.acquire(name), spec, twin);
     this.subscriptions.add(consumer);
-    this.audience.review(consumer.mailbox);
-    this.holders.windows.attach(consumer);
+    this.audience.update(consumer.mailbox);
+    this.leaseTable.windows.attach(consumer);
     this.dispatcher.receiversChanged(consumer);
     this.resume(consumer);
     return consumer;
@@ -481,9 +481,9 @@ export class Owner implements StateListener {
 
   /** Removes the subscription, if it is still there. The session keeps its leases. */
   detach(consumer: Consumer): void {
-    if (!this.holders.detach(consumer)) return;
+    if (!this.leaseTable.detach(consumer)) return;
     this.subscriptions.remove(consumer);
-    this.audience.review(consumer.mailbox);
+    this.audience.update(consumer.mailbox);
     // If this was the last worker, listeners get the tasks that were waiting for it.
     if (!this.subscriptions.hasWorkers(consumer.mailbox)) this.dispatcher.wake(consumer.mailbox);
     this.state.mailboxes.release(consumer.mailbox);
@@ -502,14 +502,14 @@ export class Owner implements StateListener {
    * Removes the attachments of an ended session, and requeues its tasks. `isLost` means that the session ended
    * unexpectedly; `culprit` is the task that crashed it, if known.
    */
-  sessionGone(session: string, counts: boolean, killer?: Suspect): void {
+  endSession(session: string, isLost: boolean, culprit?: Suspect): void {
     if (this.phase !== 'serving') return;
     this.now = this.options.clock.now();
-    for (const slot of this.holders.heldBy(session)) {
-      if (counts) this.endings.lose(slot, killer, this.now);
-      else this.endings.requeue(slot, this.now);
+    for (const slot of this.leaseTable.heldBy(session)) {
+      if (isLost) this.transitions.workerLost(slot, culprit, this.now);
+      else this.transitions.requeue(slot, this.now);
     }
-    for (const consumer of this.holders.windows.of(session)) this.detach(consumer);
+    for (const consumer of this.leaseTable.windows.of(session)) this.detach(consumer);
     this.dispatcher.run(this.now);
   }
 
@@ -517,15 +517,15 @@ export class Owner implements StateListener {
    * Reconciles the leases that a session reports. `expected` deliveries that it does not report never reached it: their
    * tasks are requeued, and are delivered next. Returns the reported leases that the session no longer holds.
    */
-  reconcile(sink: Sink, leases: readonly LeaseName[], expected: Deliveries | 'all'): LeaseName[] {
+  reconcile(sink: Sink, leases: readonly LeaseId[], expected: Deliveries | 'all'): LeaseId[] {
     if (this.phase !== 'serving') return [];
     this.now = this.options.clock.now();
     const mailboxes = new Set<number>();
-    const stale = this.holders.reconcile(sink, leases, expected, this.now, (slot) => {
-      this.endings.requeue(slot, this.now);
+    const stale = this.leaseTable.reconcile(sink, leases, expected, this.now, (slot) => {
+      this.transitions.requeue(slot, this.now);
       mailboxes.add(this.state.tasks.mailbox[slot]!);
     });
-    if (mailboxes.size > 0) this.dispatcher.holdUntilBack(mailboxes);
+    if (mailboxes.size > 0) this.dispatcher.holdUntilRequeued(mailboxes);
     this.dispatcher.run(this.now);
     return stale;
   }
@@ -543,18 +543,18 @@ export class Owner implements StateListener {
   }
 
   /** Whether the log is so full that tasks must wait. */
-  get starved(): boolean {
-    return this.options.starved();
+  get deliveryBlocked(): boolean {
+    return this.options.deliveryBlocked();
   }
 
   /** Whether a task with this id hash is live, or was accepted recently. */
-  knows(hash: Uint32Array): boolean {
+  isKnown(hash: Uint32Array): boolean {
     return this.state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!) >= 0;
   }
 
   /** Cancels a task, and calls `cancelled` when that is committed. Returns false if the task has already ended. */
   cancel(slot: number, reason: string, cancelled: Waiter): boolean {
-    if (!this.endings.cancel(slot, reason, this.options.clock.now())) return false;
+    if (!this.transitions.cancel(slot, reason, this.options.clock.now())) return false;
     this.settled(cancelled);
     return true;
   }

@@ -2,16 +2,16 @@ import type { Clock } from '../../std/clock.ts';
 import type { Journal } from './journal.ts';
 
 /** How long an owner may rely on the last confirmation by the log, in milliseconds. */
-const SURE_MS = 1000;
+const LEASE_MS = 1000;
 /** An owner stops delivering when an append has been unacknowledged for this long, in milliseconds. */
-const UNANSWERED_MS = 500;
+const MAX_UNACKED_MS = 500;
 
 /** Options of {@link OwnershipCheck}. */
-export interface StandingOptions {
+export interface OwnershipCheckOptions {
   readonly clock: Clock;
   readonly journal: Journal;
-  /** See `Cluster.heardSince`. */
-  readonly heardSince: () => number;
+  /** See `Cluster.reachableSince`. */
+  readonly reachableSince: () => number;
 }
 
 /**
@@ -24,34 +24,34 @@ export interface StandingOptions {
  * log.
  */
 export class OwnershipCheck {
-  private readonly options: StandingOptions;
-  private proving = false;
+  private readonly options: OwnershipCheckOptions;
+  private confirming = false;
 
-  constructor(options: StandingOptions) {
+  constructor(options: OwnershipCheckOptions) {
     this.options = options;
   }
 
   /** Whether the log acknowledges appends in time. */
-  answered(now: number): boolean {
-    return this.options.journal.unanswered(now) <= UNANSWERED_MS;
+  isLogResponsive(now: number): boolean {
+    return this.options.journal.unackedMs(now) <= MAX_UNACKED_MS;
   }
 
   /** Whether the lease is valid now. */
   get confirmed(): boolean {
-    const { clock, journal, heardSince } = this.options;
+    const { clock, journal, reachableSince } = this.options;
     const since = journal.confirmedAt;
     const age = clock.now() - since;
     // If the clock was set back since then, the times can't be compared.
-    return age >= 0 && (age <= SURE_MS || heardSince() <= since);
+    return age >= 0 && (age <= LEASE_MS || reachableSince() <= since);
   }
 
   /** Calls `done` when the log has confirmed the ownership. Does nothing while another confirmation is in flight. */
-  prove(proved: () => void): void {
-    if (this.proving) return;
-    this.proving = true;
-    this.options.journal.prove(() => {
-      this.proving = false;
-      proved();
+  confirm(done: () => void): void {
+    if (this.confirming) return;
+    this.confirming = true;
+    this.options.journal.confirm(() => {
+      this.confirming = false;
+      done();
     });
   }
 }

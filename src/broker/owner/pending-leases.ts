@@ -1,6 +1,6 @@
-const FIRST = 64;
+const INITIAL_CAPACITY = 64;
 /** An empty queue shrinks if its capacity is above this. */
-const KEPT = 16_384;
+const MAX_IDLE_CAPACITY = 16_384;
 
 // The columns of a lease's row. Objects `{ slot, order, … }` would share their hidden class with `PendingLease`, and
 // once an order is not a small integer, V8 14 would deoptimize and recompile all code that reads it, endlessly.
@@ -11,7 +11,7 @@ const TIME = 3;
 const COLUMNS = 4;
 
 /** A lease that was granted, but may not be in the log yet. */
-export interface DecidedLease {
+export interface PendingLease {
   slot: number;
   order: number;
   /** The number of the delivery. */
@@ -25,10 +25,10 @@ export interface DecidedLease {
  */
 export class PendingLeases {
   /** A ring buffer whose length is a power of two, so that a lease allocates nothing. */
-  private sessions = new Array<string>(FIRST).fill('');
-  private rows = new Float64Array(COLUMNS * FIRST);
+  private sessions = new Array<string>(INITIAL_CAPACITY).fill('');
+  private rows = new Float64Array(COLUMNS * INITIAL_CAPACITY);
   private head = 0;
-  private readonly lease: DecidedLease = { slot: 0, order: 0, delivery: 0, session: '' };
+  private readonly lease: PendingLease = { slot: 0, order: 0, delivery: 0, session: '' };
   private count = 0;
 
   get size(): number {
@@ -43,24 +43,24 @@ export class PendingLeases {
   push(slot: number, order: number, delivery: number, session: string, at: number): void {
     if (this.count === this.sessions.length) this.resize(2 * this.count);
     const { rows } = this;
-    const place = this.place(this.count++);
-    this.sessions[place] = session;
-    rows[COLUMNS * place + SLOT] = slot;
-    rows[COLUMNS * place + ORDER] = order;
-    rows[COLUMNS * place + DELIVERY] = delivery;
-    rows[COLUMNS * place + TIME] = at;
+    const positionOf = this.positionOf(this.count++);
+    this.sessions[positionOf] = session;
+    rows[COLUMNS * positionOf + SLOT] = slot;
+    rows[COLUMNS * positionOf + ORDER] = order;
+    rows[COLUMNS * positionOf + DELIVERY] = delivery;
+    rows[COLUMNS * positionOf + TIME] = at;
   }
 
   /** Removes up to `max` leases that were granted at or before `until`. The object passed to `visit` is reused. */
-  take(until: number, most: number, visit: (lease: DecidedLease) => void): void {
-    for (let left = most; left > 0 && this.count > 0 && this.oldest <= until; left--) {
+  drain(until: number, max: number, visit: (lease: PendingLease) => void): void {
+    for (let left = max; left > 0 && this.count > 0 && this.oldest <= until; left--) {
       visit(this.first());
       this.shift();
     }
   }
 
   /** Removes leases from the front while they have `ended`. The object passed to `ended` is reused. */
-  forget(ended: (lease: DecidedLease) => boolean): void {
+  dropEnded(ended: (lease: PendingLease) => boolean): void {
     while (this.count > 0 && ended(this.first())) this.shift();
   }
 
@@ -68,13 +68,13 @@ export class PendingLeases {
   slotsOf(session: string): number[] {
     const slots: number[] = [];
     for (let index = 0; index < this.count; index++) {
-      const place = this.place(index);
-      if (this.sessions[place] === session) slots.push(this.rows[COLUMNS * place + SLOT]!);
+      const positionOf = this.positionOf(index);
+      if (this.sessions[positionOf] === session) slots.push(this.rows[COLUMNS * positionOf + SLOT]!);
     }
     return slots;
   }
 
-  private first(): DecidedLease {
+  private first(): PendingLease {
     const { lease, rows, head } = this;
     lease.slot = rows[COLUMNS * head + SLOT]! | 0;
     lease.order = rows[COLUMNS * head + ORDER]!;
@@ -84,23 +84,23 @@ export class PendingLeases {
   }
 
   private shift(): void {
-    this.head = this.place(1);
-    if (--this.count === 0 && this.sessions.length > KEPT) this.resize(FIRST);
+    this.head = this.positionOf(1);
+    if (--this.count === 0 && this.sessions.length > MAX_IDLE_CAPACITY) this.resize(INITIAL_CAPACITY);
   }
 
   /** The ring position of the lease at `index`, counted from the oldest. */
-  private place(index: number): number {
+  private positionOf(index: number): number {
     return (this.head + index) & (this.sessions.length - 1);
   }
 
-  private resize(room: number): void {
-    const sessions = new Array<string>(room).fill('');
-    const rows = new Float64Array(COLUMNS * room);
+  private resize(capacity: number): void {
+    const sessions = new Array<string>(capacity).fill('');
+    const rows = new Float64Array(COLUMNS * capacity);
     for (let index = 0; index < this.count; index++) {
-      const place = this.place(index);
-      sessions[index] = this.sessions[place]!;
+      const positionOf = this.positionOf(index);
+      sessions[index] = this.sessions[positionOf]!;
       for (let column = 0; column < COLUMNS; column++)
-        rows[COLUMNS * index + column] = this.rows[COLUMNS * place + column]!;
+        rows[COLUMNS * index + column] = this.rows[COLUMNS * positionOf + column]!;
     }
     this.sessions = sessions;
     this.rows = rows;

@@ -24,13 +24,13 @@ interface Lifetime {
 }
 
 /** The maximum number of tracked sessions. Beyond it, some sessions get the next suspect too early. */
-const SESSIONS = 10_000;
+const MAX_SESSIONS = 10_000;
 /** The maximum number of tracked tasks, at about 100 bytes each. */
-const TASKS = 100_000;
+const MAX_TASKS = 100_000;
 /** Grace periods between two suspects: enough to tell their ages apart, even if a loss is noticed late. */
-const PERIODS = 3;
+const PROBE_PERIODS = 3;
 /** A poison task that crashes its worker at a random time must be dead-lettered eventually, too. */
-const EXCUSES = 10;
+const MAX_UNCOUNTED_LOSSES = 10;
 
 /**
  * Detects poison tasks, which crash their workers. Such a task usually takes about the same time to do so on every
@@ -42,8 +42,8 @@ const EXCUSES = 10;
  */
 export class PoisonDetector {
   private readonly graceMs: number;
-  private readonly trials = new BoundedCache<Probe>(SESSIONS);
-  private readonly lifetimes = new BoundedCache<Lifetime>(TASKS);
+  private readonly probes = new BoundedCache<Probe>(MAX_SESSIONS);
+  private readonly lifetimes = new BoundedCache<Lifetime>(MAX_TASKS);
 
   /** `graceMs` is how long after the loss of its connection a session expires. */
   constructor(graceMs: number) {
@@ -51,16 +51,16 @@ export class PoisonDetector {
   }
 
   /** Records that the session has received a suspect. */
-  begin(session: string, trial: Probe): void {
-    this.trials.set(session, trial);
+  begin(session: string, probe: Probe): void {
+    this.probes.set(session, probe);
   }
 
   /** Whether the session may receive a suspect: it no longer holds the previous one, or has held it long enough. */
   accepts(session: string, now: number): boolean {
-    const trial = this.trials.get(session);
-    if (trial === undefined || !trial.isOpen()) return true;
+    const probe = this.probes.get(session);
+    if (probe === undefined || !probe.isOpen()) return true;
     // If the clock was set back, the elapsed time is unknown.
-    return trial.since > now || now - trial.since >= PERIODS * this.graceMs;
+    return probe.since > now || now - probe.since >= PROBE_PERIODS * this.graceMs;
   }
 
   /**
@@ -68,33 +68,35 @@ export class PoisonDetector {
    * survived with it as long as the previous worker did.
    */
   end(session: string, now: number): Suspect | undefined {
-    const trial = this.trials.get(session);
-    this.trials.delete(session);
-    if (trial?.suspect === undefined || !trial.isOpen()) return undefined;
-    const ms = now - trial.since;
-    const known = this.lifetimes.get(keyOf(trial.suspect));
+    const probe = this.probes.get(session);
+    this.probes.delete(session);
+    if (probe?.suspect === undefined || !probe.isOpen()) return undefined;
+    const ms = now - probe.since;
+    const previous = this.lifetimes.get(keyOf(probe.suspect));
     // Without a recorded lifetime, assume that a poison task crashes its worker early.
-    const isPlain = known ? Math.abs(ms - known.ms) <= this.graceMs : ms <= (PERIODS + 1) * this.graceMs;
-    return isPlain ? trial.suspect : undefined;
+    const isEvident = previous
+      ? Math.abs(ms - previous.ms) <= this.graceMs
+      : ms <= (PROBE_PERIODS + 1) * this.graceMs;
+    return isEvident ? probe.suspect : undefined;
   }
 
   /**
    * Records that a worker was lost for an unknown reason after holding the task for `ms`. Returns whether an earlier
    * worker survived about as long with it, or `undefined` if none is recorded.
    */
-  compare(task: Suspect, ms: number, isSuspect: boolean): boolean | undefined {
+  recordLoss(task: Suspect, ms: number, isSuspect: boolean): boolean | undefined {
     const key = keyOf(task);
-    const known = this.lifetimes.get(key);
-    if (known && Math.abs(ms - known.ms) <= Math.max(this.graceMs, known.ms / 2)) return true;
-    const isExcused = known !== undefined && known.uncountedLosses < EXCUSES;
+    const previous = this.lifetimes.get(key);
+    if (previous && Math.abs(ms - previous.ms) <= Math.max(this.graceMs, previous.ms / 2)) return true;
+    const isUncounted = previous !== undefined && previous.uncountedLosses < MAX_UNCOUNTED_LOSSES;
     // Workers receive suspects in the same order, so the next worker may survive equally long with this task whatever
     // crashes it. Keep the lifetime that made the task a suspect.
-    const isKept = isExcused && isSuspect;
+    const isKept = isUncounted && isSuspect;
     this.lifetimes.set(key, {
-      ms: isKept ? known.ms : ms,
-      uncountedLosses: isExcused ? known.uncountedLosses + 1 : 0,
+      ms: isKept ? previous.ms : ms,
+      uncountedLosses: isUncounted ? previous.uncountedLosses + 1 : 0,
     });
-    return known && !isExcused;
+    return previous && !isUncounted;
   }
 }
 

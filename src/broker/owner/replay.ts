@@ -20,7 +20,7 @@ import { StateMachine } from './state-machine.ts';
  */
 export class Replayer {
   private readonly state: ShardState;
-  private readonly effects: StateMachine;
+  private readonly stateMachine: StateMachine;
   private isLive = false;
   /** Sequence number of the first record; 0 if there was none yet. */
   private first = 0;
@@ -28,21 +28,21 @@ export class Replayer {
    * Records that are buffered until the deduplication window is restored: `tasks` records since the last owner record,
    * and all records since the start of an incomplete checkpoint.
    */
-  private waiting: { readonly sequence: number; readonly subject: Subject; readonly bytes: Uint8Array }[] =
+  private buffered: { readonly sequence: number; readonly subject: Subject; readonly bytes: Uint8Array }[] =
     [];
-  private readonly gathered = new CheckpointParts();
+  private readonly checkpointParts = new CheckpointParts();
   /** The most severe error among the buffered records that were unreadable. */
-  private unread: HubError | undefined;
+  private readError: HubError | undefined;
 
   /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
-  constructor(state: ShardState, known: TextCache, key: IdKey) {
+  constructor(state: ShardState, textCache: TextCache, key: IdKey) {
     this.state = state;
-    this.effects = new StateMachine(state, known, key);
+    this.stateMachine = new StateMachine(state, textCache, key);
   }
 
   /** The latest timestamp in an owner record. */
   get latest(): number {
-    return this.effects.latest;
+    return this.stateMachine.latest;
   }
 
   /**
@@ -50,12 +50,12 @@ export class Replayer {
    *
    * @throws HubError like {@link apply}, for buffered records. The replay has ended nevertheless.
    */
-  live(applied: StateListener): void {
-    if (!this.state.knowing) this.restore(undefined);
-    this.effects.applied = applied;
+  goLive(listener: StateListener): void {
+    if (!this.state.dedupRestored) this.restore(undefined);
+    this.stateMachine.listener = listener;
     this.isLive = true;
-    for (const [order, tag] of this.state.undropped) applied.duplicate(order, tag);
-    this.reportUnread();
+    for (const [order, tag] of this.state.undropped) listener.duplicate(order, tag);
+    this.throwReadError();
   }
 
   /**
@@ -67,41 +67,41 @@ export class Replayer {
   apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
     if (this.first === 0) {
       this.first = sequence;
-      this.state.knowing = sequence === 1 || this.isLive;
+      this.state.dedupRestored = sequence === 1 || this.isLive;
     }
-    if (this.state.knowing) this.effects.apply(sequence, subject, bytes);
-    else this.applyUnknowing(sequence, subject, bytes);
+    if (this.state.dedupRestored) this.stateMachine.apply(sequence, subject, bytes);
+    else this.applyBeforeCheckpoint(sequence, subject, bytes);
   }
 
-  private applyUnknowing(sequence: number, subject: Subject, bytes: Uint8Array): void {
+  private applyBeforeCheckpoint(sequence: number, subject: Subject, bytes: Uint8Array): void {
     const checkpoint = subject === 'owner' ? this.checkpointIn(bytes) : undefined;
-    this.waiting.push({ sequence, subject, bytes });
-    if (subject === 'tasks' || this.gathered.begun) return;
-    if (checkpoint && checkpoint.cut >= this.first) this.restore(checkpoint);
-    else this.applyWaiting(Infinity);
-    this.reportUnread();
+    this.buffered.push({ sequence, subject, bytes });
+    if (subject === 'tasks' || this.checkpointParts.isIncomplete) return;
+    if (checkpoint && checkpoint.floor >= this.first) this.restore(checkpoint);
+    else this.applyBuffered(Infinity);
+    this.throwReadError();
   }
 
-  private reportUnread(): void {
-    const { unread } = this;
-    this.unread = undefined;
-    if (unread) throw unread;
+  private throwReadError(): void {
+    const { readError } = this;
+    this.readError = undefined;
+    if (readError) throw readError;
   }
 
   /** The checkpoint that this owner record completes, if there is one. */
   private checkpointIn(bytes: Uint8Array): Checkpoint | undefined {
-    const { state, gathered } = this;
+    const { state, checkpointParts } = this;
     try {
       const { epoch } = readOwnerHead(bytes);
       if (outranks(state.epoch, epoch)) return undefined;
-      if (gathered.begun && outranks(epoch, state.epoch)) {
+      if (checkpointParts.isIncomplete && outranks(epoch, state.epoch)) {
         // A new owner does not finish the checkpoint of the former one.
-        gathered.clear();
-        this.applyWaiting(Infinity);
+        checkpointParts.clear();
+        this.applyBuffered(Infinity);
       }
       state.epoch = epoch;
       const part = checkpointOf(bytes);
-      const parts = part && gathered.add(part);
+      const parts = part && checkpointParts.add(part);
       return parts && readCheckpoint(Buffer.concat(parts));
     } catch {
       // The error is reported when the record is applied.
@@ -114,43 +114,43 @@ export class Replayer {
    */
   private restore(checkpoint: Checkpoint | undefined): void {
     const { state } = this;
-    this.applyWaiting(checkpoint ? checkpoint.sequence : Infinity);
+    this.applyBuffered(checkpoint ? checkpoint.sequence : Infinity);
     if (checkpoint) {
       state.dedup.importRing(checkpoint.ring);
       state.outbox.restore(checkpoint);
-      state.awaiting.clear();
-      state.answered.clear();
-      for (const [id, awaited] of checkpoint.awaiting) state.awaiting.add(id, awaited);
-      for (const [id, awaited] of checkpoint.answered) state.answered.add(id, awaited);
+      state.pendingReplies.clear();
+      state.repliedTasks.clear();
+      for (const [id, reply] of checkpoint.pendingReplies) state.pendingReplies.add(id, reply);
+      for (const [id, reply] of checkpoint.repliedTasks) state.repliedTasks.add(id, reply);
       for (const [order, tag] of checkpoint.undropped) {
-        this.effects.drop(order, tag, NONE);
+        this.stateMachine.drop(order, tag, NONE);
         state.undropped.set(order, tag);
       }
     }
-    state.knowing = true;
+    state.dedupRestored = true;
     const schedules: number[] = [];
     for (const slot of state.tasks.slots()) {
       if (state.tasks.kind[slot] === Kind.schedule) schedules.push(slot);
-      else this.effects.know(slot);
+      else this.stateMachine.registerId(slot);
     }
     // Of several schedules with one id, the last one wins.
     const { order } = state.tasks;
-    for (const slot of schedules.sort((a, b) => order[a]! - order[b]!)) this.effects.know(slot);
-    this.applyWaiting(Infinity);
+    for (const slot of schedules.sort((a, b) => order[a]! - order[b]!)) this.stateMachine.registerId(slot);
+    this.applyBuffered(Infinity);
   }
 
-  private applyWaiting(upTo: number): void {
+  private applyBuffered(upTo: number): void {
     let count = 0;
-    for (const { sequence, subject, bytes } of this.waiting) {
+    for (const { sequence, subject, bytes } of this.buffered) {
       if (sequence > upTo) break;
       count++;
       try {
-        this.effects.apply(sequence, subject, bytes);
+        this.stateMachine.apply(sequence, subject, bytes);
       } catch (error) {
-        const unread = error as HubError;
-        if (!this.unread || unread.code === 'precondition') this.unread = unread;
+        const readError = error as HubError;
+        if (!this.readError || readError.code === 'precondition') this.readError = readError;
       }
     }
-    this.waiting.splice(0, count);
+    this.buffered.splice(0, count);
   }
 }

@@ -2,10 +2,10 @@ import type { ShardState } from '../../core/shard/state.ts';
 import type { Subscriptions } from '../../core/shard/subscription.ts';
 import type { Consumer } from './consumer.ts';
 
-const NO_LANES: ReadonlySet<number> = new Set();
+const NO_QUEUES: ReadonlySet<number> = new Set();
 
 /** Options of {@link ReplyQueues}. */
-export interface LanesOptions {
+export interface ReplyQueuesOptions {
   readonly state: ShardState;
   readonly subscriptions: Subscriptions<Consumer>;
   /** Whether the session is disconnected but may still resume. */
@@ -17,50 +17,50 @@ export interface LanesOptions {
  * reading results, its queue is an orphan, and other sessions of the agent receive the results.
  */
 export class ReplyQueues {
-  private readonly options: LanesOptions;
+  private readonly options: ReplyQueuesOptions;
   /** By the name of the agent's reply mailbox. */
-  private readonly lanes = new Map<string, Set<number>>();
+  private readonly queues = new Map<string, Set<number>>();
   /** The names of the tracked queues by mailbox id, because ids are reused. */
-  private readonly noted: (string | undefined)[] = [];
+  private readonly trackedNames: (string | undefined)[] = [];
   /** Orphans that may hold more results, by the id of the reply mailbox that serves them. */
   private readonly orphans = new Map<number, Set<number>>();
 
-  constructor(options: LanesOptions) {
+  constructor(options: ReplyQueuesOptions) {
     this.options = options;
   }
 
   /** Call when a result has arrived. Tracks the mailbox if it is a reply queue, in case its session ends. */
-  note(mailbox: number): void {
+  track(mailbox: number): void {
     const { mailboxes } = this.options.state;
-    if (!mailboxes.isLane(mailbox)) return;
+    if (!mailboxes.isReplyQueue(mailbox)) return;
     const name = mailboxes.name(mailbox);
-    if (this.noted[mailbox] === name) return;
-    this.noted[mailbox] = name;
+    if (this.trackedNames[mailbox] === name) return;
+    this.trackedNames[mailbox] = name;
     const base = baseOf(name);
-    const lanes = this.lanes.get(base);
-    if (lanes) lanes.add(mailbox);
-    else this.lanes.set(base, new Set([mailbox]));
+    const queues = this.queues.get(base);
+    if (queues) queues.add(mailbox);
+    else this.queues.set(base, new Set([mailbox]));
   }
 
   /** The reply queues that belong to this reply mailbox. */
   of(mailbox: number): ReadonlySet<number> {
-    if (this.lanes.size === 0) return NO_LANES;
-    return this.lanes.get(this.options.state.mailboxes.name(mailbox)) ?? NO_LANES;
+    if (this.queues.size === 0) return NO_QUEUES;
+    return this.queues.get(this.options.state.mailboxes.name(mailbox)) ?? NO_QUEUES;
   }
 
   /** All reply queues. Stops tracking those that no longer exist. */
   *all(): Generator<number> {
     const { mailboxes } = this.options.state;
-    for (const [base, lanes] of this.lanes) {
-      for (const lane of lanes) {
-        if (mailboxes.has(lane) && mailboxes.isLane(lane) && baseOf(mailboxes.name(lane)) === base)
-          yield lane;
+    for (const [base, queues] of this.queues) {
+      for (const queue of queues) {
+        if (mailboxes.has(queue) && mailboxes.isReplyQueue(queue) && baseOf(mailboxes.name(queue)) === base)
+          yield queue;
         else {
-          lanes.delete(lane);
-          this.noted[lane] = undefined;
+          queues.delete(queue);
+          this.trackedNames[queue] = undefined;
         }
       }
-      if (lanes.size === 0) this.lanes.delete(base);
+      if (queues.size === 0) this.queues.delete(base);
     }
   }
 
@@ -70,7 +70,7 @@ export class ReplyQueues {
   receiversOf(mailbox: number): number {
     const { state, subscriptions, isAway } = this.options;
     const { mailboxes } = state;
-    if (!mailboxes.isLane(mailbox) || subscriptions.hasWorkers(mailbox)) return mailbox;
+    if (!mailboxes.isReplyQueue(mailbox) || subscriptions.hasWorkers(mailbox)) return mailbox;
     const name = mailboxes.name(mailbox);
     const base = mailboxes.find(baseOf(name));
     if (base < 0 || isAway(name.slice(name.indexOf('#') + 1))) return mailbox;
@@ -86,13 +86,13 @@ export class ReplyQueues {
 
   /** Removes and returns the orphans that this reply mailbox has served. */
   takeOrphans(mailbox: number): ReadonlySet<number> {
-    const orphans = this.orphans.get(mailbox) ?? NO_LANES;
+    const orphans = this.orphans.get(mailbox) ?? NO_QUEUES;
     this.orphans.delete(mailbox);
     return orphans;
   }
 }
 
 /** The reply mailbox that a reply queue belongs to. */
-function baseOf(lane: string): string {
-  return lane.slice(0, lane.indexOf('#'));
+function baseOf(queue: string): string {
+  return queue.slice(0, queue.indexOf('#'));
 }

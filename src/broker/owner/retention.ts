@@ -35,14 +35,14 @@ export class RetentionSweeper {
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */
   sweep(): void {
-    const { state, decisions } = this.owner;
+    const { state, uncommitted } = this.owner;
     const { tasks } = state;
     const now = this.clock.now();
     const end = Math.min(tasks.end, this.cursor + this.slotsPerSweep);
     const overLimit = new Map<number, CountLimit>();
     for (let slot = this.cursor; slot < end; slot++) {
       if (tasks.state[slot] === State.free || tasks.state[slot] === State.leased) continue;
-      if (decisions.decided[slot] !== PendingTransition.nothing) continue;
+      if (uncommitted.transition[slot] !== PendingTransition.none) continue;
       const limit = this.expire(slot, now);
       const mailbox = tasks.mailbox[slot]!;
       if (limit && state.mailboxes.queued[mailbox]! > this.retention[limit]) overLimit.set(mailbox, limit);
@@ -53,42 +53,42 @@ export class RetentionSweeper {
 
   /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
   private expire(slot: number, now: number): CountLimit | undefined {
-    const { state, endings } = this.owner;
+    const { state, transitions } = this.owner;
     const { tasks } = state;
     const isResult = tasks.kind[slot] === Kind.result;
     const isDead = tasks.state[slot] === State.dead;
     if (isResult || isDead) {
-      const since = isDead ? state.deaths.get(slot)!.at : tasks.accepted[slot]!;
+      const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
       if (since + this.retention[maxAge] > now) return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
-      endings.discard(slot, maxAge, now);
+      transitions.discard(slot, maxAge, now);
     } else if (tasks.kind[slot] !== Kind.schedule) {
       const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
       if (since + this.retention.taskMs <= now)
-        endings.expire(slot, 'retention', 'nobody took it within its retention time', now);
+        transitions.expire(slot, 'retention', 'nobody took it within its retention time', now);
     }
     return undefined;
   }
 
   /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
   private trim(overLimit: ReadonlyMap<number, CountLimit>, now: number): void {
-    const { state, decisions, endings } = this.owner;
-    const { tasks, deaths } = state;
+    const { state, uncommitted, transitions } = this.owner;
+    const { tasks, deadLetters } = state;
     const byMailbox = new Map<number, number[]>();
     for (const slot of tasks.slots()) {
       const mailbox = tasks.mailbox[slot]!;
       if (!overLimit.has(mailbox) || tasks.state[slot] === State.leased) continue;
-      if (decisions.decided[slot] !== PendingTransition.nothing) continue;
+      if (uncommitted.transition[slot] !== PendingTransition.none) continue;
       const slots = byMailbox.get(mailbox);
       if (slots) slots.push(slot);
       else byMailbox.set(mailbox, [slot]);
     }
-    const endedAt = (slot: number): number => deaths.get(slot)?.at ?? 0;
+    const endedAt = (slot: number): number => deadLetters.get(slot)?.at ?? 0;
     for (const [mailbox, slots] of byMailbox) {
       slots.sort((a, b) => endedAt(a) - endedAt(b) || tasks.order[a]! - tasks.order[b]!);
       const limit = overLimit.get(mailbox)!;
       const excess = slots.length - this.retention[limit];
-      for (const slot of slots.slice(0, Math.max(0, excess))) endings.discard(slot, limit, now);
+      for (const slot of slots.slice(0, Math.max(0, excess))) transitions.discard(slot, limit, now);
     }
   }
 }

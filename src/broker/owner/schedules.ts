@@ -4,7 +4,7 @@ import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
 import { runId, CronSchedule } from '../../core/cron.ts';
 import type { Logger } from '../../std/logger.ts';
 import { encodeEntry, entryBody, entryHash, entryHead, entryMaxAttempts } from '../../wire/records/entry.ts';
-import { LAST_MS, runOf, taskHash } from '../../wire/native/task-scan.ts';
+import { MAX_DATE_MS, runOf, taskHash } from '../../wire/native/task-scan.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -12,10 +12,10 @@ import type { Journal } from './journal.ts';
 import type { OutboxWriter } from './outbox-writer.ts';
 
 /** The flags that a run inherits from its schedule. */
-const INHERITED = Flag.answers | Flag.runLimit;
+const INHERITED = Flag.wantsResult | Flag.runLimit;
 
 /** The retry interval for a schedule that this broker can't evaluate, in milliseconds. */
-const UNREADABLE_MS = 3_600_000;
+const UNSUPPORTED_RETRY_MS = 3_600_000;
 
 /** Options of {@link Schedules}. */
 export interface SchedulesOptions {
@@ -23,9 +23,9 @@ export interface SchedulesOptions {
   readonly idKey: IdKey;
   readonly state: ShardState;
   readonly journal: Journal;
-  readonly parcels: OutboxWriter;
-  readonly decisions: Uncommitted;
-  readonly holders: LeaseTable;
+  readonly outbox: OutboxWriter;
+  readonly uncommitted: Uncommitted;
+  readonly leaseTable: LeaseTable;
   readonly logger: Logger;
 }
 
@@ -46,16 +46,16 @@ export class Schedules {
    * is live.
    */
   due(slot: number, now: number): void {
-    const { state, journal, decisions, shard, logger } = this.options;
+    const { state, journal, uncommitted, shard, logger } = this.options;
     const { tasks } = state;
     const { id, repeat, ttlMs } = fieldsOf(state, slot);
     const last = tasks.accepted[slot]!;
-    let [latest, next] = [last, now + UNREADABLE_MS];
+    let [latest, next] = [last, now + UNSUPPORTED_RETRY_MS];
     try {
       const times = new CronSchedule(repeat!);
       // After the clock was set back, the time of the last run is in the future.
       if (tasks.notBefore[slot]! <= now || last > now) latest = times.last(now);
-      next = Math.min(times.next(now), LAST_MS);
+      next = Math.min(times.next(now), MAX_DATE_MS);
     } catch (error) {
       // The broker that accepted the schedule may know more time zones.
       logger.error(
@@ -67,11 +67,11 @@ export class Schedules {
     if (runs) this.run(slot, runId(id, latest), ttlMs, now);
     journal.record.repeat(tasks.order[slot]!, tasks.tag[slot]!, slot, runs ? latest : last, next);
     journal.touch();
-    decisions.decided[slot] = PendingTransition.returning;
+    uncommitted.transition[slot] = PendingTransition.requeuing;
   }
 
   private run(slot: number, id: string, ttlMs: number, now: number): void {
-    const { shard, state, parcels } = this.options;
+    const { shard, state, outbox } = this.options;
     const { tasks, batches, mailboxes, types } = state;
     const record = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
@@ -79,20 +79,22 @@ export class Schedules {
     const head = entryHead(Kind.task, tasks.priority[slot]!, this.hash(mailbox, id));
     head.flags = tasks.flags[slot]! & INHERITED;
     head.maxAttempts = entryMaxAttempts(record, offset);
-    if (ttlMs > 0) head.deadline = Math.min(LAST_MS, now + ttlMs);
+    if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
     const entry = encodeEntry(head, runOf(entryBody(record, offset), id));
-    parcels.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
+    outbox.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
   }
 
   /** Whether a task with this id is live in the schedule's mailbox, or still in the outbox. */
   private isLive(schedule: number, id: string): boolean {
-    const { state, holders } = this.options;
+    const { state, leaseTable } = this.options;
     const hash = this.hash(state.mailboxes.name(state.tasks.mailbox[schedule]!), id);
     const entry = state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
     if (entry < 0)
-      return state.outbox.has((parcel) => entryHash(parcel.entry, 0).every((word, at) => word === hash[at]));
+      return state.outbox.has((message) =>
+        entryHash(message.entry, 0).every((word, at) => word === hash[at]),
+      );
     const slot = state.dedup.slot(entry);
-    return slot !== NONE && !holders.isOver(slot);
+    return slot !== NONE && !leaseTable.hasEnded(slot);
   }
 
   private hash(mailbox: string, id: string): Uint32Array {

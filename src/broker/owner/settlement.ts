@@ -12,7 +12,7 @@ import type { Owner } from './owner.ts';
  * @throws HubError `precondition` if the lease has ended.
  */
 export function settle(
-  { holders, endings, throttling }: Owner,
+  { leaseTable, transitions, throttling }: Owner,
   session: string,
   lease: Lease,
   scan: SettlementScan,
@@ -21,23 +21,23 @@ export function settle(
 ): void {
   throttling.settled(lease);
   if (scan.verdict === Verdict.completed) {
-    const slot = holders.open(lease);
-    const isHolder = holders.isHolder(slot, session, lease);
-    if (!isHolder) holders.abort(slot, 'completed under another lease');
-    const executor = isHolder ? holders.executor(slot) : holders.agentOf(session, slot);
-    return endings.succeed(slot, executor, answerIn(bytes, scan), now);
+    const slot = leaseTable.slotOfLive(lease);
+    const isHolder = leaseTable.isHolder(slot, session, lease);
+    if (!isHolder) leaseTable.abort(slot, 'completed under another lease');
+    const executor = isHolder ? leaseTable.executor(slot) : leaseTable.agentOf(session, slot);
+    return transitions.succeed(slot, executor, payloadIn(bytes, scan), now);
   }
-  const slot = holders.held(lease, session);
+  const slot = leaseTable.slotOfHeld(lease, session);
   if (scan.verdict !== Verdict.failed)
-    return endings.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
+    return transitions.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
-  const by = { executor: holders.executor(slot), payload: answerIn(bytes, scan), stack };
-  if (scan.retryable) endings.retry(slot, error, scan.retryAfterMs, now, by);
-  else endings.deadLetter(slot, 'rejected', error, now, by);
+  const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
+  if (scan.retryable) transitions.retry(slot, error, scan.retryAfterMs, now, by);
+  else transitions.deadLetter(slot, 'rejected', error, now, by);
 }
 
-function answerIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {
+function payloadIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {
   const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = scan;
   return { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers };
 }

@@ -1,6 +1,6 @@
-import type { Arrival, DeathReason } from '../../core/shard/state.ts';
+import type { IncomingTask, DeadLetterReason } from '../../core/shard/state.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
-import { broadcastBeside } from '../../core/namespace.ts';
+import { broadcastMailboxFor } from '../../core/namespace.ts';
 import { outranks, type ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE, orderOf, State } from '../../core/shard/task-table.ts';
 import type { Subject } from '../../log/log.ts';
@@ -26,7 +26,7 @@ export interface StateListener {
   /** A new task or result has arrived in its mailbox. */
   arrived(slot: number): void;
   /** A task or result has been migrated here from another shard. */
-  movedHere(slot: number): void;
+  migratedIn(slot: number): void;
   /** A task is back in its mailbox, because it was released or redriven. */
   queued(slot: number): void;
   /** A broadcast waits to be fanned out. */
@@ -34,9 +34,9 @@ export interface StateListener {
   /** The lease of the task is committed. */
   leased(slot: number): void;
   /** The task has become a dead letter, or has been replaced by its kept result. */
-  died(slot: number): void;
+  deadLettered(slot: number): void;
   /** The slot is about to be freed. */
-  ending(slot: number): void;
+  removing(slot: number): void;
   /** A task with a known id has arrived. The owner must write a `drop` for it. */
   duplicate(order: number, tag: number): void;
   /** The outbox has a new message for that shard. */
@@ -45,17 +45,17 @@ export interface StateListener {
   epochBegan(): void;
 }
 
-type Past = Pick<CopiedTask, 'attempts' | 'deliveries' | 'death'>;
+type TaskHistory = Pick<CopiedTask, 'attempts' | 'deliveries' | 'death'>;
 
 /** The listener during a replay. */
-export const IGNORED: StateListener = {
+export const NO_LISTENER: StateListener = {
   arrived() {},
-  movedHere() {},
+  migratedIn() {},
   queued() {},
   broadcast() {},
   leased() {},
-  died() {},
-  ending() {},
+  deadLettered() {},
+  removing() {},
   duplicate() {},
   posted() {},
   epochBegan() {},
@@ -63,14 +63,14 @@ export const IGNORED: StateListener = {
 
 /** Applies the records of a shard's log to its state. Pure: the same records always give the same state. */
 export class StateMachine implements TasksVisitor, OwnerOperations {
-  applied: StateListener = IGNORED;
+  listener: StateListener = NO_LISTENER;
   /** The latest timestamp in an owner record, in Unix milliseconds. In the future if the clock was set back. */
   latest = 0;
   private readonly state: ShardState;
-  private readonly known: TextCache;
+  private readonly textCache: TextCache;
   private readonly key: IdKey;
   private readonly scratch = new Entry();
-  private readonly arrival: Arrival = {
+  private readonly incoming: IncomingTask = {
     order: 0,
     tag: 0,
     mailbox: 0,
@@ -99,15 +99,15 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   private mailboxIds: number[] = [];
   private typeIds: number[] = [];
   /** Number of tasks that the current owner record has fanned out so far. */
-  private fanned = 0;
+  private fanoutCount = 0;
   /** The parts of the checkpoint that is being applied. */
   private readonly parts = new CheckpointParts();
 
   /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
-  constructor(state: ShardState, known: TextCache, key: IdKey) {
+  constructor(state: ShardState, textCache: TextCache, key: IdKey) {
     this.state = state;
     this.key = key;
-    this.known = known;
+    this.textCache = textCache;
   }
 
   /**
@@ -125,7 +125,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     // An empty record is the placeholder that a repair writes for a lost one.
     if (bytes.length === 0) return;
     try {
-      if (subject === 'tasks') readTasks(bytes, this.scratch, this.known, this);
+      if (subject === 'tasks') readTasks(bytes, this.scratch, this.textCache, this);
       else this.applyOwner();
     } catch (error) {
       if (error instanceof HubError) throw error;
@@ -143,19 +143,19 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
    * Registers the id of a task that was added before the deduplication window was restored. Drops the task if it is a
    * duplicate.
    */
-  know(slot: number): void {
+  registerId(slot: number): void {
     const { tasks, batches, mailboxes } = this.state;
     this.scratch.read(new ByteReader(batches.bytes(tasks.batch[slot]!)), tasks.offset[slot]!);
     const { a, b, c, d } = this.scratch;
     // A copy of a broadcast stores the entry of the broadcast, with the broadcast's hash.
     const copy = (tasks.flags[slot]! & Flag.once) !== 0;
-    const first = copy ? copied(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
+    const first = copy ? copyHash(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
     const other = this.slotOf(first, b, c, d);
     const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, this.bodyOf(slot));
     // Without a checkpoint, no record has decided yet which of the two to drop.
-    if (isNewer) this.giveWay(other);
-    if (isNewer || other === NONE) this.state.know(slot, first, b, c, d);
-    else this.giveWay(slot);
+    if (isNewer) this.dropDuplicate(other);
+    if (isNewer || other === NONE) this.state.registerId(slot, first, b, c, d);
+    else this.dropDuplicate(slot);
   }
 
   private applyOwner(): void {
@@ -165,48 +165,48 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (outranks(state.epoch, head.epoch)) return;
     const begins = outranks(head.epoch, state.epoch);
     state.epoch = head.epoch;
-    if (begins) this.applied.epochBegan();
+    if (begins) this.listener.epochBegan();
     this.tag = head.tag;
     this.now = head.now;
     this.latest = Math.max(this.latest, head.now);
-    this.fanned = 0;
-    readOwner(this.bytes, this.known, this);
+    this.fanoutCount = 0;
+    readOwner(this.bytes, this.textCache, this);
   }
 
   begin(tag: number, accepted: number, entries: number, names: readonly string[]): void {
     this.tag = tag;
-    this.arrival.accepted = accepted;
+    this.incoming.accepted = accepted;
     this.names = names;
     this.batch = this.state.batches.open(this.sequence, this.bytes, entries);
   }
 
   entry(entry: Entry, index: number, source: number, number: number): void {
-    const { arrival, state } = this;
-    arrival.order = orderOf(this.sequence, index);
-    arrival.tag = this.tag;
+    const { incoming, state } = this;
+    incoming.order = orderOf(this.sequence, index);
+    incoming.tag = this.tag;
     this.fill(entry);
-    if (source >= 0 && state.knowing && !state.outbox.receive(source, number)) {
+    if (source >= 0 && state.dedupRestored && !state.outbox.receive(source, number)) {
       this.duplicate();
       return;
     }
-    arrival.batch = this.batch;
-    arrival.mailbox = this.mailboxIds[entry.mailbox] ??= state.mailboxes.acquire(this.name(entry.mailbox));
-    arrival.type = this.typeIds[entry.type] ??= state.types.acquire(this.name(entry.type));
-    if (entry.kind === Kind.moved) return this.moved(entry);
-    if (entry.kind === Kind.schedule) this.replace(entry);
-    const slot = state.enqueue(arrival);
+    incoming.batch = this.batch;
+    incoming.mailbox = this.mailboxIds[entry.mailbox] ??= state.mailboxes.acquire(this.name(entry.mailbox));
+    incoming.type = this.typeIds[entry.type] ??= state.types.acquire(this.name(entry.type));
+    if (entry.kind === Kind.moved) return this.addMigrated(entry);
+    if (entry.kind === Kind.schedule) this.replaceSchedule(entry);
+    const slot = state.enqueue(incoming);
     if (slot === NONE) {
       this.duplicate();
       return;
     }
-    if (arrival.kind === Kind.broadcast) this.applied.broadcast(slot);
-    else this.applied.arrived(slot);
+    if (incoming.kind === Kind.broadcast) this.listener.broadcast(slot);
+    else this.listener.arrived(slot);
   }
 
   /** Drops the existing schedule with the same id, if the new one differs from it. */
-  private replace({ a, b, c, d, offset }: Entry): void {
+  private replaceSchedule({ a, b, c, d, offset }: Entry): void {
     const slot = this.slotOf(a, b, c, d);
-    if (this.isOutdated(slot, entryBody(this.bytes, offset))) this.giveWay(slot);
+    if (this.isOutdated(slot, entryBody(this.bytes, offset))) this.dropDuplicate(slot);
   }
 
   /** The slot of the live task with this id hash, or `NONE`. */
@@ -228,36 +228,36 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   /** Drops a task that has the id of another one. The owner must write a `drop` for it. */
-  private giveWay(slot: number): void {
+  private dropDuplicate(slot: number): void {
     const { state } = this;
     const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
-    this.applied.ending(slot);
+    this.listener.removing(slot);
     state.undropped.set(order, tag);
     state.drop(slot);
-    this.applied.duplicate(order, tag);
+    this.listener.duplicate(order, tag);
   }
 
   /** Adds a task that another shard has migrated here with its state. */
-  private moved({ offset }: Entry): void {
-    const { arrival, state } = this;
+  private addMigrated({ offset }: Entry): void {
+    const { incoming, state } = this;
     const { task, start } = readMoved(this.bytes, offset);
-    const { accepted } = arrival;
-    arrival.kind = task.kind;
-    arrival.flags = task.flags;
-    arrival.accepted = task.accepted;
-    arrival.notBefore = task.notBefore;
-    arrival.deadline = task.deadline;
-    arrival.offset = start;
-    arrival.length = entryLength(this.bytes, start);
-    const slot = state.enqueueMigrated(arrival);
-    arrival.accepted = accepted;
+    const { accepted } = incoming;
+    incoming.kind = task.kind;
+    incoming.flags = task.flags;
+    incoming.accepted = task.accepted;
+    incoming.notBefore = task.notBefore;
+    incoming.deadline = task.deadline;
+    incoming.offset = start;
+    incoming.length = entryLength(this.bytes, start);
+    const slot = state.enqueueMigrated(incoming);
+    incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     this.restore(slot, task);
-    this.applied.movedHere(slot);
+    this.listener.migratedIn(slot);
   }
 
   /** Restores the state of a copied or migrated task. */
-  private restore(slot: number, { attempts, deliveries, death }: Past): void {
+  private restore(slot: number, { attempts, deliveries, death }: TaskHistory): void {
     const { tasks } = this.state;
     tasks.attempts[slot] = attempts;
     tasks.deliveries[slot] = deliveries;
@@ -270,13 +270,13 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const id = this.state.sessions.acquire(session);
     this.state.lease(slot, id, this.now, resumes);
     this.state.sessions.release(id);
-    this.applied.leased(slot);
+    this.listener.leased(slot);
   }
 
   finish(order: number, tag: number, hint: number, outcome: number): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
-    this.applied.ending(slot);
+    this.listener.removing(slot);
     this.state.finish(slot, outcome);
   }
 
@@ -284,7 +284,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.state.undropped.delete(order);
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
-    this.applied.ending(slot);
+    this.listener.removing(slot);
     this.state.drop(slot);
   }
 
@@ -300,108 +300,111 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
     this.state.release(slot, deliveries, notBefore, counts, marks);
-    this.applied.queued(slot);
+    this.listener.queued(slot);
   }
 
-  kill(
+  deadLetter(
     order: number,
     tag: number,
     hint: number,
     deliveries: number,
-    reason: DeathReason,
+    reason: DeadLetterReason,
     error: string,
     counts: boolean,
   ): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
     this.state.deadLetter(slot, deliveries, { reason, error, at: this.now }, counts);
-    this.applied.died(slot);
+    this.listener.deadLettered(slot);
   }
 
-  revive(order: number, tag: number, hint: number): void {
+  redrive(order: number, tag: number, hint: number): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE || this.state.tasks.state[slot] !== State.dead) return;
-    this.applied.ending(slot);
-    this.state.revive(slot, this.now);
-    this.applied.queued(slot);
+    this.listener.removing(slot);
+    this.state.redrive(slot, this.now);
+    this.listener.queued(slot);
   }
 
   repeat(order: number, tag: number, hint: number, last: number, next: number): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
     this.state.repeat(slot, last, next);
-    this.applied.queued(slot);
+    this.listener.queued(slot);
   }
 
   fanout(mailboxes: readonly string[], type: string, bytes: Uint8Array): void {
-    const { arrival, state } = this;
+    const { incoming, state } = this;
     this.openOwnerBatch();
     this.readEntry(bytes);
-    const { a } = arrival;
-    arrival.kind = Kind.task;
-    arrival.tag = this.tag;
-    arrival.batch = this.batch;
+    const { a } = incoming;
+    incoming.kind = Kind.task;
+    incoming.tag = this.tag;
+    incoming.batch = this.batch;
     const typeId = state.types.acquire(type);
-    arrival.type = typeId;
+    incoming.type = typeId;
     for (const mailbox of mailboxes) {
-      arrival.mailbox = state.mailboxes.acquire(mailbox);
-      arrival.order = orderOf(this.sequence, this.fanned++);
-      arrival.a = copied(a, mailbox);
-      const slot = state.enqueue(arrival);
+      incoming.mailbox = state.mailboxes.acquire(mailbox);
+      incoming.order = orderOf(this.sequence, this.fanoutCount++);
+      incoming.a = copyHash(a, mailbox);
+      const slot = state.enqueue(incoming);
       if (slot === NONE) this.duplicate();
-      else this.applied.arrived(slot);
-      state.mailboxes.release(arrival.mailbox);
+      else this.listener.arrived(slot);
+      state.mailboxes.release(incoming.mailbox);
     }
     state.types.release(typeId);
   }
 
   copy(task: CopiedTask, bytes: Uint8Array): void {
-    const { arrival, state } = this;
+    const { incoming, state } = this;
     this.openOwnerBatch();
     const offset = bytes.byteOffset - this.bytes.byteOffset;
-    const known = state.find(task.order, task.tag);
-    if (known !== NONE) {
-      state.relocate(known, this.batch, offset);
+    const textCache = state.find(task.order, task.tag);
+    if (textCache !== NONE) {
+      state.relocate(textCache, this.batch, offset);
       return;
     }
     // The log has lost the record that the writer of the copy saw, and another task has or may get the same order. A
     // replay may not see that other task, so the owner must write a `drop` for this one.
-    const isTaken = state.knowing && state.at(task.order) !== NONE;
+    const isTaken = state.dedupRestored && state.at(task.order) !== NONE;
     if (isTaken || task.order >= orderOf(this.sequence, 0)) return this.duplicate(task);
     this.readEntry(bytes);
     // Another schedule replaced this one while the copy was being written. The owner is about to drop it.
-    if (arrival.kind === Kind.schedule && this.slotOf(arrival.a, arrival.b, arrival.c, arrival.d) !== NONE)
+    if (
+      incoming.kind === Kind.schedule &&
+      this.slotOf(incoming.a, incoming.b, incoming.c, incoming.d) !== NONE
+    )
       return;
-    arrival.order = task.order;
-    arrival.tag = task.tag;
-    arrival.accepted = task.accepted;
-    arrival.notBefore = task.notBefore;
-    arrival.deadline = task.deadline;
-    arrival.flags = task.flags;
+    incoming.order = task.order;
+    incoming.tag = task.tag;
+    incoming.accepted = task.accepted;
+    incoming.notBefore = task.notBefore;
+    incoming.deadline = task.deadline;
+    incoming.flags = task.flags;
     if (task.flags & Flag.once) {
       // A copy of a broadcast stores the entry of the broadcast.
-      arrival.kind = Kind.task;
-      arrival.a = copied(arrival.a, task.mailbox);
+      incoming.kind = Kind.task;
+      incoming.a = copyHash(incoming.a, task.mailbox);
     }
-    arrival.batch = this.batch;
-    arrival.mailbox = state.mailboxes.acquire(task.mailbox);
-    arrival.type = state.types.acquire(task.type);
-    const slot = state.adopt(arrival);
+    incoming.batch = this.batch;
+    incoming.mailbox = state.mailboxes.acquire(task.mailbox);
+    incoming.type = state.types.acquire(task.type);
+    const slot = state.adopt(incoming);
     if (task.session !== '') {
       const session = state.sessions.acquire(task.session);
       state.lease(slot, session, task.notBefore);
       state.sessions.release(session);
     }
     this.restore(slot, task);
-    if (task.death) this.applied.died(slot);
-    state.mailboxes.release(arrival.mailbox);
-    state.types.release(arrival.type);
+    if (task.death) this.listener.deadLettered(slot);
+    state.mailboxes.release(incoming.mailbox);
+    state.types.release(incoming.type);
   }
 
-  post(posting: OutboxMessageFields): void {
-    const { destination, number, mailbox, type, entry } = posting;
+  post(message: OutboxMessageFields): void {
+    const { destination, number, mailbox, type, entry } = message;
     this.state.outbox.add(destination, { number, mailbox, type, entry, sequence: this.sequence });
-    this.applied.posted(destination);
+    this.listener.posted(destination);
   }
 
   forwarded(destination: number, upTo: number): void {
@@ -409,17 +412,17 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   expect(id: string, mailbox: string, type: string, requester: string): void {
-    const { awaiting, dedup, tasks } = this.state;
+    const { pendingReplies, dedup, tasks } = this.state;
     const entry = this.entryOf(id, mailbox);
     const slot = entry < 0 ? NONE : dedup.slot(entry);
     const times = slot === NONE ? {} : { acceptedAt: tasks.accepted[slot]!, deliveredAt: this.now };
-    awaiting.add(id, { mailbox, type, requester, ...times });
+    pendingReplies.add(id, { mailbox, type, requester, ...times });
   }
 
   resolved(id: string, mailbox: string, outcome: number): void {
-    const { awaiting, answered, dedup } = this.state;
-    awaiting.delete(id, mailbox);
-    answered.add(id, { mailbox, type: '', requester: '' });
+    const { pendingReplies, repliedTasks, dedup } = this.state;
+    pendingReplies.delete(id, mailbox);
+    repliedTasks.add(id, { mailbox, type: '', requester: '' });
     const entry = this.entryOf(id, mailbox);
     if (entry >= 0 && dedup.slot(entry) === NONE) dedup.finish(entry, outcome);
   }
@@ -432,16 +435,16 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   checkpoint(...part: CheckpointPart): void {
-    if (!this.parts.begun) this.state.checkpointFrom = this.sequence;
+    if (!this.parts.isIncomplete) this.state.checkpointFrom = this.sequence;
     const whole = this.parts.add(part);
     if (!whole) return;
-    this.state.checkpointCut = readCheckpointHead(whole[0]!).cut;
+    this.state.checkpointFloor = readCheckpointHead(whole[0]!).floor;
     this.state.checkpointEnd = this.sequence;
   }
 
-  private duplicate({ order, tag }: Pick<Arrival, 'order' | 'tag'> = this.arrival): void {
+  private duplicate({ order, tag }: Pick<IncomingTask, 'order' | 'tag'> = this.incoming): void {
     this.state.undropped.set(order, tag);
-    this.applied.duplicate(order, tag);
+    this.listener.duplicate(order, tag);
   }
 
   private openOwnerBatch(): void {
@@ -453,23 +456,23 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const offset = bytes.byteOffset - this.bytes.byteOffset;
     this.scratch.read(new ByteReader(this.bytes), offset);
     this.fill(this.scratch);
-    this.arrival.accepted = this.now;
-    this.arrival.length = entryLength(this.bytes, offset);
+    this.incoming.accepted = this.now;
+    this.incoming.length = entryLength(this.bytes, offset);
   }
 
   private fill(entry: Entry): void {
-    const { arrival } = this;
-    arrival.kind = entry.kind;
-    arrival.priority = entry.priority;
-    arrival.flags = entry.flags;
-    arrival.a = entry.a;
-    arrival.b = entry.b;
-    arrival.c = entry.c;
-    arrival.d = entry.d;
-    arrival.notBefore = entry.notBefore;
-    arrival.deadline = entry.deadline;
-    arrival.offset = entry.offset;
-    arrival.length = entry.length;
+    const { incoming } = this;
+    incoming.kind = entry.kind;
+    incoming.priority = entry.priority;
+    incoming.flags = entry.flags;
+    incoming.a = entry.a;
+    incoming.b = entry.b;
+    incoming.c = entry.c;
+    incoming.d = entry.d;
+    incoming.notBefore = entry.notBefore;
+    incoming.deadline = entry.deadline;
+    incoming.offset = entry.offset;
+    incoming.length = entry.length;
   }
 
   private name(index: number): string {
@@ -480,6 +483,6 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
 }
 
 /** The first word of the id hash of a broadcast's copy, given that of the broadcast. */
-function copied(word: number, mailbox: string): number {
-  return rehashed(word, broadcastBeside(mailbox), mailbox);
+function copyHash(word: number, mailbox: string): number {
+  return rehashed(word, broadcastMailboxFor(mailbox), mailbox);
 }

@@ -1,20 +1,20 @@
-import { laneOf } from '../../core/placement/rules.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag } from '../../core/shard/task-table.ts';
 import type { TaskFields } from '../../wire/native/task-scan.ts';
-import { taskFacts } from '../../wire/native/task-scan.ts';
+import { readTaskFields } from '../../wire/native/task-scan.ts';
 import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
 
 /** Decodes the fields of the task in this slot. */
 export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
-  return taskFacts(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+  return readTaskFields(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
 export function addresseeOf(state: ShardState, slot: number): string {
   const name = state.mailboxes.name(state.tasks.mailbox[slot]!);
   // Other brokers may learn of the split before this one.
-  const part = name.includes('~') ? laneOf(name) : undefined;
+  const part = name.includes('~') ? parsePartition(name) : undefined;
   return part && fieldsOf(state, slot).to === part.base ? part.base : name;
 }
 

@@ -9,49 +9,49 @@ export class TaskTimers {
   private readonly state: ShardState;
   private readonly clock: Clock;
   /** Timers on the wall clock. */
-  private readonly alarms: TimerQueue;
+  private readonly wallClock: TimerQueue;
   /** Timers on the monotonic clock. */
-  private readonly timeouts: TimerQueue;
+  private readonly monotonic: TimerQueue;
 
   /** `fire` gets the slots of tasks whose timers have expired, after {@link open}. */
-  constructor(state: ShardState, clock: Clock, ring: (slots: Iterable<number>) => void) {
+  constructor(state: ShardState, clock: Clock, fire: (slots: Iterable<number>) => void) {
     this.state = state;
     this.clock = clock;
-    this.alarms = new TimerQueue(clock, ring);
-    this.timeouts = new TimerQueue(
+    this.wallClock = new TimerQueue(clock, fire);
+    this.monotonic = new TimerQueue(
       { now: () => clock.elapsed(), after: (ms, run) => clock.after(ms, run) },
-      ring,
+      fire,
     );
   }
 
   /** Starts firing. */
   open(): void {
-    this.alarms.open();
-    this.timeouts.open();
+    this.wallClock.open();
+    this.monotonic.open();
   }
 
   /** Stops firing for good. */
   close(): void {
-    this.alarms.close();
-    this.timeouts.close();
+    this.wallClock.close();
+    this.monotonic.close();
   }
 
   /** Sets a timer for `ms` from now, on the monotonic clock. */
   after(slot: number, ms: number): void {
-    this.timeouts.after(slot, ms);
+    this.monotonic.after(slot, ms);
   }
 
   /** Sets a timer for the task's deadline, if it has one. */
   expiry(slot: number): void {
     const { flags, deadline } = this.state.tasks;
-    if (flags[slot]! & Flag.deadline) this.alarms.set(slot, deadline[slot]!);
+    if (flags[slot]! & Flag.deadline) this.wallClock.set(slot, deadline[slot]!);
   }
 
   /** Sets a timer for when a queued task is due or expires. `since` is when its back-off was written, or later. */
   due(slot: number, since = this.clock.now()): void {
     const { flags, deadline, notBefore, deliveries, kind } = this.state.tasks;
     const due = notBefore[slot]!;
-    this.alarms.set(slot, flags[slot]! & Flag.deadline ? Math.min(due, deadline[slot]!) : due);
+    this.wallClock.set(slot, flags[slot]! & Flag.deadline ? Math.min(due, deadline[slot]!) : due);
     // If the clock is set back, an absolute time comes later, but a delay or back-off must end as planned.
     if (deliveries[slot]! > 0 || kind[slot] === Kind.schedule) return this.after(slot, due - since);
     const { delayMs } = fieldsOf(this.state, slot);
@@ -60,7 +60,7 @@ export class TaskTimers {
 
   /** Cancels the task's timers. */
   clear(slot: number): void {
-    this.alarms.clear(slot);
-    this.timeouts.clear(slot);
+    this.wallClock.clear(slot);
+    this.monotonic.clear(slot);
   }
 }

@@ -1,30 +1,30 @@
 import type { ShardState } from '../../core/shard/state.ts';
-import type { Pace } from '../../core/throttles.ts';
-import { Starts, Throttles } from '../../core/throttles.ts';
+import type { MailboxLimits } from '../../core/throttles.ts';
+import { RateLimiter, Throttles } from '../../core/throttles.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import type { LeaseTable } from './lease-table.ts';
 
 /** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
-const MANY = 1000;
+const MIN_PRUNE_SIZE = 1000;
 
 const ABORT_GRACE_MS = 10_000;
 
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
   readonly state: ShardState;
-  readonly holders: LeaseTable;
+  readonly leaseTable: LeaseTable;
   /** Returns the current throttles. Each change yields a new object. */
   readonly throttles: () => Throttles;
   /** Dispatches the mailbox. */
-  readonly look: (mailbox: number) => void;
+  readonly poll: (mailbox: number) => void;
   readonly clock: Clock;
   /** How long an aborted handler counts as running if its worker does not settle it, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number | undefined;
 }
 
 /** An aborted lease whose handler may still be running. */
-interface Stopping {
+interface AbortedLease {
   readonly mailbox: string;
   readonly grace: Timer;
 }
@@ -42,8 +42,8 @@ export class Throttling {
   private throttles = Throttles.none;
   private readonly gates = new Map<string, Gate>();
   /** By {@link leaseKey}. */
-  private readonly stopping = new Map<string, Stopping>();
-  private many = MANY;
+  private readonly abortedLeases = new Map<string, AbortedLease>();
+  private pruneAt = MIN_PRUNE_SIZE;
 
   constructor(options: ThrottlingOptions) {
     this.options = options;
@@ -59,8 +59,8 @@ export class Throttling {
   private gateOf(name: string): Gate | undefined {
     const gate = this.gates.get(name);
     if (gate !== undefined) return gate;
-    const pace = this.throttles.of(name);
-    return pace && this.open(name, pace);
+    const limits = this.throttles.of(name);
+    return limits && this.createGate(name, limits);
   }
 
   /** Call when a task has stopped running. */
@@ -72,116 +72,121 @@ export class Throttling {
 
   /** Call when the holder of a task is told to abort. The lease keeps counting against a concurrency limit. */
   aborted(slot: number): void {
-    const { state, holders, clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
+    const { state, leaseTable, clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
     const gate = this.gate(state.tasks.mailbox[slot]!);
     if (!gate?.limitsRunning) return;
-    const key = leaseKey(holders.leaseOf(slot));
-    gate.runs(key);
-    this.stopping.set(key, { mailbox: gate.name, grace: clock.after(abortGraceMs, () => this.release(key)) });
+    const key = leaseKey(leaseTable.leaseOf(slot));
+    gate.addRunning(key);
+    this.abortedLeases.set(key, {
+      mailbox: gate.name,
+      grace: clock.after(abortGraceMs, () => this.release(key)),
+    });
   }
 
   /** Call when a worker has settled a lease, which may have been aborted. */
-  settled(lease: LeaseName): void {
-    if (this.stopping.size > 0) this.release(leaseKey(lease));
+  settled(lease: LeaseId): void {
+    if (this.abortedLeases.size > 0) this.release(leaseKey(lease));
   }
 
   private release(key: string): void {
-    const stopping = this.stopping.get(key);
-    if (!stopping) return;
-    stopping.grace.cancel();
-    this.stopping.delete(key);
-    const gate = this.gates.get(stopping.mailbox);
+    const abortedLeases = this.abortedLeases.get(key);
+    if (!abortedLeases) return;
+    abortedLeases.grace.cancel();
+    this.abortedLeases.delete(key);
+    const gate = this.gates.get(abortedLeases.mailbox);
     gate?.ended(key);
     // Deferred, because the caller may be in the middle of a batch of settlements.
-    this.options.clock.soon(() => gate?.look());
+    this.options.clock.soon(() => gate?.poll());
   }
 
-  private open(name: string, pace: Pace): Gate {
+  private createGate(name: string, limits: MailboxLimits): Gate {
     const { state } = this.options;
-    if (this.gates.size >= this.many) {
+    if (this.gates.size >= this.pruneAt) {
       for (const [known, gate] of this.gates)
         if (state.mailboxes.find(known) < 0 && gate.isIdle()) this.gates.delete(known);
-      this.many = Math.max(MANY, this.gates.size * 2);
+      this.pruneAt = Math.max(MIN_PRUNE_SIZE, this.gates.size * 2);
     }
-    const gate = new Gate(name, pace, this.options);
+    const gate = new Gate(name, limits, this.options);
     this.gates.set(name, gate);
     return gate;
   }
 
   /** Replaces the throttles. Tasks that are already running count against the new ones. */
   private change(throttles: Throttles): void {
-    const { state, holders } = this.options;
+    const { state, leaseTable } = this.options;
     this.throttles = throttles;
     this.gates.clear();
     if (throttles.empty) return;
     for (const slot of state.tasks.slots()) {
-      if (holders.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.runs(slot);
+      if (leaseTable.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
     }
-    for (const [key, { mailbox }] of this.stopping) this.gateOf(mailbox)?.runs(key);
+    for (const [key, { mailbox }] of this.abortedLeases) this.gateOf(mailbox)?.addRunning(key);
   }
 }
 
-function leaseKey({ order, tag, delivery }: LeaseName): string {
+function leaseKey({ order, tag, delivery }: LeaseId): string {
   return `${order}/${tag}/${delivery}`;
 }
 
 /** Limits the tasks of one mailbox. */
 export class Gate {
   readonly name: string;
-  private readonly pace: Pace;
-  private readonly starts: readonly Starts[];
+  private readonly limits: MailboxLimits;
+  private readonly rateLimiters: readonly RateLimiter[];
   private readonly options: ThrottlingOptions;
   /** Slots of running tasks, and keys of aborted leases whose handlers may still be running. */
   private readonly running = new Set<number | string>();
-  private waits = false;
+  private hasTimer = false;
 
-  constructor(name: string, pace: Pace, options: ThrottlingOptions) {
+  constructor(name: string, limits: MailboxLimits, options: ThrottlingOptions) {
     this.name = name;
-    this.pace = pace;
+    this.limits = limits;
     this.options = options;
-    this.starts = pace.starts.map((starts) => new Starts(starts));
+    this.rateLimiters = limits.starts.map((rateLimiters) => new RateLimiter(rateLimiters));
   }
 
   /** Whether the number of running tasks is limited. */
   get limitsRunning(): boolean {
-    return this.pace.running < Infinity;
+    return this.limits.running < Infinity;
   }
 
   /** Milliseconds until another task may start; `Infinity` if a running task must end first. */
   wait(): number {
-    if (this.running.size >= this.pace.running) return Infinity;
+    if (this.running.size >= this.limits.running) return Infinity;
     const now = this.options.clock.elapsed();
-    return Math.max(0, ...this.starts.map((starts) => starts.wait(now)));
+    return Math.max(0, ...this.rateLimiters.map((rateLimiters) => rateLimiters.wait(now)));
   }
 
   /** Whether the gate has no state worth keeping. */
   isIdle(): boolean {
     const now = this.options.clock.elapsed();
-    return this.running.size === 0 && this.starts.every((starts) => starts.recent(now) === 0);
+    return (
+      this.running.size === 0 && this.rateLimiters.every((rateLimiters) => rateLimiters.recent(now) === 0)
+    );
   }
 
   /**
    * Whether another task may start now. If a rate limit blocks it, schedules a dispatch for when the limit allows it.
    */
-  passes(): boolean {
+  allowsStart(): boolean {
     const ms = this.wait();
-    if (ms > 0 && ms < Infinity && !this.waits) {
-      this.waits = true;
+    if (ms > 0 && ms < Infinity && !this.hasTimer) {
+      this.hasTimer = true;
       this.options.clock.after(ms, () => {
-        this.waits = false;
-        this.look();
+        this.hasTimer = false;
+        this.poll();
       });
     }
     return ms === 0;
   }
 
   /** Counts the start of a task. */
-  began(): void {
-    for (const starts of this.starts) starts.add(this.options.clock.elapsed());
+  countStart(): void {
+    for (const rateLimiters of this.rateLimiters) rateLimiters.add(this.options.clock.elapsed());
   }
 
   /** Counts a task that runs until {@link ended}. */
-  runs(task: number | string): void {
+  addRunning(task: number | string): void {
     if (this.limitsRunning) this.running.add(task);
   }
 
@@ -190,9 +195,9 @@ export class Gate {
   }
 
   /** Dispatches the gate's mailbox. */
-  look(): void {
-    const { state, look } = this.options;
+  poll(): void {
+    const { state, poll } = this.options;
     const mailbox = state.mailboxes.find(this.name);
-    if (mailbox >= 0) look(mailbox);
+    if (mailbox >= 0) poll(mailbox);
   }
 }

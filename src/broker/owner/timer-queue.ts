@@ -1,19 +1,19 @@
 import { SlotHeap } from '../../std/collections/heap.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 
-type AlarmClock = Pick<Clock, 'now' | 'after'>;
+type TimerClock = Pick<Clock, 'now' | 'after'>;
 
 /** The longest wait of the underlying timer, in milliseconds, which bounds the time to notice a clock change. */
-const LONGEST_MS = 60_000;
+const MAX_WAIT_MS = 60_000;
 /** How many timers fire before the queue yields to the event loop. */
-const TOGETHER = 1000;
+const MAX_BATCH = 1000;
 
 /**
  * At most one timer per task, multiplexed onto a single timer. Times are in milliseconds of `clock.now`, which may be
  * the wall clock or a monotonic one.
  */
 export class TimerQueue {
-  private readonly clock: AlarmClock;
+  private readonly clock: TimerClock;
   private readonly fire: (slots: Iterable<number>) => void;
   private readonly heap = new SlotHeap();
   private timer: Timer | undefined;
@@ -23,7 +23,7 @@ export class TimerQueue {
    * `fire` gets the slots whose timers have expired, after {@link open}. It may set timers. Slots that it does not
    * consume fire again.
    */
-  constructor(clock: AlarmClock, fire: (slots: Iterable<number>) => void) {
+  constructor(clock: TimerClock, fire: (slots: Iterable<number>) => void) {
     this.clock = clock;
     this.fire = fire;
   }
@@ -60,7 +60,7 @@ export class TimerQueue {
     if (at >= this.timerAt) return;
     this.timer?.cancel();
     this.timerAt = at;
-    const wait = Math.min(Math.max(0, at - this.clock.now()), LONGEST_MS);
+    const wait = Math.min(Math.max(0, at - this.clock.now()), MAX_WAIT_MS);
     this.timer = this.clock.after(wait, () => {
       this.timerAt = Infinity;
       this.fire(this.due());
@@ -70,6 +70,6 @@ export class TimerQueue {
 
   private *due(): Generator<number> {
     const now = this.clock.now();
-    for (let left = TOGETHER; left > 0 && this.heap.peekKey() <= now; left--) yield this.heap.pop();
+    for (let left = MAX_BATCH; left > 0 && this.heap.peekKey() <= now; left--) yield this.heap.pop();
   }
 }

@@ -2,32 +2,32 @@ import { grown, NONE } from '../../core/shard/task-table.ts';
 
 /** The transition of a task that the owner has made but the log has not committed yet. */
 export const PendingTransition = {
-  nothing: 0,
+  none: 0,
   /** Delivered. The lease is still to be written. */
   leasing: 1,
   /** Being requeued because its worker was lost. The worker may still reclaim it. */
   lost: 2,
   /** Being requeued. */
-  returning: 3,
+  requeuing: 3,
   /** Completed, cancelled or dead-lettered. */
   ending: 4,
   /** Being migrated to another shard. */
-  moving: 5,
+  migrating: 5,
 } as const;
 
 /** Columns beside the task table, for state that only the serving owner needs. */
 export class Uncommitted {
-  decided = new Uint8Array(0);
+  transition = new Uint8Array(0);
   /** Id of the attachment that holds the task, or `NONE`. */
   holder = new Uint32Array(0);
   /** When the task was delivered, in Unix milliseconds. */
   deliveredAt = new Float64Array(0);
 
   /** Grows the columns to the capacity of the table. */
-  fit(capacity: number): void {
-    const from = this.decided.length;
+  ensureCapacity(capacity: number): void {
+    const from = this.transition.length;
     if (capacity <= from) return;
-    this.decided = grown(this.decided, new Uint8Array(capacity));
+    this.transition = grown(this.transition, new Uint8Array(capacity));
     this.holder = grown(this.holder, new Uint32Array(capacity));
     this.holder.fill(NONE, from);
     this.deliveredAt = grown(this.deliveredAt, new Float64Array(capacity));
@@ -35,7 +35,7 @@ export class Uncommitted {
 
   /** Clears the pending transition and the holder. */
   clear(slot: number): void {
-    this.decided[slot] = PendingTransition.nothing;
+    this.transition[slot] = PendingTransition.none;
     this.holder[slot] = NONE;
   }
 }

@@ -4,7 +4,7 @@ import type { HubError } from '../../std/errors.ts';
 import type { RelayedSession } from './relayed-session.ts';
 
 /** The delay before a settlement is resent to an owner that was unavailable, in milliseconds. */
-const AGAIN_MS = 100;
+const RETRY_MS = 100;
 
 /** A serialized settlement in `bytes[start, end)` that no owner has acknowledged yet. */
 export interface PendingSettlement {
@@ -15,7 +15,7 @@ export interface PendingSettlement {
   readonly end: number;
   readonly done: (error: HubError | undefined) => void;
   /** The owner that it was sent to. It is not sent there twice, because the owner would refuse the second one. */
-  asked: Settler | undefined;
+  sentTo: Settler | undefined;
 }
 
 /** An owner on another broker that can settle leases. */
@@ -42,33 +42,34 @@ export class PendingSettlements {
   /** Sends the settlement to the owner of its shard, as soon as there is one. */
   add(call: number, settlement: PendingSettlement): void {
     this.pending.set(call, settlement);
-    this.ask(call, settlement);
+    this.send(call, settlement);
   }
 
   /**
    * Call when the owner of the shard has received its full report. Sends it the settlements that it does not have yet.
    */
-  askFor(shard: number): void {
-    for (const [call, settlement] of this.pending) if (settlement.shard === shard) this.ask(call, settlement);
+  sendShard(shard: number): void {
+    for (const [call, settlement] of this.pending)
+      if (settlement.shard === shard) this.send(call, settlement);
   }
 
   /** Call when the owner of the shard will not respond any more. Its settlements will be sent to the next owner. */
   release(shard: number): void {
     for (const settlement of this.pending.values())
-      if (settlement.shard === shard) settlement.asked = undefined;
+      if (settlement.shard === shard) settlement.sentTo = undefined;
   }
 
   /** Resends the settlements of a session that the owners have forgotten. */
-  askAnew(relayed: RelayedSession): void {
+  resend(relayed: RelayedSession): void {
     for (const [call, settlement] of this.pending) {
       if (settlement.relayed !== relayed) continue;
-      settlement.asked = undefined;
-      this.ask(call, settlement);
+      settlement.sentTo = undefined;
+      this.send(call, settlement);
     }
   }
 
   /** Removes and returns the settlements of a shard that this broker now serves. */
-  *take(shard: number): Generator<PendingSettlement> {
+  *removeShard(shard: number): Generator<PendingSettlement> {
     for (const [call, settlement] of this.pending) {
       if (settlement.shard !== shard) continue;
       this.pending.delete(call);
@@ -82,7 +83,7 @@ export class PendingSettlements {
       if (settlement.relayed === relayed) this.pending.delete(call);
   }
 
-  answered(call: number, error?: HubError): void {
+  complete(call: number, error?: HubError): void {
     const settlement = this.pending.get(call);
     this.pending.delete(call);
     settlement?.done(error);
@@ -91,18 +92,18 @@ export class PendingSettlements {
   refused(call: number, by: Settler, error: HubError): void {
     const settlement = this.pending.get(call);
     // Ignore a former owner: the settlement has been sent to the next one.
-    if (settlement?.asked !== by) return;
-    if (error.code !== 'unavailable') return this.answered(call, error);
-    settlement.asked = undefined;
-    this.clock.after(AGAIN_MS, () => {
-      if (this.pending.get(call) === settlement) this.ask(call, settlement);
+    if (settlement?.sentTo !== by) return;
+    if (error.code !== 'unavailable') return this.complete(call, error);
+    settlement.sentTo = undefined;
+    this.clock.after(RETRY_MS, () => {
+      if (this.pending.get(call) === settlement) this.send(call, settlement);
     });
   }
 
-  private ask(call: number, settlement: PendingSettlement): void {
+  private send(call: number, settlement: PendingSettlement): void {
     const owner = this.ownerOf(settlement.shard);
-    if (!owner || settlement.asked === owner) return;
-    settlement.asked = owner;
+    if (!owner || settlement.sentTo === owner) return;
+    settlement.sentTo = owner;
     owner.settle(call, settlement);
   }
 }

@@ -3,39 +3,39 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import type { Link, LinkListener } from '../../cluster/link.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
-import type { EdgeOps } from '../../wire/peer/gateway-ops.ts';
+import type { GatewayOps } from '../../wire/peer/gateway-ops.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ProgressUpdateSchema, SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
-import { leaseBytes, nameOf } from '../../wire/native/lease.ts';
-import { NOT_YOURS } from '../owner/consumer.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
+import { leaseBytes, copyLeaseId } from '../../wire/native/lease.ts';
+import { LEASE_LOST } from '../owner/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { PoisonDetector } from '../owner/poison-detector.ts';
 import type { PendingSettlement } from './pending-settlements.ts';
 import { PendingSettlements } from './pending-settlements.ts';
 import { RelayedSession } from './relayed-session.ts';
-import type { Hearer } from './remote-owner.ts';
+import type { OwnerHandler } from './remote-owner.ts';
 import { RemoteOwner } from './remote-owner.ts';
 import type { Binding } from '../sessions/binding.ts';
 import type { LocalSession } from '../sessions/registry.ts';
 
 /** How long a suspect waits at its owner if the session holds a suspect from another broker, in milliseconds. */
-const SUSPECTS_MS = 5000;
+const SUSPECT_DELAY_MS = 5000;
 
 /** A session that has ended. `isLost` means that it ended unexpectedly, so that its leases count as attempts. */
-interface Farewell {
+interface EndedSession {
   readonly relayed: RelayedSession;
-  readonly counts: boolean;
+  readonly isLost: boolean;
 }
 
 /** Options of {@link RelayClient}. */
-export interface RelayOptions {
+export interface RelayClientOptions {
   readonly cluster: Cluster;
   readonly shards: () => number;
   /** Whether a local owner has the shard: it is serving, or flushing its last transitions. */
   readonly serves: (shard: number) => boolean;
   readonly clock: Clock;
-  readonly trials: PoisonDetector;
+  readonly poisonDetector: PoisonDetector;
   /** Called when another broker has a later incarnation of the session. */
   readonly replaced: (session: LocalSession, by: number) => void;
 }
@@ -47,20 +47,20 @@ export interface RelayOptions {
  * leases, and the unacknowledged settlements. So earlier message loss does not matter. While a shard has no owner, this
  * state waits here.
  */
-export class RelayClient implements LinkListener, Hearer {
+export class RelayClient implements LinkListener, OwnerHandler {
   readonly settlements: PendingSettlements;
-  private readonly options: RelayOptions;
+  private readonly options: RelayClientOptions;
   private readonly sessions = new Map<string, RelayedSession>();
   private readonly byRef = new Map<number, RelayedSession>();
   /** Brokers to which a link is open. */
   private readonly owners = new Map<string, RemoteOwner>();
   /** Sessions that ended while a shard in which they have leases had no owner, by shard and id. */
-  private readonly farewells = new Map<number, Map<string, Farewell>>();
+  private readonly endedSessions = new Map<number, Map<string, EndedSession>>();
   private readonly arrivals = { count: 0 };
   private refs = 0;
   private calls = 0;
 
-  constructor(options: RelayOptions) {
+  constructor(options: RelayClientOptions) {
     this.options = options;
     this.settlements = new PendingSettlements(options.clock, (shard) => this.ownerOf(shard));
   }
@@ -68,17 +68,19 @@ export class RelayClient implements LinkListener, Hearer {
   // Requests from sessions
 
   /** Attaches at the owner of the shard, as soon as there is one. */
-  attach(seat: Binding, session: LocalSession): void {
+  attach(binding: Binding, session: LocalSession): void {
     const relayed = this.relayed(session);
-    this.ownerOf(seat.shard)?.attach(relayed, seat);
+    this.ownerOf(binding.shard)?.attach(relayed, binding);
   }
 
-  detach(seat: Binding, session: string): void {
-    this.inform(session, seat.shard, (ops, ref) => ops.detach(ref, seat.spec.number));
+  detach(binding: Binding, session: string): void {
+    this.sendToOwner(session, binding.shard, (ops, ref) => ops.detach(ref, binding.spec.number));
   }
 
-  resize(seat: Binding, session: string): void {
-    this.inform(session, seat.shard, (ops, ref) => ops.window(ref, seat.spec.number, seat.window));
+  resize(binding: Binding, session: string): void {
+    this.sendToOwner(session, binding.shard, (ops, ref) =>
+      ops.window(ref, binding.spec.number, binding.window),
+    );
   }
 
   /** Pauses or resumes deliveries to the session. */
@@ -86,8 +88,8 @@ export class RelayClient implements LinkListener, Hearer {
     const relayed = this.sessions.get(session);
     if (!relayed || relayed.paused === paused) return;
     relayed.paused = paused;
-    for (const { ops } of this.ownersThatKnow(relayed)) ops.pause(relayed.ref, paused);
-    if (!paused) relayed.tellTaken();
+    for (const { ops } of this.ownersOf(relayed)) ops.pause(relayed.ref, paused);
+    if (!paused) relayed.ackCopies();
   }
 
   /** Settles a lease with a serialized settlement. `done` is called when the current or a later owner has responded. */
@@ -100,27 +102,27 @@ export class RelayClient implements LinkListener, Hearer {
     done: (error: HubError | undefined) => void,
   ): void {
     const relayed = this.relayed(session);
-    const settlement: PendingSettlement = { relayed, shard, bytes, start, end, done, asked: undefined };
+    const settlement: PendingSettlement = { relayed, shard, bytes, start, end, done, sentTo: undefined };
     this.settlements.add(this.nextCall(), settlement);
   }
 
-  extend(session: string, lease: LeaseName, runMs: number): void {
-    this.inform(session, lease.shard, (ops, ref) => ops.extend(ref, lease, runMs));
+  extend(session: string, lease: LeaseId, runMs: number): void {
+    this.sendToOwner(session, lease.shard, (ops, ref) => ops.extend(ref, lease, runMs));
   }
 
   progress(session: string, shard: number, update: ProgressUpdate): void {
     const bytes = toBinary(ProgressUpdateSchema, update);
-    this.inform(session, shard, (ops, ref) => ops.progress(ref, bytes, 0, bytes.length));
+    this.sendToOwner(session, shard, (ops, ref) => ops.progress(ref, bytes, 0, bytes.length));
   }
 
   /**
    * Call when the client has connected and reported its leases in the shard. Deliveries that it does not report never
    * reached it.
    */
-  reconcile(session: LocalSession, shard: number, leases: readonly LeaseName[]): void {
+  reconcile(session: LocalSession, shard: number, leases: readonly LeaseId[]): void {
     const relayed = this.relayed(session);
     // The session has resumed before any owner was told of its end.
-    this.farewells.get(shard)?.delete(session.session);
+    this.endedSessions.get(shard)?.delete(session.session);
     for (const lease of relayed.leases.compare(shard, leases, Infinity).missed) relayed.end(lease);
     relayed.leases.claim(shard, leases);
     this.ownerOf(shard)?.reconcile(relayed, shard, this.nextCall());
@@ -138,27 +140,27 @@ export class RelayClient implements LinkListener, Hearer {
   compare(
     session: string,
     shard: number,
-    leases: readonly LeaseName[],
+    leases: readonly LeaseId[],
     before: number,
-  ): { stale: LeaseName[]; missed: LeaseName[] } {
+  ): { stale: LeaseId[]; missed: LeaseId[] } {
     const held = this.sessions.get(session)?.leases;
     return held?.compare(shard, leases, before) ?? { stale: [...leases], missed: [] };
   }
 
   /** Releases a task that never reached the client. It is not delivered again before `afterMs`. */
-  release(session: LocalSession, lease: LeaseName, afterMs: number): void {
-    const name = nameOf(lease);
+  release(session: LocalSession, lease: LeaseId, afterMs: number): void {
+    const name = copyLeaseId(lease);
     const verdict = { case: 'released', value: { afterMs } } as const;
     const released = create(SettlementSchema, { lease: leaseBytes(lease), verdict });
     const bytes = toBinary(SettlementSchema, released);
     this.settle(session, lease.shard, bytes, 0, bytes.length, (error) => {
       // The owner does not know the lease either, so nothing else would ever report its end.
-      if (error?.code === 'precondition') this.forsake(session, name);
+      if (error?.code === 'precondition') this.discardLease(session, name);
     });
   }
 
   /** Removes a lease that neither the client nor the owner knows. */
-  forsake(session: LocalSession, lease: LeaseName): void {
+  discardLease(session: LocalSession, lease: LeaseId): void {
     const relayed = this.sessions.get(session.session);
     const held = relayed?.leases.find(lease);
     if (held?.tag !== lease.tag || held.delivery !== lease.delivery || held.epoch !== lease.epoch) return;
@@ -166,25 +168,25 @@ export class RelayClient implements LinkListener, Hearer {
   }
 
   /** Call when the client has reconnected, which raises the session's incarnation. */
-  renewed(session: LocalSession): void {
+  reconnected(session: LocalSession): void {
     const relayed = this.sessions.get(session.session);
     if (!relayed) return;
-    for (const owner of this.ownersThatKnow(relayed)) owner.describe(relayed);
+    for (const owner of this.ownersOf(relayed)) owner.describe(relayed);
   }
 
   /**
    * Reports the end of a session. `isLost` means that its leases count as attempts. For a `local` session, all owners
    * are notified: even one that has never heard of it may hold its results, which other sessions may now receive.
    */
-  gone(session: string, counts: boolean, ours?: LocalSession): void {
-    const relayed = this.sessions.get(session) ?? (ours && this.relayed(ours));
+  endSession(session: string, isLost: boolean, local?: LocalSession): void {
+    const relayed = this.sessions.get(session) ?? (local && this.relayed(local));
     if (!relayed) return;
-    const hearing = ours ? this.owners.values() : this.ownersThatKnow(relayed);
-    for (const owner of hearing) owner.gone(relayed, counts);
+    const notified = local ? this.owners.values() : this.ownersOf(relayed);
+    for (const owner of notified) owner.endSession(relayed, isLost);
     for (const shard of relayed.leases.shards) {
       if (this.ownerOf(shard)) continue;
-      const farewells = this.farewells.get(shard) ?? new Map<string, Farewell>();
-      this.farewells.set(shard, farewells.set(session, { relayed, counts }));
+      const endedSessions = this.endedSessions.get(shard) ?? new Map<string, EndedSession>();
+      this.endedSessions.set(shard, endedSessions.set(session, { relayed, isLost }));
     }
     this.forget(relayed);
   }
@@ -192,17 +194,17 @@ export class RelayClient implements LinkListener, Hearer {
   /** Forgets a session that continues at another broker, which reports it to the owners. */
   drop(session: string): void {
     const relayed = this.sessions.get(session);
-    if (relayed) this.leave(relayed);
+    if (relayed) this.moveAway(relayed);
   }
 
   // Ownership changes
 
   /** Takes over a lease from a local owner that has stopped serving. */
-  hold(session: LocalSession, lease: LeaseName, seat: Binding | undefined): void {
+  adoptLease(session: LocalSession, lease: LeaseId, binding: Binding | undefined): void {
     const { leases } = this.relayed(session);
     // While that owner was flushing, the client may have reported that it never received this lease.
     if (leases.isMissing(lease)) session.leaseEnded(lease);
-    else leases.add(lease, seat);
+    else leases.add(lease, binding);
   }
 
   /** Call when another broker serves the shard, or none does. */
@@ -213,7 +215,7 @@ export class RelayClient implements LinkListener, Hearer {
   }
 
   /** Call when a local owner has stopped serving the shard, after passing its leases to {@link adoptLease}. */
-  left(shard: number): void {
+  shardReleased(shard: number): void {
     this.report(shard);
   }
 
@@ -221,25 +223,25 @@ export class RelayClient implements LinkListener, Hearer {
    * Call when this broker has started serving the shard. Gives the owner the sessions' leases and ends that were meant
    * for a remote owner, and passes the pending settlements to `settle`.
    */
-  served(
+  shardServed(
     owner: Owner,
     sessions: Iterable<LocalSession>,
     settle: (settlement: PendingSettlement) => void,
   ): void {
     const { shard } = owner;
     for (const other of this.owners.values()) other.shards.delete(shard);
-    for (const { relayed, counts } of this.takeFarewells(shard))
-      owner.sessionGone(relayed.session.session, counts);
+    for (const { relayed, isLost } of this.takeEndedSessions(shard))
+      owner.endSession(relayed.session.session, isLost);
     for (const session of sessions) {
       const relayed = this.sessions.get(session.session);
-      const leases = relayed?.leases.with(shard) ?? [];
+      const leases = relayed?.leases.inShard(shard) ?? [];
       // The new owner announces the leases that the session keeps.
       for (const lease of leases) relayed!.end(lease);
-      relayed?.leases.heard(shard);
+      relayed?.leases.reconciled(shard);
       // Reconcile even without leases, to requeue tasks that the former owner delivered and that never arrived.
-      for (const lease of owner.reconcile(session, leases, 'all')) session.abort(lease, NOT_YOURS);
+      for (const lease of owner.reconcile(session, leases, 'all')) session.abort(lease, LEASE_LOST);
     }
-    for (const settlement of this.settlements.take(shard)) settle(settlement);
+    for (const settlement of this.settlements.removeShard(shard)) settle(settlement);
   }
 
   /** Sends the full report to the owner of the shard. A former local owner must have passed on its leases first. */
@@ -251,26 +253,26 @@ export class RelayClient implements LinkListener, Hearer {
     if (!owner || serves(shard)) return;
     const { epoch } = claim;
     owner.shards.set(shard, epoch);
-    for (const { relayed, counts } of this.takeFarewells(shard)) owner.gone(relayed, counts);
-    for (const relayed of this.sessions.values()) this.tellAll(relayed, shard, owner);
-    this.settlements.askFor(shard);
+    for (const { relayed, isLost } of this.takeEndedSessions(shard)) owner.endSession(relayed, isLost);
+    for (const relayed of this.sessions.values()) this.reportSession(relayed, shard, owner);
+    this.settlements.sendShard(shard);
     owner.ops.reported(shard, epoch.revision, epoch.counter);
   }
 
   /** Reports a session to the owner of the shard. The owner's earlier responses no longer count. */
-  private tellAll(relayed: RelayedSession, shard: number, owner: RemoteOwner): void {
-    const seats = [...relayed.session.seats()].filter((seat) => seat.shard === shard);
-    const isStranger = seats.length === 0 && !relayed.seatedIn.has(shard);
-    if (isStranger && !relayed.leases.concerns(shard)) return relayed.leases.heard(shard);
+  private reportSession(relayed: RelayedSession, shard: number, owner: RemoteOwner): void {
+    const bindings = [...relayed.session.bindings()].filter((binding) => binding.shard === shard);
+    const isUnrelated = bindings.length === 0 && !relayed.boundShards.has(shard);
+    if (isUnrelated && !relayed.leases.concerns(shard)) return relayed.leases.reconciled(shard);
     owner.reconcile(relayed, shard, this.nextCall());
-    for (const seat of seats) owner.attach(relayed, seat);
+    for (const binding of bindings) owner.attach(relayed, binding);
   }
 
   /** Removes and returns the ended sessions that the next owner of the shard must be notified of. */
-  private takeFarewells(shard: number): Iterable<Farewell> {
-    const farewells = this.farewells.get(shard);
-    this.farewells.delete(shard);
-    return farewells?.values() ?? [];
+  private takeEndedSessions(shard: number): Iterable<EndedSession> {
+    const endedSessions = this.endedSessions.get(shard);
+    this.endedSessions.delete(shard);
+    return endedSessions?.values() ?? [];
   }
 
   // Links
@@ -284,7 +286,7 @@ export class RelayClient implements LinkListener, Hearer {
 
   received(link: Link, bytes: Buffer, start: number, end: number): void {
     const owner = this.owners.get(link.peer);
-    if (owner?.link === link) owner.hear(bytes, start, end);
+    if (owner?.link === link) owner.receive(bytes, start, end);
   }
 
   drained(): void {}
@@ -299,20 +301,20 @@ export class RelayClient implements LinkListener, Hearer {
     // A broker that has missed heartbeats may recover before another one gets the report, and must not miss anything.
     if (!claim) return [...this.owners.values()].find(({ shards }) => shards.has(shard));
     const owner = this.owners.get(claim.broker);
-    const told = owner?.shards.get(shard);
-    const isCurrent = told?.revision === claim.epoch.revision && told.counter === claim.epoch.counter;
+    const reported = owner?.shards.get(shard);
+    const isCurrent = reported?.revision === claim.epoch.revision && reported.counter === claim.epoch.counter;
     return isCurrent ? owner : undefined;
   }
 
-  private ownersThatKnow(relayed: RelayedSession): RemoteOwner[] {
+  private ownersOf(relayed: RelayedSession): RemoteOwner[] {
     return [...this.owners.values()].filter((owner) => owner.knows(relayed));
   }
 
   /** Sends an operation to the owner of the shard, if it knows the session. Otherwise the full report will cover it. */
-  private inform(session: string, shard: number, say: (ops: EdgeOps, ref: number) => void): void {
+  private sendToOwner(session: string, shard: number, send: (ops: GatewayOps, ref: number) => void): void {
     const relayed = this.sessions.get(session);
     const owner = this.ownerOf(shard);
-    if (relayed && owner?.knows(relayed)) say(owner.ops, relayed.ref);
+    if (relayed && owner?.knows(relayed)) send(owner.ops, relayed.ref);
   }
 
   private nextCall(): number {
@@ -321,26 +323,26 @@ export class RelayClient implements LinkListener, Hearer {
 
   // Session references on links
 
-  relayedAs(ref: number): RelayedSession | undefined {
+  sessionByRef(ref: number): RelayedSession | undefined {
     return this.byRef.get(ref);
   }
 
-  tryOut({ session, leases }: RelayedSession, lease: LeaseName): boolean {
-    const { trials, clock } = this.options;
+  startProbe({ session, leases }: RelayedSession, lease: LeaseId): boolean {
+    const { poisonDetector, clock } = this.options;
     const now = clock.now();
-    if (!trials.accepts(session.session, now)) {
-      this.release(session, lease, SUSPECTS_MS);
+    if (!poisonDetector.accepts(session.session, now)) {
+      this.release(session, lease, SUSPECT_DELAY_MS);
       return false;
     }
-    const name = nameOf(lease);
+    const name = copyLeaseId(lease);
     const isOpen = (): boolean => leases.find(name)?.delivery === name.delivery;
-    trials.begin(session.session, { since: now, isOpen });
+    poisonDetector.begin(session.session, { since: now, isOpen });
     return true;
   }
 
   replaced(relayed: RelayedSession, incarnation: number): void {
-    if (relayed.session.incarnation >= incarnation) return this.comeBack(relayed);
-    this.leave(relayed);
+    if (relayed.session.incarnation >= incarnation) return this.reintroduce(relayed);
+    this.moveAway(relayed);
     this.options.replaced(relayed.session, incarnation);
   }
 
@@ -358,24 +360,25 @@ export class RelayClient implements LinkListener, Hearer {
    * An owner mistook an earlier connection of the client for the latest, and forgot this one. Reports the session again
    * under a new reference, which invalidates all messages about the old one.
    */
-  private comeBack(relayed: RelayedSession): void {
-    const owners = this.takeLeave(relayed);
+  private reintroduce(relayed: RelayedSession): void {
+    const owners = this.notifyMoved(relayed);
     this.byRef.delete(relayed.ref);
     relayed.ref = ++this.refs;
     this.byRef.set(relayed.ref, relayed);
-    for (const owner of owners) for (const shard of owner.shards.keys()) this.tellAll(relayed, shard, owner);
-    this.settlements.askAnew(relayed);
+    for (const owner of owners)
+      for (const shard of owner.shards.keys()) this.reportSession(relayed, shard, owner);
+    this.settlements.resend(relayed);
   }
 
   /** Forgets a session that has moved. Owners that know it only through this broker must not wait for it forever. */
-  private leave(relayed: RelayedSession): void {
-    this.takeLeave(relayed);
+  private moveAway(relayed: RelayedSession): void {
+    this.notifyMoved(relayed);
     this.forget(relayed);
   }
 
   /** Notifies the owners that know the session that it has moved, and returns them. */
-  private takeLeave(relayed: RelayedSession): RemoteOwner[] {
-    const owners = this.ownersThatKnow(relayed);
+  private notifyMoved(relayed: RelayedSession): RemoteOwner[] {
+    const owners = this.ownersOf(relayed);
     for (const owner of owners) owner.moved(relayed);
     return owners;
   }

@@ -1,10 +1,10 @@
 import type { Link, LinkListener } from '../../cluster/link.ts';
-import type { RemoteEdgeOptions } from './remote-gateway.ts';
+import type { RemoteGatewayOptions } from './remote-gateway.ts';
 import { RemoteGateway } from './remote-gateway.ts';
 import { SettlementDedup } from './settlement-dedup.ts';
 
 /** How long a gateway without a link is remembered, in milliseconds. After that it counts as dead. */
-const CUT_MS = 60_000;
+const GATEWAY_TTL_MS = 60_000;
 
 /**
  * The owner side of the relay: serves the sessions of other brokers at the local owners. The other side is
@@ -14,48 +14,48 @@ const CUT_MS = 60_000;
  * settlements are kept, because the gateway resends those whose responses it has not received.
  */
 export class RelayServer implements LinkListener {
-  private readonly options: RemoteEdgeOptions;
-  private readonly edges = new Map<string, RemoteGateway>();
-  private readonly taken = new Map<string, SettlementDedup>();
+  private readonly options: RemoteGatewayOptions;
+  private readonly gateways = new Map<string, RemoteGateway>();
+  private readonly settlements = new Map<string, SettlementDedup>();
 
-  constructor(options: RemoteEdgeOptions) {
+  constructor(options: RemoteGatewayOptions) {
     this.options = options;
   }
 
   /** Call when the owner of the shard has stopped serving. */
-  left(shard: number): void {
+  shardReleased(shard: number): void {
     this.options.barrier.drop(shard);
-    for (const edge of this.edges.values()) edge.unseat(shard);
+    for (const gateway of this.gateways.values()) gateway.unbindShard(shard);
   }
 
   opened(link: Link): void {
-    const taken = this.taken.get(link.peer) ?? new SettlementDedup();
-    this.taken.set(link.peer, taken);
-    this.edges.set(link.peer, new RemoteGateway(link, taken, this.options));
+    const settlements = this.settlements.get(link.peer) ?? new SettlementDedup();
+    this.settlements.set(link.peer, settlements);
+    this.gateways.set(link.peer, new RemoteGateway(link, settlements, this.options));
   }
 
   received(link: Link, bytes: Buffer, start: number, end: number): void {
-    this.at(link)?.hear(bytes, start, end);
+    this.gatewayOf(link)?.receive(bytes, start, end);
   }
 
   drained(link: Link): void {
-    this.at(link)?.resume();
+    this.gatewayOf(link)?.resume();
   }
 
   closed(link: Link): void {
-    const edge = this.at(link);
-    if (!edge) return;
+    const gateway = this.gatewayOf(link);
+    if (!gateway) return;
     const { peer } = link;
-    this.edges.delete(peer);
-    this.options.clock.after(CUT_MS, () => {
-      if (!this.edges.has(peer)) this.taken.delete(peer);
+    this.gateways.delete(peer);
+    this.options.clock.after(GATEWAY_TTL_MS, () => {
+      if (!this.gateways.has(peer)) this.settlements.delete(peer);
     });
-    edge.lost();
+    gateway.lost();
   }
 
   /** The gateway on this link, unless another link has replaced it. */
-  private at(link: Link): RemoteGateway | undefined {
-    const edge = this.edges.get(link.peer);
-    return edge?.link === link ? edge : undefined;
+  private gatewayOf(link: Link): RemoteGateway | undefined {
+    const gateway = this.gateways.get(link.peer);
+    return gateway?.link === link ? gateway : undefined;
   }
 }

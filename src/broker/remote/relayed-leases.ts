@@ -1,6 +1,6 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
-import { nameOf } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
+import { copyLeaseId } from '../../wire/native/lease.ts';
 import type { Binding } from '../sessions/binding.ts';
 
 /** Counts the leases that arrive for any session: the logical clock of {@link RelayedLeases.compare}. */
@@ -8,19 +8,19 @@ export interface Arrivals {
   count: number;
 }
 
-interface Held extends LeaseName {
+interface RelayedLease extends LeaseId {
   /** The logical time of its arrival. */
   readonly number: number;
-  readonly seat: Binding | undefined;
+  readonly binding: Binding | undefined;
 }
 
 /** The leases that a local session has received from remote owners, and those that its client claims to hold. */
 export class RelayedLeases {
   private readonly arrivals: Arrivals;
   /** By shard and order. */
-  private readonly held = new ChurnMap<number, ChurnMap<number, Held>>();
+  private readonly held = new ChurnMap<number, ChurnMap<number, RelayedLease>>();
   /** The leases that the client claims, by shard, until an owner has reconciled them. */
-  private readonly claimed = new Map<number, readonly LeaseName[]>();
+  private readonly claimed = new Map<number, readonly LeaseId[]>();
   /** The latest unanswered reconcile call, by shard. See {@link isFenced}. */
   private readonly fences = new Map<number, number>();
 
@@ -29,46 +29,46 @@ export class RelayedLeases {
   }
 
   /** Adds a lease that has arrived, with its binding if that is known. */
-  add(lease: LeaseName, seat: Binding | undefined): void {
+  add(lease: LeaseId, binding: Binding | undefined): void {
     let leases = this.held.get(lease.shard);
-    if (!leases) this.held.set(lease.shard, (leases = new ChurnMap<number, Held>()));
+    if (!leases) this.held.set(lease.shard, (leases = new ChurnMap<number, RelayedLease>()));
     const { shard, order, tag, delivery, epoch, slot } = lease;
-    leases.set(order, { shard, order, tag, delivery, epoch, slot, number: this.arrivals.count++, seat });
-    if (seat) seat.relayed++;
+    leases.set(order, { shard, order, tag, delivery, epoch, slot, number: this.arrivals.count++, binding });
+    if (binding) binding.relayed++;
   }
 
   /** Removes a lease. Returns false if the session did not hold it, even if it holds a later lease of the same task. */
-  end({ shard, order, tag, delivery }: LeaseName): boolean {
+  end({ shard, order, tag, delivery }: LeaseId): boolean {
     const leases = this.held.get(shard);
     const held = leases?.get(order);
     if (!leases || held?.tag !== tag || held.delivery !== delivery) return false;
     leases.delete(order);
     if (leases.size === 0) this.held.delete(shard);
-    if (held.seat) held.seat.relayed--;
+    if (held.binding) held.binding.relayed--;
     return true;
   }
 
   /** Records the leases that the client claims in the shard, which the owner does not know yet. */
-  claim(shard: number, leases: readonly LeaseName[]): void {
+  claim(shard: number, leases: readonly LeaseId[]): void {
     this.claimed.set(shard, leases);
   }
 
   /** Whether the client has reported its leases in the shard without this one. */
-  isMissing({ shard, order, delivery }: LeaseName): boolean {
+  isMissing({ shard, order, delivery }: LeaseId): boolean {
     const claimed = this.claimed.get(shard);
     return claimed?.some((lease) => lease.order === order && lease.delivery === delivery) === false;
   }
 
   /** The latest lease of the same task. */
-  find({ shard, order }: LeaseName): LeaseName | undefined {
+  find({ shard, order }: LeaseId): LeaseId | undefined {
     return this.held.get(shard)?.get(order);
   }
 
   /** The leases in the shard that have arrived, and those that only the client claims. */
-  with(shard: number): LeaseName[] {
-    const held = this.held.get(shard) ?? new ChurnMap<number, Held>();
+  inShard(shard: number): LeaseId[] {
+    const held = this.held.get(shard) ?? new ChurnMap<number, RelayedLease>();
     const claimed = this.claimed.get(shard) ?? [];
-    return [...[...held.values()].map(nameOf), ...claimed.filter(({ order }) => !held.has(order))];
+    return [...[...held.values()].map(copyLeaseId), ...claimed.filter(({ order }) => !held.has(order))];
   }
 
   /** Whether leases have arrived in the shard, or the client has reported its leases there. */
@@ -88,16 +88,16 @@ export class RelayedLeases {
    */
   compare(
     shard: number,
-    listed: readonly LeaseName[],
+    listed: readonly LeaseId[],
     before: number,
-  ): { stale: LeaseName[]; missed: LeaseName[] } {
-    const held = this.held.get(shard) ?? new ChurnMap<number, Held>();
+  ): { stale: LeaseId[]; missed: LeaseId[] } {
+    const held = this.held.get(shard) ?? new ChurnMap<number, RelayedLease>();
     const orders = new Set(listed.map(({ order }) => order));
     return {
       stale: listed.filter(({ order }) => !held.has(order)),
       missed: [...held.values()]
         .filter(({ order, number }) => number < before && !orders.has(order))
-        .map(nameOf),
+        .map(copyLeaseId),
     };
   }
 
@@ -114,12 +114,12 @@ export class RelayedLeases {
   }
 
   /** Call when the owner has responded to this call. The fence stays if there was a later call. */
-  answered(shard: number, call: number): void {
-    if (this.fences.get(shard) === call) this.heard(shard);
+  acknowledged(shard: number, call: number): void {
+    if (this.fences.get(shard) === call) this.reconciled(shard);
   }
 
   /** Lifts the fence: the owner of the shard knows all leases of the session. */
-  heard(shard: number): void {
+  reconciled(shard: number): void {
     this.fences.delete(shard);
     this.claimed.delete(shard);
   }

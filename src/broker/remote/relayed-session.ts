@@ -1,12 +1,12 @@
 import type { Clock } from '../../std/clock.ts';
-import type { EdgeVisitor } from '../../wire/peer/gateway-ops.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { GatewayVisitor } from '../../wire/peer/gateway-ops.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import type { Arrivals } from './relayed-leases.ts';
 import { RelayedLeases } from './relayed-leases.ts';
 import type { LocalSession } from '../sessions/registry.ts';
 
 /** Receives the acknowledgements of listener copies. */
-type Giver = Pick<EdgeVisitor, 'taken'>;
+type CopySender = Pick<GatewayVisitor, 'taken'>;
 
 /** A local session, as remote owners know it. */
 export class RelayedSession {
@@ -15,12 +15,12 @@ export class RelayedSession {
   readonly session: LocalSession;
   readonly leases: RelayedLeases;
   /** Shards whose owners knew of an attachment, and so may have delivered leases that never arrived. */
-  readonly seatedIn = new Set<number>();
+  readonly boundShards = new Set<number>();
   /** Whether deliveries to it are paused. */
   paused: boolean;
   private readonly clock: Clock;
   /** Listener copies that have not been acknowledged to their owners, by attachment. */
-  private readonly copies = new Map<number, { readonly giver: Giver; count: number }>();
+  private readonly copies = new Map<number, { readonly sender: CopySender; count: number }>();
 
   constructor(ref: number, session: LocalSession, arrivals: Arrivals, clock: Clock) {
     this.ref = ref;
@@ -31,7 +31,7 @@ export class RelayedSession {
   }
 
   /** Removes the lease, and notifies the session if it held it. */
-  end(lease: LeaseName): void {
+  end(lease: LeaseId): void {
     if (this.leases.end(lease)) this.session.leaseEnded(lease);
   }
 
@@ -39,20 +39,20 @@ export class RelayedSession {
    * Counts a listener copy. It is acknowledged to `sender` at the end of the tick, unless the session is paused by
    * then.
    */
-  copied(attachment: number, giver: Giver): void {
+  copied(attachment: number, sender: CopySender): void {
     const isFirst = this.copies.size === 0;
     const known = this.copies.get(attachment);
-    if (known?.giver === giver) known.count++;
-    else this.copies.set(attachment, { giver, count: 1 });
+    if (known?.sender === sender) known.count++;
+    else this.copies.set(attachment, { sender, count: 1 });
     if (!isFirst) return;
     this.clock.soon(() => {
-      if (!this.paused) this.tellTaken();
+      if (!this.paused) this.ackCopies();
     });
   }
 
   /** Acknowledges the received copies to their owners. Call when the session can accept more. */
-  tellTaken(): void {
-    for (const [attachment, { giver, count }] of this.copies) giver.taken(this.ref, attachment, count);
+  ackCopies(): void {
+    for (const [attachment, { sender, count }] of this.copies) sender.taken(this.ref, attachment, count);
     this.copies.clear();
   }
 }

@@ -4,25 +4,25 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { SettlementScan } from '../../wire/native/client-frame.ts';
-import type { EdgeVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
-import { EdgeOpsReader } from '../../wire/peer/gateway-ops.ts';
+import type { GatewayVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
+import { GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
 import { ProgressUpdateSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import { Lease } from '../../wire/native/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { TakeoverBarrier } from './takeover-barrier.ts';
-import { NOT_YOURS } from '../owner/consumer.ts';
+import { LEASE_LOST } from '../owner/consumer.ts';
 import { RemoteSession } from './remote-session.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
-import { bind, resize, seatOf } from '../sessions/binding.ts';
+import { bind, resize, createBinding } from '../sessions/binding.ts';
 import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
 
 /** Options of {@link RemoteGateway}. */
-export interface RemoteEdgeOptions {
+export interface RemoteGatewayOptions {
   readonly clock: Clock;
   readonly shards: ShardManager;
   readonly sessions: SessionRegistry;
@@ -31,14 +31,14 @@ export interface RemoteEdgeOptions {
 }
 
 /** The gateway broker at the other end of a link. Executes the operations that it sends for its sessions. */
-export class RemoteGateway implements EdgeVisitor {
+export class RemoteGateway implements GatewayVisitor {
   readonly link: Link;
   private readonly ops: OwnerOps;
-  private readonly options: RemoteEdgeOptions;
+  private readonly options: RemoteGatewayOptions;
   /** By the reference numbers that the gateway has assigned. */
-  private readonly guests = new Map<number, RemoteSession>();
+  private readonly remoteSessions = new Map<number, RemoteSession>();
   private readonly settlements: SettlementDedup;
-  private readonly reader = new EdgeOpsReader();
+  private readonly reader = new GatewayOpsReader();
   private readonly scan = new SettlementScan();
   private readonly lease = new Lease();
   /** The settlements accepted from the current message, by owner. They are acknowledged once committed. */
@@ -47,7 +47,7 @@ export class RemoteGateway implements EdgeVisitor {
   private now = 0;
 
   /** `settlements` has those that were accepted from this gateway on earlier links. */
-  constructor(link: Link, settlements: SettlementDedup, options: RemoteEdgeOptions) {
+  constructor(link: Link, settlements: SettlementDedup, options: RemoteGatewayOptions) {
     this.link = link;
     this.ops = new OwnerOps(link);
     this.settlements = settlements;
@@ -55,14 +55,14 @@ export class RemoteGateway implements EdgeVisitor {
   }
 
   /** Reads a message in `bytes[start, end)`. */
-  hear(bytes: Buffer, start: number, end: number): void {
+  receive(bytes: Buffer, start: number, end: number): void {
     this.now = this.options.clock.now();
     try {
       this.reader.read(bytes, start, end, this);
     } finally {
       for (const [owner, calls] of this.accepted)
         owner.settled(
-          () => this.answer(calls),
+          () => this.acknowledge(calls),
           () => this.settlements.forget(calls),
         );
       this.accepted.clear();
@@ -71,73 +71,74 @@ export class RemoteGateway implements EdgeVisitor {
 
   /** Call when the link has drained. */
   resume(): void {
-    for (const guest of this.guests.values()) guest.resume();
+    for (const remote of this.remoteSessions.values()) remote.resume();
   }
 
   /** Removes all attachments in a shard that is no longer served here. */
-  unseat(shard: number): void {
-    for (const guest of this.guests.values()) {
-      for (const seat of guest.seats.values()) if (seat.shard === shard) guest.unseat(seat);
+  unbindShard(shard: number): void {
+    for (const remote of this.remoteSessions.values()) {
+      for (const binding of remote.bindings.values())
+        if (binding.shard === shard) remote.removeBinding(binding);
     }
   }
 
   /** Call when the link has closed, which leaves the state of its sessions unknown. */
   lost(): void {
-    for (const ref of this.guests.keys()) this.moved(ref);
+    for (const ref of this.remoteSessions.keys()) this.moved(ref);
   }
 
   // Incoming operations
 
-  session(ref: number, told: RelayedSession): void {
+  session(ref: number, reported: RelayedSession): void {
     const { sessions, shards } = this.options;
-    const known = sessions.get(told.id);
-    const guest = this.guests.get(ref);
-    if (guest && guest === known) {
-      guest.incarnation = told.incarnation;
+    const known = sessions.get(reported.id);
+    const remote = this.remoteSessions.get(ref);
+    if (remote && remote === known) {
+      remote.incarnation = reported.incarnation;
       return;
     }
-    if (known && known.incarnation > told.incarnation) return this.ops.replaced(ref, known.incarnation);
-    const fresh = new RemoteSession(ref, told, this.link, this.ops, shards);
-    this.guests.set(ref, fresh);
+    if (known && known.incarnation > reported.incarnation) return this.ops.replaced(ref, known.incarnation);
+    const fresh = new RemoteSession(ref, reported, this.link, this.ops, shards);
+    this.remoteSessions.set(ref, fresh);
     sessions.relay(fresh);
   }
 
   attach(ref: number, attachment: RelayedAttachment): void {
-    const guest = this.guest(ref);
+    const remote = this.remote(ref);
     const { number, mailbox, shard, agent, listener, window, maxWindow, attachedAt } = attachment;
     const owner = this.options.shards.owner(shard);
     // The gateway will report to the next owner of the shard.
-    if (!guest || !owner) return;
-    if (!guest.seats.has(number)) {
+    if (!remote || !owner) return;
+    if (!remote.bindings.has(number)) {
       const types = new Set(attachment.types);
       const taskIds = new Set(attachment.taskIds);
-      const spec = { sink: guest, number, agent, listener, window, maxWindow, attachedAt, types, taskIds };
-      const seat = seatOf(mailbox, shard, spec);
-      guest.seats.set(number, seat);
-      bind(seat, owner);
+      const spec = { sink: remote, number, agent, listener, window, maxWindow, attachedAt, types, taskIds };
+      const binding = createBinding(mailbox, shard, spec);
+      remote.bindings.set(number, binding);
+      bind(binding, owner);
     }
     this.ops.attached(ref, number);
   }
 
   detach(ref: number, number: number): void {
-    const guest = this.guest(ref);
-    const seat = guest?.seats.get(number);
-    if (seat) guest?.unseat(seat);
+    const remote = this.remote(ref);
+    const binding = remote?.bindings.get(number);
+    if (binding) remote?.removeBinding(binding);
   }
 
   window(ref: number, number: number, window: number): void {
-    const seat = this.guest(ref)?.seats.get(number);
-    if (!seat) return;
-    seat.window = window;
-    resize(seat, this.options.shards.owner(seat.shard));
+    const binding = this.remote(ref)?.bindings.get(number);
+    if (!binding) return;
+    binding.window = window;
+    resize(binding, this.options.shards.owner(binding.shard));
   }
 
   pause(ref: number, paused: boolean): void {
-    this.guest(ref)?.pause(paused);
+    this.remote(ref)?.pause(paused);
   }
 
   taken(ref: number, number: number, count: number): void {
-    this.guest(ref)?.took(number, count);
+    this.remote(ref)?.ackCopies(number, count);
   }
 
   reported(shard: number, _revision: number, counter: number): void {
@@ -145,17 +146,17 @@ export class RemoteGateway implements EdgeVisitor {
   }
 
   settle(ref: number, call: number, bytes: Buffer, start: number, end: number): void {
-    const guest = this.guest(ref);
-    if (!guest) return;
+    const remote = this.remote(ref);
+    if (!remote) return;
     const { scan, lease } = this;
     try {
       scan.read(bytes, start, end);
       lease.read(bytes, scan.leaseStart, scan.leaseEnd);
       const owner = this.owner(lease.shard);
-      if (!this.hasTaken(call, owner, lease)) {
-        settle(owner, guest.session, lease, scan, bytes, this.now);
+      if (!this.isDuplicate(call, owner, lease)) {
+        settle(owner, remote.session, lease, scan, bytes, this.now);
         const { order, tag, delivery } = lease;
-        this.settlements.add(call, { epoch: owner.begun, order, tag, delivery });
+        this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery });
       }
       const calls = this.accepted.get(owner);
       if (calls) calls.push(call);
@@ -166,65 +167,65 @@ export class RemoteGateway implements EdgeVisitor {
   }
 
   extend(ref: number, lease: Lease, runMs: number): void {
-    const guest = this.guest(ref);
-    if (!guest) return;
+    const remote = this.remote(ref);
+    if (!remote) return;
     try {
-      this.owner(lease.shard).holders.extend(lease, guest.session, runMs);
+      this.owner(lease.shard).leaseTable.extend(lease, remote.session, runMs);
     } catch (error) {
-      if (toHubError(error).code !== 'unavailable') guest.abort(lease, 'the lease has ended');
+      if (toHubError(error).code !== 'unavailable') remote.abort(lease, 'the lease has ended');
     }
   }
 
   progress(ref: number, bytes: Buffer, start: number, end: number): void {
-    const guest = this.guest(ref);
-    if (!guest) return;
+    const remote = this.remote(ref);
+    if (!remote) return;
     try {
       const update = fromBinary(ProgressUpdateSchema, bytes.subarray(start, end));
       this.lease.read(update.lease, 0, update.lease.length);
-      this.options.progress.report(this.owner(this.lease.shard), this.lease, guest.session, update);
+      this.options.progress.report(this.owner(this.lease.shard), this.lease, remote.session, update);
     } catch {
       // Best effort: progress of an ended lease is useless.
     }
   }
 
-  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void {
-    const guest = this.guest(ref);
+  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseId[]): void {
+    const remote = this.remote(ref);
     const owner = this.options.shards.owner(shard);
-    if (!guest || !owner) return;
+    if (!remote || !owner) return;
     // The gateway ignores all deliveries until it reads the response to this call, so make none.
-    guest.withhold(() => {
-      for (const lease of owner.reconcile(guest, leases, 'all')) {
-        guest.abort(lease, NOT_YOURS);
-        guest.leaseEnded(lease);
+    remote.whilePaused(() => {
+      for (const lease of owner.reconcile(remote, leases, 'all')) {
+        remote.abort(lease, LEASE_LOST);
+        remote.leaseEnded(lease);
       }
       this.ops.reconciled(ref, shard, call);
     });
   }
 
-  gone(ref: number, counts: boolean): void {
-    const guest = this.dismiss(ref);
-    if (guest) this.options.sessions.end(guest.session, counts);
+  endSession(ref: number, isLost: boolean): void {
+    const remote = this.remove(ref);
+    if (remote) this.options.sessions.end(remote.session, isLost);
   }
 
   moved(ref: number): void {
-    const guest = this.dismiss(ref);
-    if (guest) this.options.sessions.lose(guest.session);
+    const remote = this.remove(ref);
+    if (remote) this.options.sessions.lose(remote.session);
   }
 
   // Helpers
 
   /** The session with this reference number, unless a later incarnation is known. */
-  private guest(ref: number): RemoteSession | undefined {
-    const guest = this.guests.get(ref);
-    return guest?.connected === true ? guest : undefined;
+  private remote(ref: number): RemoteSession | undefined {
+    const remote = this.remoteSessions.get(ref);
+    return remote?.connected === true ? remote : undefined;
   }
 
   /** Removes a session that the gateway no longer has. Returns it, unless another gateway has reported it since. */
-  private dismiss(ref: number): RemoteSession | undefined {
-    const guest = this.guests.get(ref);
-    this.guests.delete(ref);
-    guest?.leave();
-    return guest && this.options.sessions.get(guest.session) === guest ? guest : undefined;
+  private remove(ref: number): RemoteSession | undefined {
+    const remote = this.remoteSessions.get(ref);
+    this.remoteSessions.delete(ref);
+    remote?.close();
+    return remote && this.options.sessions.get(remote.session) === remote ? remote : undefined;
   }
 
   private owner(shard: number): Owner {
@@ -234,15 +235,15 @@ export class RemoteGateway implements EdgeVisitor {
   }
 
   /** Whether the owner has already accepted this settlement, so that only the acknowledgement must be repeated. */
-  private hasTaken(call: number, owner: Owner, { order, tag, delivery }: LeaseName): boolean {
+  private isDuplicate(call: number, owner: Owner, { order, tag, delivery }: LeaseId): boolean {
     const known = this.settlements.get(call);
-    const same = known?.epoch === owner.begun && known.order === order;
+    const same = known?.epoch === owner.currentEpoch && known.order === order;
     return same && known.tag === tag && known.delivery === delivery;
   }
 
   /** Acknowledges committed settlements. Consecutive calls are sent as one range. */
-  private answer(calls: readonly number[]): void {
-    this.settlements.answer(calls);
+  private acknowledge(calls: readonly number[]): void {
+    this.settlements.acknowledge(calls);
     for (let at = 0; at < calls.length;) {
       const first = calls[at]!;
       let count = 1;

@@ -3,9 +3,9 @@ import type { Link } from '../../cluster/link.ts';
 import type { Epoch } from '../../core/shard/state.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
-import { EdgeOps } from '../../wire/peer/gateway-ops.ts';
+import { GatewayOps } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Lease, LeaseName } from '../../wire/native/lease.ts';
+import type { Lease, LeaseId } from '../../wire/native/lease.ts';
 import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
 import type { OwnerVisitor } from '../../wire/peer/owner-ops.ts';
 import { OwnerOpsReader } from '../../wire/peer/owner-ops.ts';
@@ -14,14 +14,14 @@ import type { RelayedSession } from './relayed-session.ts';
 import type { Binding } from '../sessions/binding.ts';
 
 /** Handles the operations that remote owners send. */
-export interface Hearer {
+export interface OwnerHandler {
   readonly settlements: PendingSettlements;
   /** The session with this reference number. */
-  relayedAs(ref: number): RelayedSession | undefined;
+  sessionByRef(ref: number): RelayedSession | undefined;
   /** An owner knows this incarnation of the session, and has forgotten the local one. */
   replaced(relayed: RelayedSession, incarnation: number): void;
   /** Starts a probe if the session may receive this suspect now. Otherwise releases the lease and returns false. */
-  tryOut(relayed: RelayedSession, lease: LeaseName): boolean;
+  startProbe(relayed: RelayedSession, lease: LeaseId): boolean;
 }
 
 /**
@@ -31,17 +31,17 @@ export interface Hearer {
 export class RemoteOwner implements OwnerVisitor, Settler {
   readonly link: Link;
   /** Operations for sessions that it {@link knows}. */
-  readonly ops: EdgeOps;
+  readonly ops: GatewayOps;
   /** The shards for which it has received the full report, with their epochs at that time. */
   readonly shards = new Map<number, Epoch>();
-  private readonly hearer: Hearer;
+  private readonly handler: OwnerHandler;
   private readonly sessions = new Set<RelayedSession>();
   private readonly reader = new OwnerOpsReader();
 
-  constructor(link: Link, hearer: Hearer) {
+  constructor(link: Link, handler: OwnerHandler) {
     this.link = link;
-    this.ops = new EdgeOps(link);
-    this.hearer = hearer;
+    this.ops = new GatewayOps(link);
+    this.handler = handler;
   }
 
   // Outgoing operations
@@ -68,17 +68,17 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     const { number, agent, listener, maxWindow, attachedAt } = spec;
     const types = [...spec.types];
     const taskIds = [...spec.taskIds];
-    const how = { agent, listener, window, maxWindow, attachedAt, types, taskIds };
+    const settings = { agent, listener, window, maxWindow, attachedAt, types, taskIds };
     this.introduce(relayed);
-    relayed.seatedIn.add(shard);
-    this.ops.attach(relayed.ref, { number, mailbox, shard, ...how });
+    relayed.boundShards.add(shard);
+    this.ops.attach(relayed.ref, { number, mailbox, shard, ...settings });
   }
 
   /** Reports the session's leases in the shard. The owner's deliveries before its response to this call are void. */
   reconcile(relayed: RelayedSession, shard: number, call: number): void {
     this.introduce(relayed);
     relayed.leases.fence(shard, call);
-    this.ops.reconcile(relayed.ref, shard, call, relayed.leases.with(shard));
+    this.ops.reconcile(relayed.ref, shard, call, relayed.leases.inShard(shard));
   }
 
   settle(call: number, { relayed, bytes, start, end }: PendingSettlement): void {
@@ -87,9 +87,9 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   /** Reports the end of the session, which this owner may never have heard of. See `Owner.endSession` for `isLost`. */
-  gone(relayed: RelayedSession, counts: boolean): void {
+  endSession(relayed: RelayedSession, isLost: boolean): void {
     if (!this.sessions.delete(relayed)) this.describe(relayed);
-    this.ops.gone(relayed.ref, counts);
+    this.ops.endSession(relayed.ref, isLost);
   }
 
   /** Reports that the session no longer belongs to this broker. */
@@ -101,19 +101,19 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   // Incoming operations
 
   /** Reads a message in `bytes[start, end)`. */
-  hear(bytes: Buffer, start: number, end: number): void {
+  receive(bytes: Buffer, start: number, end: number): void {
     this.reader.read(bytes, start, end, this);
   }
 
   deliver(ref: number, delivery: Delivery): void {
     const { attachment, lease } = delivery;
-    const relayed = this.hearer.relayedAs(ref);
+    const relayed = this.handler.sessionByRef(ref);
     if (!relayed) return;
     if (lease) {
       // The owner will learn from a report that the session does not hold this lease, or already has.
       if (relayed.leases.isFenced(lease.shard) || !this.shards.has(lease.shard)) return;
-      if (lease.slot >= SUSPECT_SLOT && !this.hearer.tryOut(relayed, lease)) return;
-      relayed.leases.add(lease, relayed.session.seat(attachment));
+      if (lease.slot >= SUSPECT_SLOT && !this.handler.startProbe(relayed, lease)) return;
+      relayed.leases.add(lease, relayed.session.binding(attachment));
     }
     relayed.session.deliver(delivery);
     if (!lease) relayed.copied(attachment, this.ops);
@@ -122,16 +122,16 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   reconciled(ref: number, shard: number, call: number): void {
     // Everything that the owner knows about the session's leases has now arrived. Before, it could have been lost with
     // the link.
-    if (this.shards.has(shard)) this.hearer.relayedAs(ref)?.leases.answered(shard, call);
+    if (this.shards.has(shard)) this.handler.sessionByRef(ref)?.leases.acknowledged(shard, call);
   }
 
   ended(ref: number, lease: Lease): void {
     // Ignore a former owner: the new one may have kept the lease, or delivered the task to the session again.
-    if (this.shards.has(lease.shard)) this.hearer.relayedAs(ref)?.end(lease);
+    if (this.shards.has(lease.shard)) this.handler.sessionByRef(ref)?.end(lease);
   }
 
   kept(ref: number, lease: Lease): void {
-    const relayed = this.hearer.relayedAs(ref);
+    const relayed = this.handler.sessionByRef(ref);
     // If the shard has a new owner, possibly this broker, that owner learns of the lease from the session.
     if (!relayed || relayed.leases.find(lease) || !this.shards.has(lease.shard)) return;
     relayed.leases.add(lease, undefined);
@@ -139,29 +139,31 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   abort(ref: number, lease: Lease, reason: string): void {
-    this.hearer.relayedAs(ref)?.session.abort(lease, reason);
+    this.handler.sessionByRef(ref)?.session.abort(lease, reason);
   }
 
-  tell(ref: number, bytes: Buffer, start: number, end: number): void {
-    this.hearer.relayedAs(ref)?.session.tell(fromBinary(ProgressSchema, bytes.subarray(start, end)));
+  progress(ref: number, bytes: Buffer, start: number, end: number): void {
+    this.handler
+      .sessionByRef(ref)
+      ?.session.sendProgress(fromBinary(ProgressSchema, bytes.subarray(start, end)));
   }
 
   settled(first: number, count: number): void {
-    for (let at = 0; at < count; at++) this.hearer.settlements.answered((first + at) >>> 0);
+    for (let at = 0; at < count; at++) this.handler.settlements.complete((first + at) >>> 0);
   }
 
   refused(call: number, error: HubError): void {
-    this.hearer.settlements.refused(call, this, error);
+    this.handler.settlements.refused(call, this, error);
   }
 
   attached(ref: number, attachment: number): void {
-    const session = this.hearer.relayedAs(ref)?.session;
-    const seat = session?.seat(attachment);
-    if (seat) session!.attached(seat);
+    const session = this.handler.sessionByRef(ref)?.session;
+    const binding = session?.binding(attachment);
+    if (binding) session!.attached(binding);
   }
 
   replaced(ref: number, incarnation: number): void {
-    const relayed = this.hearer.relayedAs(ref);
-    if (relayed) this.hearer.replaced(relayed, incarnation);
+    const relayed = this.handler.sessionByRef(ref);
+    if (relayed) this.handler.replaced(relayed, incarnation);
   }
 }

@@ -3,7 +3,7 @@ import type { Link } from '../../cluster/link.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import type { RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { LeaseName } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { Consumer, Progress } from '../owner/consumer.ts';
 import type { Binding } from '../sessions/binding.ts';
@@ -12,24 +12,24 @@ import type { RegisteredSession } from '../sessions/registry.ts';
 import type { ShardManager } from '../shard-manager.ts';
 
 /** The maximum number of unacknowledged copies per listener. They are lost if its client disconnects. */
-const COPIES = 100;
+const MAX_COPIES = 100;
 
 /** The proxy of a session whose client is connected to another broker, for the local owners. */
 export class RemoteSession implements RegisteredSession {
   readonly session: string;
   readonly client: string;
   incarnation: number;
-  readonly seats = new Map<number, Binding>();
+  readonly bindings = new Map<number, Binding>();
   /** Its reference number on the link. */
   private readonly ref: number;
   private readonly link: Link;
   private readonly ops: OwnerOps;
   private readonly shards: ShardManager;
-  private readonly starving = new Set<number>();
+  private readonly blocked = new Set<number>();
   /** Unacknowledged copies, by attachment. */
   private readonly copies = new Map<number, number>();
   private paused = false;
-  private left = false;
+  private closed = false;
 
   constructor(
     ref: number,
@@ -48,17 +48,17 @@ export class RemoteSession implements RegisteredSession {
   }
 
   get connected(): boolean {
-    return !this.left;
+    return !this.closed;
   }
 
   get isOpen(): boolean {
-    return !this.left && !this.paused;
+    return !this.closed && !this.paused;
   }
 
   ready({ spec, listener }: Consumer): boolean {
-    const free = !this.paused && !this.left && this.link.ready;
-    if (free && (!listener || (this.copies.get(spec.number) ?? 0) < COPIES)) return true;
-    this.starving.add(spec.number);
+    const free = !this.paused && !this.closed && this.link.ready;
+    if (free && (!listener || (this.copies.get(spec.number) ?? 0) < MAX_COPIES)) return true;
+    this.blocked.add(spec.number);
     return false;
   }
 
@@ -68,32 +68,32 @@ export class RemoteSession implements RegisteredSession {
     this.ops.deliver(this.ref, delivery);
   }
 
-  leaseKept(lease: LeaseName): void {
+  leaseKept(lease: LeaseId): void {
     this.ops.kept(this.ref, lease);
   }
 
-  leaseEnded(lease: LeaseName): void {
+  leaseEnded(lease: LeaseId): void {
     this.ops.ended(this.ref, lease);
   }
 
-  abort(lease: LeaseName, reason: string): void {
+  abort(lease: LeaseId, reason: string): void {
     this.ops.abort(this.ref, lease, reason);
   }
 
-  tell(progress: Progress): void {
+  sendProgress(progress: Progress): void {
     const bytes = toBinary(ProgressSchema, create(ProgressSchema, progress));
-    this.ops.tell(this.ref, bytes, 0, bytes.length);
+    this.ops.progress(this.ref, bytes, 0, bytes.length);
   }
 
   replaced(by: number): void {
-    if (!this.left) this.ops.replaced(this.ref, by);
-    this.leave();
+    if (!this.closed) this.ops.replaced(this.ref, by);
+    this.close();
   }
 
   /** Call when the gateway has acknowledged `count` copies. */
-  took(attachment: number, count: number): void {
-    const left = (this.copies.get(attachment) ?? 0) - count;
-    if (left > 0) this.copies.set(attachment, left);
+  ackCopies(attachment: number, count: number): void {
+    const closed = (this.copies.get(attachment) ?? 0) - count;
+    if (closed > 0) this.copies.set(attachment, closed);
     else this.copies.delete(attachment);
     this.resume();
   }
@@ -105,31 +105,31 @@ export class RemoteSession implements RegisteredSession {
   }
 
   /** Runs `action` with deliveries paused. */
-  withhold(act: () => void): void {
+  whilePaused(action: () => void): void {
     const { paused } = this;
     this.paused = true;
-    act();
+    action();
     this.pause(paused);
   }
 
   /** Call this when more can be delivered. */
   resume(): void {
-    const starving = [...this.starving];
-    this.starving.clear();
-    for (const number of starving) {
-      const seat = this.seats.get(number);
-      if (seat) resume(seat, this.shards.owner(seat.shard));
+    const blocked = [...this.blocked];
+    this.blocked.clear();
+    for (const number of blocked) {
+      const binding = this.bindings.get(number);
+      if (binding) resume(binding, this.shards.owner(binding.shard));
     }
   }
 
   /** Removes the attachments. The session keeps its leases. */
-  leave(): void {
-    this.left = true;
-    for (const seat of this.seats.values()) this.unseat(seat);
+  close(): void {
+    this.closed = true;
+    for (const binding of this.bindings.values()) this.removeBinding(binding);
   }
 
-  unseat(seat: Binding): void {
-    this.seats.delete(seat.spec.number);
-    unbind(seat, this.shards.owner(seat.shard));
+  removeBinding(binding: Binding): void {
+    this.bindings.delete(binding.spec.number);
+    unbind(binding, this.shards.owner(binding.shard));
   }
 }

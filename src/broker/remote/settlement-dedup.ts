@@ -3,10 +3,10 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 
 /** Number of acknowledged settlements that are remembered: more than can ever have acknowledgements in flight. */
-const ANSWERED = 10_000;
+const MAX_ACKNOWLEDGED = 10_000;
 
 /** A settlement that a local owner has accepted. */
-export interface Taken {
+export interface AcceptedSettlement {
   /** The owner's epoch object, compared by identity, so that a stopped owner can be garbage-collected. */
   readonly epoch: Epoch;
   readonly order: number;
@@ -20,28 +20,28 @@ export interface Taken {
  */
 export class SettlementDedup {
   /** The uncommitted settlements. Unbounded while the log is unavailable. */
-  private readonly open = new ChurnMap<number, Taken>();
-  private readonly answered = new BoundedCache<Taken>(ANSWERED);
+  private readonly uncommitted = new ChurnMap<number, AcceptedSettlement>();
+  private readonly acknowledged = new BoundedCache<AcceptedSettlement>(MAX_ACKNOWLEDGED);
 
-  get(call: number): Taken | undefined {
-    return this.open.get(call) ?? this.answered.get(call);
+  get(call: number): AcceptedSettlement | undefined {
+    return this.uncommitted.get(call) ?? this.acknowledged.get(call);
   }
 
-  add(call: number, taken: Taken): void {
-    this.open.set(call, taken);
+  add(call: number, settlement: AcceptedSettlement): void {
+    this.uncommitted.set(call, settlement);
   }
 
   /** Marks these settlements as committed and acknowledged. */
-  answer(calls: readonly number[]): void {
+  acknowledge(calls: readonly number[]): void {
     for (const call of calls) {
-      const taken = this.open.get(call);
-      if (taken) this.answered.set(call, taken);
+      const settlement = this.uncommitted.get(call);
+      if (settlement) this.acknowledged.set(call, settlement);
     }
     this.forget(calls);
   }
 
   /** Forgets settlements whose owner was fenced before they were committed, so that the next owner must accept them. */
   forget(calls: readonly number[]): void {
-    for (const call of calls) this.open.delete(call);
+    for (const call of calls) this.uncommitted.delete(call);
   }
 }

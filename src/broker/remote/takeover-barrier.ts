@@ -1,11 +1,11 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 
 /** How long to wait for the reports of other brokers, in milliseconds. */
-const PATIENCE_MS = 500;
+const TIMEOUT_MS = 500;
 
 interface Waiting {
   readonly epoch: number;
-  readonly left: Set<string>;
+  readonly remaining: Set<string>;
   readonly passed: () => void;
   readonly timer: Timer;
 }
@@ -23,27 +23,27 @@ export class TakeoverBarrier {
   }
 
   /** Calls `passed` when all these gateways have reported to this epoch of the shard, or after a timeout. */
-  raise(shard: number, epoch: number, edges: Iterable<string>, passed: () => void): void {
+  raise(shard: number, epoch: number, gateways: Iterable<string>, passed: () => void): void {
     this.drop(shard);
-    const left = new Set(edges);
-    if (left.size === 0) return passed();
-    const timer = this.clock.after(PATIENCE_MS, () => this.pass(shard));
-    this.waiting.set(shard, { epoch, left, passed, timer });
+    const remaining = new Set(gateways);
+    if (remaining.size === 0) return passed();
+    const timer = this.clock.after(TIMEOUT_MS, () => this.pass(shard));
+    this.waiting.set(shard, { epoch, remaining, passed, timer });
   }
 
   /** Call when the gateway has sent its full report to this epoch of the shard. */
-  reported(shard: number, epoch: number, edge: string): void {
+  reported(shard: number, epoch: number, gateway: string): void {
     const waiting = this.waiting.get(shard);
     if (waiting?.epoch !== epoch) return;
-    waiting.left.delete(edge);
-    if (waiting.left.size === 0) this.pass(shard);
+    waiting.remaining.delete(gateway);
+    if (waiting.remaining.size === 0) this.pass(shard);
   }
 
   /** Stops waiting for gateways that are no longer live. */
-  live(isLive: (edge: string) => boolean): void {
-    for (const [shard, { left }] of this.waiting) {
-      for (const edge of left) if (!isLive(edge)) left.delete(edge);
-      if (left.size === 0) this.pass(shard);
+  dropDead(isLive: (gateway: string) => boolean): void {
+    for (const [shard, { remaining }] of this.waiting) {
+      for (const gateway of remaining) if (!isLive(gateway)) remaining.delete(gateway);
+      if (remaining.size === 0) this.pass(shard);
     }
   }
 

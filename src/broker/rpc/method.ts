@@ -77,6 +77,6 @@ export function scopedRpcMethodOf<I extends DescMessage, O extends DescMessage>(
   readonly input: I;
   readonly output: O;
 }): RpcMethod<Scoped<MessageShape<I>>, MessageShape<O>> {
-  const question = rpcMethodOf(method);
-  return { ...question, request: scoped(question.request) };
+  const rpc = rpcMethodOf(method);
+  return { ...rpc, request: scoped(rpc.request) };
 }

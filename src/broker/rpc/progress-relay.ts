@@ -13,11 +13,11 @@ import type { BrokerRpc, Router } from './router.ts';
 /** The approximate maximum size of a batch, in bytes. */
 const BATCH_BYTES = 1024 * 1024;
 /** How many bytes may be queued for one broker. Further progress is dropped. */
-const WAITING_BYTES = 8 * 1024 * 1024;
+const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
 /** How long a broker has to accept a batch, in milliseconds. */
 const TIMEOUT_MS = 1000;
 /** How long a broker without listeners is skipped, in milliseconds. */
-const DEAF_MS = 1000;
+const SKIP_MS = 1000;
 
 /**
  * Who receives a progress report:
@@ -29,7 +29,7 @@ export type Audience = (typeof AUDIENCES)[number];
 const AUDIENCES = ['requester', 'listeners', 'all'] as const;
 
 /** A progress report that is relayed to another broker. */
-export interface Posted {
+export interface RelayedProgress {
   /** The session that published the task, or ''. */
   readonly origin: string;
   readonly audience: Audience;
@@ -38,7 +38,7 @@ export interface Posted {
 
 /** Receives progress from other brokers. */
 export interface Recipient {
-  take(posted: Posted): void;
+  receive(relayed: RelayedProgress): void;
   /** Whether this broker has any progress listener. */
   readonly listening: boolean;
 }
@@ -58,26 +58,26 @@ interface Route {
 export class ProgressRelay {
   private readonly cluster: Cluster;
   private readonly clock: Clock;
-  private readonly question: BrokerRpc<readonly Buffer[], boolean>;
+  private readonly rpc: BrokerRpc<readonly Buffer[], boolean>;
   private readonly announcement: BrokerRpc<string, undefined>;
   private readonly routes = new Map<string, Route>();
-  private readonly deafUntil = new Map<string, number>();
+  private readonly skipUntil = new Map<string, number>();
 
   constructor(router: Router, recipient: Recipient) {
     const { cluster, clock } = router.options;
     this.cluster = cluster;
     this.clock = clock;
-    this.question = router.toBrokers(
+    this.rpc = router.defineBrokerRpc(
       { name: 'Progress', request: batch, response: flag },
       (entries, done) => {
-        for (const entry of entries) recipient.take(readPosted(entry));
+        for (const entry of entries) recipient.receive(decodeProgress(entry));
         done(undefined, recipient.listening);
       },
     );
-    this.announcement = router.toBrokers(
+    this.announcement = router.defineBrokerRpc(
       { name: 'ProgressIsHeard', request: text, response: nothing },
       (broker, done) => {
-        this.deafUntil.delete(broker);
+        this.skipUntil.delete(broker);
         done(undefined, undefined);
       },
     );
@@ -87,7 +87,7 @@ export class ProgressRelay {
   announce(): void {
     const { self } = this.cluster;
     for (const { id } of this.cluster.members()) {
-      if (id !== self) this.announcement.of(id, self, TIMEOUT_MS, () => {});
+      if (id !== self) this.announcement.call(id, self, TIMEOUT_MS, () => {});
     }
   }
 
@@ -95,14 +95,17 @@ export class ProgressRelay {
    * Sends progress to all other brokers that may have listeners. Regardless of listeners, it also goes to `to.broker`,
    * or to all brokers if `to.everywhere`.
    */
-  post(posted: Posted, to: { readonly everywhere: boolean; readonly broker: string | undefined }): void {
+  publish(
+    relayed: RelayedProgress,
+    to: { readonly everywhere: boolean; readonly broker: string | undefined },
+  ): void {
     const { self } = this.cluster;
     const now = this.clock.now();
     let entry: Buffer | undefined;
     for (const { id } of this.cluster.members()) {
-      const deaf = (this.deafUntil.get(id) ?? 0) > now;
-      if (id === self || (deaf && !to.everywhere && id !== to.broker)) continue;
-      this.add(id, posted.progress, (entry ??= writePosted(posted)));
+      const isSkipped = (this.skipUntil.get(id) ?? 0) > now;
+      if (id === self || (isSkipped && !to.everywhere && id !== to.broker)) continue;
+      this.add(id, relayed.progress, (entry ??= encodeProgress(relayed)));
     }
   }
 
@@ -112,7 +115,7 @@ export class ProgressRelay {
       this.routes.set(broker, (route = { waiting: new Map(), bytes: 0, inFlight: false, scheduled: false }));
     const key = `${to ?? ''}\n${taskId ?? ''}`;
     const former = route.waiting.get(key)?.length ?? 0;
-    if (route.bytes - former + entry.length > WAITING_BYTES) return;
+    if (route.bytes - former + entry.length > MAX_QUEUED_BYTES) return;
     route.bytes += entry.length - former;
     route.waiting.set(key, entry);
     this.schedule(broker, route);
@@ -139,19 +142,19 @@ export class ProgressRelay {
     route.bytes -= bytes;
     if (entries.length === 0) return;
     route.inFlight = true;
-    this.question.of(broker, entries, TIMEOUT_MS, (error, listening) => {
+    this.rpc.call(broker, entries, TIMEOUT_MS, (error, listening) => {
       route.inFlight = false;
-      if (!error && !listening) this.deafUntil.set(broker, this.clock.now() + DEAF_MS);
+      if (!error && !listening) this.skipUntil.set(broker, this.clock.now() + SKIP_MS);
       if (error && !this.cluster.isLive(broker)) {
         this.routes.delete(broker);
-        this.deafUntil.delete(broker);
+        this.skipUntil.delete(broker);
       } else if (route.waiting.size > 0) this.schedule(broker, route);
     });
   }
 }
 
 /** `u8 audience | origin | Progress`. The origin follows its length in 32 bits. */
-function writePosted({ origin, audience, progress }: Posted): Buffer {
+function encodeProgress({ origin, audience, progress }: RelayedProgress): Buffer {
   const writer = new ByteWriter(256);
   writer.u8(AUDIENCES.indexOf(audience));
   writer.longText(origin);
@@ -159,7 +162,7 @@ function writePosted({ origin, audience, progress }: Posted): Buffer {
   return writer.take();
 }
 
-function readPosted(entry: Buffer): Posted {
+function decodeProgress(entry: Buffer): RelayedProgress {
   const reader = new BoundedReader('progress from another broker');
   reader.open(entry, 0, entry.length);
   const audience = AUDIENCES[reader.u8()] ?? 'listeners';

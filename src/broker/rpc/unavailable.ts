@@ -1,14 +1,14 @@
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { Pools } from '../../core/placement/pools.ts';
-import { poolOf, withoutBroker } from '../../core/placement/pools.ts';
+import { poolOf, noBrokerMessage } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 
 /** The error for a shard that has no owner, as far as this broker knows. */
-export function unserved(shard: number, cluster: Cluster): HubError {
+export function shardUnavailable(shard: number, cluster: Cluster): HubError {
   const pool = poolOf(poolsWithoutBrokers(cluster), shard);
-  if (pool) return new HubError('unavailable', withoutBroker(pool.name), { retryAfterMs: 1000 });
+  if (pool) return new HubError('unavailable', noBrokerMessage(pool.name), { retryAfterMs: 1000 });
   const why =
-    cluster.heardSince() === Infinity
+    cluster.reachableSince() === Infinity
       ? 'this broker can not reach NATS'
       : `shard ${shard} has no owner at the moment`;
   return new HubError('unavailable', `${why}; try again`, { retryAfterMs: 1000 });
@@ -17,12 +17,12 @@ export function unserved(shard: number, cluster: Cluster): HubError {
 /** The pools that have no brokers, and whose shards no live broker serves or is about to acquire. */
 export function poolsWithoutBrokers(cluster: Cluster): Pools {
   // Without a connection, this broker's view is stale.
-  if (cluster.heardSince() === Infinity) return [];
-  const staffed = new Set(cluster.members().map(({ pool }) => pool));
-  const waits = (shard: number): boolean =>
+  if (cluster.reachableSince() === Infinity) return [];
+  const livePools = new Set(cluster.members().map(({ pool }) => pool));
+  const isOwnerless = (shard: number): boolean =>
     !cluster.claim(shard) && !cluster.isLive(cluster.assigned(shard)?.broker ?? '');
   return (cluster.layout()?.pools ?? []).filter(
     ({ name, first, shards }) =>
-      !staffed.has(name) && Array.from({ length: shards }, (_, index) => first + index).every(waits),
+      !livePools.has(name) && Array.from({ length: shards }, (_, index) => first + index).every(isOwnerless),
   );
 }

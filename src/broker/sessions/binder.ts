@@ -18,54 +18,54 @@ export class Binder {
   private readonly sessions: SessionRegistry;
   private readonly shards: ShardManager;
   private readonly relay: RelayClient;
-  private readonly trials: PoisonDetector;
+  private readonly poisonDetector: PoisonDetector;
   private readonly clock: Clock;
 
   constructor(
     sessions: SessionRegistry,
     shards: ShardManager,
     relay: RelayClient,
-    trials: PoisonDetector,
+    poisonDetector: PoisonDetector,
     clock: Clock,
   ) {
     this.sessions = sessions;
     this.shards = shards;
     this.relay = relay;
-    this.trials = trials;
+    this.poisonDetector = poisonDetector;
     this.clock = clock;
   }
 
   // Requests from sessions
 
   /** Attaches the session, and notifies it when an owner serves the attachment. */
-  attach(seat: Binding, session: LocalSession): void {
-    const owner = this.shards.owner(seat.shard);
-    if (!owner) return this.relay.attach(seat, session);
-    bind(seat, owner);
-    session.attached(seat);
+  attach(binding: Binding, session: LocalSession): void {
+    const owner = this.shards.owner(binding.shard);
+    if (!owner) return this.relay.attach(binding, session);
+    bind(binding, owner);
+    session.attached(binding);
   }
 
   /** Removes an attachment. */
-  detach(seat: Binding, session: string): void {
-    const owner = this.shards.owner(seat.shard);
-    if (!owner) return this.relay.detach(seat, session);
-    unbind(seat, owner);
+  detach(binding: Binding, session: string): void {
+    const owner = this.shards.owner(binding.shard);
+    if (!owner) return this.relay.detach(binding, session);
+    unbind(binding, owner);
   }
 
   /** Call when the client can accept more. */
-  resume(seat: Binding): void {
-    resume(seat, this.shards.owner(seat.shard));
+  resume(binding: Binding): void {
+    resume(binding, this.shards.owner(binding.shard));
   }
 
   /** Call when the client has changed its window. */
-  resize(seat: Binding, session: string): void {
-    const owner = this.shards.owner(seat.shard);
-    if (!owner) return this.relay.resize(seat, session);
-    resize(seat, owner);
+  resize(binding: Binding, session: string): void {
+    const owner = this.shards.owner(binding.shard);
+    if (!owner) return this.relay.resize(binding, session);
+    resize(binding, owner);
   }
 
   /** Sends a settlement to a remote owner. `done` is called when an owner has responded. */
-  settleElsewhere(
+  settleRemotely(
     session: LocalSession,
     shard: number,
     bytes: Uint8Array,
@@ -83,46 +83,49 @@ export class Binder {
    * Requeues the tasks of an ended session. `isLost` means that they count as attempts. `local` is the session, if its
    * client was connected to this broker.
    */
-  gone(session: string, counts: boolean, ours?: LocalSession): void {
-    const killer = this.trials.end(session, this.clock.now());
-    for (const owner of this.shards.owners) owner.sessionGone(session, counts, killer);
-    this.relay.gone(session, counts, ours);
+  endSession(session: string, isLost: boolean, local?: LocalSession): void {
+    const culprit = this.poisonDetector.end(session, this.clock.now());
+    for (const owner of this.shards.owners) owner.endSession(session, isLost, culprit);
+    this.relay.endSession(session, isLost, local);
   }
 
   // Ownership changes
 
   /** Call when a local owner has started serving. Gives it the sessions' leases, then their attachments. */
-  served(owner: Owner): void {
-    this.relay.served(owner, this.sessions.values(), (settlement) => this.settleHere(owner, settlement));
-    for (const [session, seat] of this.seatsIn(owner.shard)) {
-      bind(seat, owner);
-      session.attached(seat);
+  shardServed(owner: Owner): void {
+    this.relay.shardServed(owner, this.sessions.values(), (settlement) =>
+      this.settleLocally(owner, settlement),
+    );
+    for (const [session, binding] of this.bindingsIn(owner.shard)) {
+      bind(binding, owner);
+      session.attached(binding);
     }
   }
 
   /**
    * Call when a local owner has stopped serving. Passes its attachments and leases to the relay, for the next owner.
    */
-  left({ shard, holders }: Owner): void {
-    for (const [session, seat] of this.seatsIn(shard)) {
-      seat.consumers = [];
-      this.relay.attach(seat, session);
+  shardReleased({ shard, leaseTable }: Owner): void {
+    for (const [session, binding] of this.bindingsIn(shard)) {
+      binding.consumers = [];
+      this.relay.attach(binding, session);
     }
-    for (const lease of holders.told()) {
-      const session = this.sessions.ours(lease.sink.session);
+    for (const lease of leaseTable.reachableLeases()) {
+      const session = this.sessions.getLocal(lease.sink.session);
       // If the session was at another broker meanwhile and has returned, its client's later report counts.
-      if (session && session === lease.sink) this.relay.hold(session, lease, session.seat(lease.attachment));
+      if (session && session === lease.sink)
+        this.relay.adoptLease(session, lease, session.binding(lease.attachment));
     }
-    this.relay.left(shard);
+    this.relay.shardReleased(shard);
   }
 
-  private *seatsIn(shard: number): Generator<[LocalSession, Binding]> {
+  private *bindingsIn(shard: number): Generator<[LocalSession, Binding]> {
     for (const session of this.sessions.values())
-      for (const seat of session.seats()) if (seat.shard === shard) yield [session, seat];
+      for (const binding of session.bindings()) if (binding.shard === shard) yield [session, binding];
   }
 
   /** Applies a settlement that was meant for a remote owner to the local one. */
-  private settleHere(owner: Owner, { relayed, bytes, start, end, done }: PendingSettlement): void {
+  private settleLocally(owner: Owner, { relayed, bytes, start, end, done }: PendingSettlement): void {
     const { session } = relayed;
     const scan = new SettlementScan();
     const lease = new Lease();
@@ -132,7 +135,7 @@ export class Binder {
       settle(owner, session.session, lease, scan, bytes, this.clock.now());
       owner.settled(
         () => done(undefined),
-        () => this.settleElsewhere(session, owner.shard, bytes, start, end, done),
+        () => this.settleRemotely(session, owner.shard, bytes, start, end, done),
       );
     } catch (error) {
       done(toHubError(error));

@@ -15,37 +15,39 @@ export interface Binding {
   relayed: number;
 }
 
-const NOBODY: readonly Consumer[] = [];
+const NO_CONSUMERS: readonly Consumer[] = [];
 
 /** Creates a binding that no owner serves yet. */
-export function seatOf(mailbox: string, shard: number, spec: ConsumerSpec): Binding {
-  return { mailbox, shard, spec, window: spec.window, consumers: NOBODY, relayed: 0 };
+export function createBinding(mailbox: string, shard: number, spec: ConsumerSpec): Binding {
+  return { mailbox, shard, spec, window: spec.window, consumers: NO_CONSUMERS, relayed: 0 };
 }
 
 /** Attaches the binding to a local owner. */
-export function bind(seat: Binding, owner: Owner): void {
-  const { mailbox } = seat;
-  const spec = seat.window === seat.spec.window ? seat.spec : { ...seat.spec, window: seat.window };
-  const hasLane = mailbox.startsWith('reply:') && !spec.listener;
+export function bind(binding: Binding, owner: Owner): void {
+  const { mailbox } = binding;
+  const spec =
+    binding.window === binding.spec.window ? binding.spec : { ...binding.spec, window: binding.window };
+  const hasReplyQueue = mailbox.startsWith('reply:') && !spec.listener;
   // Attach the reply queue first: other sessions get the contents of a queue whose session is not attached.
-  const lane = hasLane && owner.attach(replyMailbox(mailbox.slice('reply:'.length), spec.sink.session), spec);
+  const queue =
+    hasReplyQueue && owner.attach(replyMailbox(mailbox.slice('reply:'.length), spec.sink.session), spec);
   // An array literal allocates exactly, whereas pushing to an empty array reserves 17 elements.
-  seat.consumers = lane ? [owner.attach(mailbox, spec, lane), lane] : [owner.attach(mailbox, spec)];
+  binding.consumers = queue ? [owner.attach(mailbox, spec, queue), queue] : [owner.attach(mailbox, spec)];
 }
 
 /** Detaches the binding from its local owner, if it has one. */
-export function unbind(seat: Binding, owner: Owner | undefined): void {
-  for (const consumer of seat.consumers) owner?.detach(consumer);
-  seat.consumers = NOBODY;
+export function unbind(binding: Binding, owner: Owner | undefined): void {
+  for (const consumer of binding.consumers) owner?.detach(consumer);
+  binding.consumers = NO_CONSUMERS;
 }
 
 /** Call when the binding's window has changed. */
-export function resize(seat: Binding, owner: Owner | undefined): void {
-  for (const consumer of seat.consumers) consumer.resize(seat.window);
-  resume(seat, owner);
+export function resize(binding: Binding, owner: Owner | undefined): void {
+  for (const consumer of binding.consumers) consumer.resize(binding.window);
+  resume(binding, owner);
 }
 
 /** Call when the binding's session can accept more. */
-export function resume(seat: Binding, owner: Owner | undefined): void {
-  for (const consumer of seat.consumers) owner?.resume(consumer);
+export function resume(binding: Binding, owner: Owner | undefined): void {
+  for (const consumer of binding.consumers) owner?.resume(consumer);
 }

@@ -9,20 +9,20 @@ import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { addresseeOf, fieldsOf, originOf } from '../owner/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Progress } from '../owner/consumer.ts';
-import type { Posted, ProgressRelay } from '../rpc/progress-relay.ts';
+import type { RelayedProgress, ProgressRelay } from '../rpc/progress-relay.ts';
 import type { SessionRegistry } from './registry.ts';
 
 /** Number of tasks whose latest progress is cached for lookups. */
-const REMEMBERED = 10_000;
+const MAX_CACHED = 10_000;
 /** The size limit of that cache. */
-const REMEMBERED_BYTES = 32 * 1024 * 1024;
+const MAX_CACHED_BYTES = 32 * 1024 * 1024;
 
 /** Receives the progress of the tasks that an agent has requested. */
 export type ProgressListener = (progress: Progress) => void;
 
 /** Access to other brokers. */
 export interface RemoteProgress {
-  readonly post: ProgressRelay;
+  readonly relay: ProgressRelay;
   /** The broker that serves the mailbox, if any. */
   readonly brokerOf: (mailbox: string) => string | undefined;
 }
@@ -37,8 +37,8 @@ export class ProgressFanout {
   private readonly clock: Clock;
   private readonly metrics: Metrics;
   private readonly listeners = new Map<string, Set<ProgressListener>>();
-  private readonly newest = new BoundedCache<Progress>(REMEMBERED, weightOf);
-  private elsewhere: RemoteProgress | undefined;
+  private readonly latest = new BoundedCache<Progress>(MAX_CACHED, weightOf);
+  private remote: RemoteProgress | undefined;
 
   constructor(
     sessions: SessionRegistry,
@@ -53,20 +53,20 @@ export class ProgressFanout {
   }
 
   /** Starts relaying progress to other brokers. */
-  join(elsewhere: RemoteProgress): void {
-    this.elsewhere = elsewhere;
+  join(remote: RemoteProgress): void {
+    this.remote = remote;
   }
 
   /** Publishes a worker's progress report. Throws HubError if the worker does not hold the lease. */
   report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
-    const slot = owner.holders.held(lease, session);
-    const facts = fieldsOf(owner.state, slot);
-    this.pass(
+    const slot = owner.leaseTable.slotOfHeld(lease, session);
+    const fields = fieldsOf(owner.state, slot);
+    this.publish(
       {
-        taskId: facts.id,
+        taskId: fields.id,
         to: addresseeOf(owner.state, slot),
-        requester: facts.requester,
-        executor: owner.holders.executor(slot),
+        requester: fields.requester,
+        executor: owner.leaseTable.executor(slot),
         percent: Math.min(update.percent, 100),
         message: update.message,
         payload: update.payload,
@@ -78,43 +78,43 @@ export class ProgressFanout {
   }
 
   /** Publishes progress. `origin` is the session that published the task, or ''. */
-  pass(progress: Progress, origin: string): void {
+  publish(progress: Progress, origin: string): void {
     this.metrics.progress.add();
     // Copied, because the payload is a view of the frame that brought it.
     const kept = { ...progress, payload: Buffer.from(progress.payload ?? []) };
-    this.newest.set(`${progress.to ?? ''}\n${progress.taskId ?? ''}`, kept);
+    this.latest.set(`${progress.to ?? ''}\n${progress.taskId ?? ''}`, kept);
     const { requester = '' } = progress;
     if (requester === '') return;
-    this.tellListeners(progress);
+    this.notifyListeners(progress);
     const publisher = origin === '' ? undefined : this.sessions.get(origin);
     const connected = publisher?.connected === true;
-    if (connected) publisher.tell(progress);
-    else this.tellRequester(requester, progress);
-    const { elsewhere } = this;
-    if (!elsewhere) return;
+    if (connected) publisher.sendProgress(progress);
+    else this.notifyRequester(requester, progress);
+    const { remote } = this;
+    if (!remote) return;
     const audience = connected ? 'listeners' : 'requester';
-    const broker = connected ? undefined : elsewhere.brokerOf(replyMailbox(requester));
-    elsewhere.post.post({ progress, origin, audience }, { everywhere: !connected && origin !== '', broker });
+    const broker = connected ? undefined : remote.brokerOf(replyMailbox(requester));
+    remote.relay.publish({ progress, origin, audience }, { everywhere: !connected && origin !== '', broker });
   }
 
   /** Publishes the progress of an unknown task to all listeners in the namespace. `progress.to` must be qualified. */
-  passToAll(namespace: string, progress: Progress): void {
+  publishToAll(namespace: string, progress: Progress): void {
     this.metrics.progress.add();
-    this.tellAll(namespace, progress);
-    const posted = { progress, origin: '', audience: 'all' } as const;
-    this.elsewhere?.post.post(posted, { everywhere: false, broker: undefined });
+    this.notifyAll(namespace, progress);
+    const relayed = { progress, origin: '', audience: 'all' } as const;
+    this.remote?.relay.publish(relayed, { everywhere: false, broker: undefined });
   }
 
   /** Receives progress from another broker. */
-  take({ progress, origin, audience }: Posted): void {
-    if (audience === 'all') return this.tellAll(namespaceOf(progress.to ?? ''), progress);
-    this.tellListeners(progress);
+  receive({ progress, origin, audience }: RelayedProgress): void {
+    if (audience === 'all') return this.notifyAll(namespaceOf(progress.to ?? ''), progress);
+    this.notifyListeners(progress);
     if (audience === 'listeners') return;
     const publisher = origin === '' ? undefined : this.sessions.get(origin);
     // The session's gateway broker receives this report too.
-    if (publisher?.connected && !this.sessions.isHere(origin)) return;
-    if (publisher?.connected) publisher.tell(progress);
-    else this.tellRequester(progress.requester ?? '', progress);
+    if (publisher?.connected && !this.sessions.isLocal(origin)) return;
+    if (publisher?.connected) publisher.sendProgress(progress);
+    else this.notifyRequester(progress.requester ?? '', progress);
   }
 
   get listening(): boolean {
@@ -125,21 +125,21 @@ export class ProgressFanout {
    * Notifies all sessions of the requester, if their reply mailbox is served here. For tasks whose publisher is not
    * known to be connected.
    */
-  private tellRequester(requester: string, progress: Progress): void {
+  private notifyRequester(requester: string, progress: Progress): void {
     const mailbox = replyMailbox(requester);
     const owner = this.ownerOf(mailbox);
     if (!owner) return;
     const { state, subscriptions } = owner;
     const id = state.mailboxes.find(mailbox);
     for (const { sink } of [...subscriptions.workers(id), ...subscriptions.listeners(id)])
-      sink.tell(progress);
+      sink.sendProgress(progress);
   }
 
-  private tellListeners(progress: Progress): void {
+  private notifyListeners(progress: Progress): void {
     for (const listener of this.listeners.get(progress.requester ?? '') ?? []) listener(progress);
   }
 
-  private tellAll(namespace: string, progress: Progress): void {
+  private notifyAll(namespace: string, progress: Progress): void {
     for (const [requester, listeners] of this.listeners) {
       if (isIn(namespace, requester)) for (const listener of listeners) listener(progress);
     }
@@ -149,7 +149,7 @@ export class ProgressFanout {
   listen(requester: string, listener: ProgressListener): () => void {
     let listeners = this.listeners.get(requester);
     if (!listeners) this.listeners.set(requester, (listeners = new Set()));
-    if (this.listeners.size === 1 && listeners.size === 0) this.elsewhere?.post.announce();
+    if (this.listeners.size === 1 && listeners.size === 0) this.remote?.relay.announce();
     listeners.add(listener);
     return () => {
       listeners.delete(listener);
@@ -160,11 +160,11 @@ export class ProgressFanout {
 
   /** The latest progress of a task, if it is cached. */
   of(mailbox: string, taskId: string): Progress | undefined {
-    return this.newest.get(`${mailbox}\n${taskId}`);
+    return this.latest.get(`${mailbox}\n${taskId}`);
   }
 }
 
 function weightOf({ payload, message }: Progress): number {
   const bytes = (payload?.length ?? 0) + (message?.length ?? 0);
-  return Math.max(1, (bytes * REMEMBERED) / REMEMBERED_BYTES);
+  return Math.max(1, (bytes * MAX_CACHED) / MAX_CACHED_BYTES);
 }

@@ -5,11 +5,11 @@ import type { Sink } from '../owner/consumer.ts';
 import type { Binding } from './binding.ts';
 
 /** Number of ended sessions that are remembered. */
-const ENDED = 100_000;
+const MAX_ENDED = 100_000;
 /** The recorded incarnation of a session that was closed by its client: higher than any other. */
-const GOODBYE = Infinity;
+const CLOSED = Infinity;
 /** The polling interval for the end of the recovery grace period, in milliseconds. */
-const STRANGERS_MS = 100;
+const RECOVERY_POLL_MS = 100;
 
 /** A session in the registry: that of a client, or one stream of a protocol without sessions. */
 export interface RegisteredSession extends Sink {
@@ -27,7 +27,7 @@ export interface LocalSession extends RegisteredSession {
   /** The client's address, for display. */
   readonly peer: string;
   /** Whether its protocol has no way to redirect the client. */
-  readonly stays: boolean;
+  readonly isPinned: boolean;
   /** Number of agents that it hosts. */
   readonly agents: number;
   /** Default: the default namespace. */
@@ -37,13 +37,13 @@ export interface LocalSession extends RegisteredSession {
   /** Unix milliseconds. */
   readonly startedAt: number;
   /** Its attachments. */
-  seats(): Iterable<Binding>;
+  bindings(): Iterable<Binding>;
   /** Number of tasks that it has sent and received since the last call, as a sparse array by shard. */
   traffic(): readonly number[];
   /** The attachment with this number. */
-  seat(attachment: number): Binding | undefined;
+  binding(attachment: number): Binding | undefined;
   /** Called when a local or remote owner serves the attachment. May be called repeatedly. */
-  attached(seat: Binding): void;
+  attached(binding: Binding): void;
   /** Attaches where the mailboxes live now, after a possible change of placement. */
   rebind(): void;
   /** Drops what the client is no longer authorized for, after a change of permissions. */
@@ -60,7 +60,7 @@ export interface LocalSession extends RegisteredSession {
  * Called when a session has ended. `isLost` means that its leases count as attempts. `local` is the session, if its
  * client was connected to this broker.
  */
-type Gone = (session: string, counts: boolean, ours: LocalSession | undefined) => void;
+type OnEnded = (session: string, isLost: boolean, local: LocalSession | undefined) => void;
 
 /** Counts sessions that were `opened`, `resumed`, `lost`, `expired` or `closed`. */
 type SessionEvents = Labelled<Counter>;
@@ -74,70 +74,70 @@ type SessionEvents = Labelled<Counter>;
  */
 export class SessionRegistry {
   private readonly live = new Map<string, RegisteredSession>();
-  private readonly own = new Map<string, LocalSession>();
+  private readonly locals = new Map<string, LocalSession>();
   private readonly lost = new Map<string, Timer>();
   private readonly clock: Clock;
   private readonly graceMs: number;
-  private readonly gone: Gone;
+  private readonly onEnded: OnEnded;
   /** Runs while unknown sessions may be from before the restart. */
   private recoveryGrace: Timer | undefined;
   /**
    * The last incarnations of recently ended sessions, because connections that their clients have abandoned may still
    * send a hello. `CLOSED` if the client closed the session.
    */
-  private readonly ended = new BoundedCache<number>(ENDED);
-  private readonly shared: boolean;
+  private readonly ended = new BoundedCache<number>(MAX_ENDED);
+  private readonly clustered: boolean;
   private readonly events: SessionEvents | undefined;
 
   /** `clustered` means that other brokers may have sessions that this one does not know yet. */
-  constructor(clock: Clock, graceMs: number, shared: boolean, gone: Gone, events?: SessionEvents) {
+  constructor(clock: Clock, graceMs: number, clustered: boolean, onEnded: OnEnded, events?: SessionEvents) {
     this.clock = clock;
     this.graceMs = graceMs;
-    this.shared = shared;
+    this.clustered = clustered;
     this.events = events;
-    this.gone = gone;
+    this.onEnded = onEnded;
   }
 
   /**
    * The recovery grace period lasts at least until this time, in Unix milliseconds. Read it again then, because the
    * clock may be set meanwhile.
    */
-  get strangersUntil(): number {
-    return this.recoveryGrace === undefined ? 0 : this.clock.now() + STRANGERS_MS;
+  get recoveryGraceUntil(): number {
+    return this.recoveryGrace === undefined ? 0 : this.clock.now() + RECOVERY_POLL_MS;
   }
 
   /** Number of sessions of this broker's clients. */
   get size(): number {
-    return this.own.size;
+    return this.locals.size;
   }
 
   get agents(): number {
     let sum = 0;
-    for (const session of this.own.values()) sum += session.agents;
+    for (const session of this.locals.values()) sum += session.agents;
     return sum;
   }
 
   get connected(): number {
     let count = 0;
-    for (const id of this.own.keys()) if (!this.lost.has(id)) count++;
+    for (const id of this.locals.keys()) if (!this.lost.has(id)) count++;
     return count;
   }
 
   /** Number of connected sessions that can be redirected to another broker. */
   get movable(): number {
     let count = 0;
-    for (const [id, { stays }] of this.own) if (!stays && !this.lost.has(id)) count++;
+    for (const [id, { isPinned }] of this.locals) if (!isPinned && !this.lost.has(id)) count++;
     return count;
   }
 
   /** The sessions of this broker's clients. */
   values(): IterableIterator<LocalSession> {
-    return this.own.values();
+    return this.locals.values();
   }
 
   /** Whether the session is one of this broker's clients. */
-  isHere(id: string): boolean {
-    return this.own.has(id);
+  isLocal(id: string): boolean {
+    return this.locals.has(id);
   }
 
   get(id: string): RegisteredSession | undefined {
@@ -145,8 +145,8 @@ export class SessionRegistry {
   }
 
   /** The session, if it is one of this broker's clients. */
-  ours(id: string): LocalSession | undefined {
-    return this.own.get(id);
+  getLocal(id: string): LocalSession | undefined {
+    return this.locals.get(id);
   }
 
   /**
@@ -157,8 +157,8 @@ export class SessionRegistry {
     if (this.live.has(id) || this.lost.has(id)) return true;
     if (this.ended.get(id) !== undefined) return false;
     if (this.recoveryGrace !== undefined) return true;
-    if (this.shared) this.lose(id);
-    return this.shared;
+    if (this.clustered) this.lose(id);
+    return this.clustered;
   }
 
   /** Whether the session is not open, but may still resume and report its attachments. */
@@ -170,16 +170,16 @@ export class SessionRegistry {
    * Whether a client may resume this session, however long it was away. The owners decide what becomes of its leases.
    */
   isResumable(id: string, incarnation: number): boolean {
-    return !this.own.has(id) && incarnation > (this.ended.get(id) ?? -1);
+    return !this.locals.has(id) && incarnation > (this.ended.get(id) ?? -1);
   }
 
   /**
    * Starts the recovery grace period after a replay. The sessions that the log names, and others from that time, may
    * resume during it, unless they were closed.
    */
-  remember(named: Iterable<string>): void {
+  beginRecovery(named: Iterable<string>): void {
     for (const id of named) {
-      if (this.ended.get(id) === GOODBYE) this.gone(id, false, undefined);
+      if (this.ended.get(id) === CLOSED) this.onEnded(id, false, undefined);
       else if (!this.live.has(id)) this.lose(id);
     }
     this.recoveryGrace?.cancel();
@@ -190,17 +190,17 @@ export class SessionRegistry {
   connect(session: LocalSession): void {
     const { session: id } = session;
     this.events?.of(this.live.has(id) || this.lost.has(id) ? 'resumed' : 'opened').add();
-    this.enter(session);
-    this.own.set(session.session, session);
+    this.register(session);
+    this.locals.set(session.session, session);
   }
 
   /** Registers a session that another broker has reported. */
   relay(session: RegisteredSession): void {
-    this.enter(session);
-    this.own.delete(session.session);
+    this.register(session);
+    this.locals.delete(session.session);
   }
 
-  private enter(session: RegisteredSession): void {
+  private register(session: RegisteredSession): void {
     const { session: id } = session;
     this.lost.get(id)?.cancel();
     this.lost.delete(id);
@@ -214,7 +214,7 @@ export class SessionRegistry {
   lose(id: string): void {
     if (this.lost.has(id)) return;
     const timer = this.clock.after(this.graceMs, () => this.end(id, true, 'expired'));
-    if (this.own.has(id)) this.events?.of('lost').add();
+    if (this.locals.has(id)) this.events?.of('lost').add();
     this.lost.set(id, timer);
   }
 
@@ -225,19 +225,19 @@ export class SessionRegistry {
     this.lost.get(id)?.cancel();
     this.lost.delete(id);
     this.live.delete(id);
-    this.own.delete(id);
+    this.locals.delete(id);
   }
 
   /** Ends the session. `isLost` means that its leases count as attempts. */
-  end(id: string, counts = true, how: 'closed' | 'expired' = 'closed'): void {
-    const ours = this.own.get(id);
-    if (ours !== undefined) this.events?.of(how).add();
-    this.ended.set(id, counts ? (this.live.get(id)?.incarnation ?? -1) : GOODBYE);
+  end(id: string, isLost = true, how: 'closed' | 'expired' = 'closed'): void {
+    const local = this.locals.get(id);
+    if (local !== undefined) this.events?.of(how).add();
+    this.ended.set(id, isLost ? (this.live.get(id)?.incarnation ?? -1) : CLOSED);
     this.lost.get(id)?.cancel();
     this.lost.delete(id);
     this.live.delete(id);
-    this.own.delete(id);
-    this.gone(id, counts, ours);
+    this.locals.delete(id);
+    this.onEnded(id, isLost, local);
   }
 
   /** Cancels all timers. */

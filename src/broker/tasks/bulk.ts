@@ -9,7 +9,7 @@ import type { Owner } from '../owner/owner.ts';
 import { findTaskIn, scanTasks } from './views.ts';
 
 /** Number of tasks that one step changes before it yields. */
-const SLICE = 5000;
+const BATCH_SIZE = 5000;
 
 /** Which tasks to change: those with these ids in the mailbox, or all if there are no ids. */
 export interface BulkOperation {
@@ -29,7 +29,14 @@ export function purge(
   done: (count: number) => void,
 ): void {
   checkQualified(mailbox, 'mailbox');
-  sweep(broker, clock, mailbox, taskIds, (owner, slot) => owner.endings.purge(slot, clock.now()), done);
+  applyToMatching(
+    broker,
+    clock,
+    mailbox,
+    taskIds,
+    (owner, slot) => owner.transitions.purge(slot, clock.now()),
+    done,
+  );
 }
 
 /**
@@ -48,40 +55,47 @@ export function replay(
     });
   }
   checkQualified(mailbox, 'mailbox');
-  sweep(broker, clock, deadMailbox(mailbox), taskIds, (owner, slot) => owner.endings.redrive(slot), done);
+  applyToMatching(
+    broker,
+    clock,
+    deadMailbox(mailbox),
+    taskIds,
+    (owner, slot) => owner.transitions.redrive(slot),
+    done,
+  );
 }
 
-function sweep(
+function applyToMatching(
   broker: Broker,
   clock: Clock,
   mailbox: string,
   taskIds: readonly string[],
-  act: (owner: Owner, slot: number) => boolean,
+  action: (owner: Owner, slot: number) => boolean,
   done: (count: number) => void,
 ): void {
   const owner = broker.servedHere(mailbox);
   const { state, journal } = owner;
   const { tasks, mailboxes } = state;
   const ids = new Set(taskIds);
-  const lanes = `${mailbox}#`;
+  const replyQueuePrefix = `${mailbox}#`;
   const found: { slot: number; order: number; tag: number }[] = [];
   const visit = (_owner: Owner, slot: number): boolean => {
     const name = mailboxes.name(tasks.mailbox[slot]!);
-    const here = name === mailbox || (name.startsWith(lanes) && mailbox.startsWith('reply:'));
+    const here = name === mailbox || (name.startsWith(replyQueuePrefix) && mailbox.startsWith('reply:'));
     if (!here || tasks.state[slot] === State.leased) return true;
     if (ids.size === 0 ? tasks.kind[slot] === Kind.schedule : !ids.has(fieldsOf(owner.state, slot).id))
       return true;
     found.push({ slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
     return true;
   };
-  const sweepFound = (): void => {
+  const applyToFound = (): void => {
     found.sort((a, b) => a.order - b.order);
     let count = 0;
     const step = (from: number): void => {
-      for (const { slot, order, tag } of found.slice(from, from + SLICE)) {
-        if (state.find(order, tag, slot) === slot && act(owner, slot)) count++;
+      for (const { slot, order, tag } of found.slice(from, from + BATCH_SIZE)) {
+        if (state.find(order, tag, slot) === slot && action(owner, slot)) count++;
       }
-      if (from + SLICE < found.length) clock.soon(() => step(from + SLICE));
+      if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
       else if (count === 0) done(0);
       else journal.after(() => done(count));
     };
@@ -89,12 +103,12 @@ function sweep(
   };
   // Results are not indexed by the id of their task, so scan all of them.
   if (ids.size === 0 || mailbox.startsWith('reply:')) {
-    return scanTasks({ owners: [owner] }, clock, visit, sweepFound);
+    return scanTasks({ owners: [owner] }, clock, visit, applyToFound);
   }
   for (const id of ids) {
     const known = findTaskIn([owner], mailbox, id);
     const slot = known && ('slot' in known ? known.slot : known.kept);
     if (slot !== undefined) visit(owner, slot);
   }
-  sweepFound();
+  applyToFound();
 }

@@ -8,14 +8,14 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 const WORDS = 4;
 
 /** The part of an owner that answers whether ids are known. */
-export interface Knowing {
-  knows(hash: Uint32Array): boolean;
-  readonly catchUp: { toEnd(callback: (error: HubError | undefined) => void): void };
+export interface DedupOwner {
+  isKnown(hash: Uint32Array): boolean;
+  readonly readBarrier: { waitForEnd(callback: (error: HubError | undefined) => void): void };
 }
 
-interface Asked {
+interface Query {
   readonly hashes: Uint32Array;
-  readonly answer: Done<readonly boolean[]>;
+  readonly callback: Done<readonly boolean[]>;
 }
 
 /**
@@ -25,65 +25,65 @@ interface Asked {
  */
 export class DuplicateCheck {
   private readonly clock: Clock;
-  private readonly question: ShardRpc<Uint32Array, readonly boolean[]>;
-  private readonly asked = new Map<number, Asked[]>();
+  private readonly rpc: ShardRpc<Uint32Array, readonly boolean[]>;
+  private readonly queries = new Map<number, Query[]>();
 
-  constructor(router: Router, owner: (shard: number) => Knowing | undefined) {
+  constructor(router: Router, owner: (shard: number) => DedupOwner | undefined) {
     this.clock = router.options.clock;
-    this.question = router.defineShardRpc(
+    this.rpc = router.defineShardRpc(
       { name: 'KnownTasks', request: words, response: flags },
       true,
       (hashes, [shard], done) => {
         const one = owner(shard!)!;
-        const answers = known(one, hashes);
-        if (!answers.includes(false)) return done(undefined, answers);
-        one.catchUp.toEnd((error) => {
+        const results = lookUp(one, hashes);
+        if (!results.includes(false)) return done(undefined, results);
+        one.readBarrier.waitForEnd((error) => {
           if (error) done(error, undefined);
-          else done(undefined, known(one, hashes));
+          else done(undefined, lookUp(one, hashes));
         });
       },
     );
   }
 
   /** The results are in the order of the hashes. */
-  ask(shard: number, hashes: Uint32Array, answer: Done<readonly boolean[]>): void {
-    const waiting = this.asked.get(shard);
+  check(shard: number, hashes: Uint32Array, callback: Done<readonly boolean[]>): void {
+    const waiting = this.queries.get(shard);
     if (waiting) {
-      waiting.push({ hashes, answer });
+      waiting.push({ hashes, callback });
       return;
     }
-    const asked: Asked[] = [{ hashes, answer }];
-    this.asked.set(shard, asked);
+    const queries: Query[] = [{ hashes, callback }];
+    this.queries.set(shard, queries);
     this.clock.soon(() => {
-      this.asked.delete(shard);
-      this.askOwner(shard, asked);
+      this.queries.delete(shard);
+      this.send(shard, queries);
     });
   }
 
-  private askOwner(shard: number, asked: readonly Asked[]): void {
-    const all = new Uint32Array(asked.reduce((sum, { hashes }) => sum + hashes.length, 0));
+  private send(shard: number, queries: readonly Query[]): void {
+    const all = new Uint32Array(queries.reduce((sum, { hashes }) => sum + hashes.length, 0));
     let at = 0;
-    for (const { hashes } of asked) {
+    for (const { hashes } of queries) {
       all.set(hashes, at);
       at += hashes.length;
     }
-    this.question.ofShard(shard, all, (error, answers) => {
+    this.rpc.call(shard, all, (error, results) => {
       let from = 0;
-      for (const { hashes, answer } of asked) {
+      for (const { hashes, callback } of queries) {
         const to = from + hashes.length / WORDS;
-        if (error) answer(error, undefined);
-        else answer(undefined, answers.slice(from, to));
+        if (error) callback(error, undefined);
+        else callback(undefined, results.slice(from, to));
         from = to;
       }
     });
   }
 }
 
-function known(owner: Knowing, hashes: Uint32Array): boolean[] {
-  const answers: boolean[] = [];
+function lookUp(owner: DedupOwner, hashes: Uint32Array): boolean[] {
+  const results: boolean[] = [];
   for (let at = 0; at < hashes.length; at += WORDS)
-    answers.push(owner.knows(hashes.subarray(at, at + WORDS)));
-  return answers;
+    results.push(owner.isKnown(hashes.subarray(at, at + WORDS)));
+  return results;
 }
 
 /** Little-endian. */

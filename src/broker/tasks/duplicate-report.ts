@@ -11,18 +11,18 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 const TIMEOUT_MS = 1000;
 
 /** Asks the local or remote owner of a shard which entries of a record it dropped as duplicates. */
-export class DuplicateChecks {
+export class DuplicateReporter {
   private readonly router: Router;
-  private readonly question: ShardRpc<StoredEntries, readonly DuplicateStatus[]>;
+  private readonly rpc: ShardRpc<StoredEntries, readonly DuplicateStatus[]>;
 
   constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
     this.router = router;
-    this.question = router.defineShardRpc(
+    this.rpc = router.defineShardRpc(
       { name: 'DuplicateChecks', request: storedEntries, response: statuses },
       true,
       ({ sequence, tag, indexes }, [shard], done) => {
         const owner = ownerOf(shard!)!;
-        owner.catchUp.to(sequence, () => {
+        owner.readBarrier.waitFor(sequence, () => {
           const statusOf = (index: number): DuplicateStatus =>
             owner.duplicates.statusOf(orderOf(sequence, index), tag);
           done(undefined, indexes.map(statusOf));
@@ -45,7 +45,7 @@ export class DuplicateChecks {
       done(answer);
     };
     const timeout = this.router.options.clock.after(TIMEOUT_MS, () => finish([]));
-    this.question.ofShard(shard, entries, (_error, answer) => finish(answer ?? []));
+    this.rpc.call(shard, entries, (_error, answer) => finish(answer ?? []));
   }
 
   private hasOwner(shard: number): boolean {

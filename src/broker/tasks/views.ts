@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { partition, laneOf, MAX_SPREAD } from '../../core/placement/rules.ts';
+import { partition, parsePartition, MAX_SPREAD } from '../../core/placement/rules.ts';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -28,22 +28,22 @@ import type { ProgressFanout } from '../sessions/progress.ts';
 export type TaskView = MessageInitShape<typeof TaskViewSchema>;
 
 /** Finds the owner of a mailbox. Throws HubError `unavailable` if it is not on this broker. */
-export interface Serving {
+export interface OwnerLookup {
   servedHere(mailbox: string): Owner;
 }
 
 /** The shards that are searched. */
-export interface Searched {
+export interface SearchScope {
   readonly owners: readonly Owner[];
 }
 
 /** The information about tasks that is kept outside their shard. */
-export interface Beside {
+export interface ViewContext {
   readonly progress: Pick<ProgressFanout, 'of'>;
 }
 
 /** Number of slots that a search scans before it yields. */
-const SLICE = 20_000;
+const SCAN_SLICE = 20_000;
 
 const CAPABILITY = capabilityMailbox('');
 
@@ -80,37 +80,37 @@ export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string
  * Like {@link findTaskIn}, in all possible partitions of a capability: a task that is leased when the placement rules
  * change stays in its former partition.
  */
-export function findInLanes(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
+export function findInPartitions(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
   let ended = findTaskIn(owners, mailbox, id);
-  const whole = wholeOf(mailbox);
-  if ((ended && 'slot' in ended) || !whole.startsWith(CAPABILITY)) return ended;
-  const lanes = Array.from({ length: MAX_SPREAD }, (_, number) => partition(whole, MAX_SPREAD, number));
-  for (const name of [whole, ...lanes]) {
+  const base = baseOf(mailbox);
+  if ((ended && 'slot' in ended) || !base.startsWith(CAPABILITY)) return ended;
+  const partitions = Array.from({ length: MAX_SPREAD }, (_, number) => partition(base, MAX_SPREAD, number));
+  for (const name of [base, ...partitions]) {
     const found = findTaskIn(owners, name, id);
     if (!found || !('slot' in found)) ended ??= found;
     // A publisher may have addressed the name of a partition directly.
-    else if (fieldsOf(found.owner.state, found.slot).to === whole) return found;
+    else if (fieldsOf(found.owner.state, found.slot).to === base) return found;
   }
   return ended;
 }
 
 /** Whether one of these owners has sent the task to another shard, which may not have it yet. */
-export function isSent(owners: readonly Owner[], mailbox: string, id: string): boolean {
-  const whole = wholeOf(mailbox);
+export function isInOutbox(owners: readonly Owner[], mailbox: string, id: string): boolean {
+  const base = baseOf(mailbox);
   const hash = new Uint32Array(4);
   return owners.some(({ state, idKey }) =>
-    state.outbox.has((parcel) => {
-      if (wholeOf(parcel.mailbox) !== whole) return false;
-      taskHash(idKey, routingKey(parcel.mailbox), id, hash);
-      return entryHash(parcel.entry, 0).every((word, index) => word === hash[index]);
+    state.outbox.has((message) => {
+      if (baseOf(message.mailbox) !== base) return false;
+      taskHash(idKey, routingKey(message.mailbox), id, hash);
+      return entryHash(message.entry, 0).every((word, index) => word === hash[index]);
     }),
   );
 }
 
 /** The routing key of the mailbox, without a partition suffix. */
-function wholeOf(mailbox: string): string {
+function baseOf(mailbox: string): string {
   const of = routingKey(mailbox);
-  return laneOf(of)?.base ?? of;
+  return parsePartition(of)?.base ?? of;
 }
 
 /** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */
@@ -122,19 +122,19 @@ function lookUp({ dedup }: ShardState, hash: Uint32Array): { slot: number; outco
 }
 
 /** What to search for. */
-export interface Wanted {
+export interface TaskSearch {
   readonly id: string;
   /** Whether the task may be in this mailbox. */
-  readonly fits: (mailbox: string) => boolean;
+  readonly matches: (mailbox: string) => boolean;
   /** The maximum number of results. */
-  readonly most: number;
+  readonly limit: number;
 }
 
 /** Finds live tasks by id. Scans all tasks of all shards, in slices. */
 export function searchTasks(
-  broker: Searched,
+  broker: SearchScope,
   clock: Clock,
-  { id, fits, most }: Wanted,
+  { id, matches, limit }: TaskSearch,
   found: (found: readonly Found[]) => void,
 ): void {
   checkTaskId(id);
@@ -152,9 +152,9 @@ export function searchTasks(
       const { kind } = tasks;
       if (kind[slot] !== Kind.task && kind[slot] !== Kind.schedule) return true;
       if (fieldsOf(owner.state, slot).id !== id) return true;
-      if (!fits(mailboxes.name(tasks.mailbox[slot]!))) return true;
+      if (!matches(mailboxes.name(tasks.mailbox[slot]!))) return true;
       results.push({ owner, slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
-      return results.length < most;
+      return results.length < limit;
     },
     // Some tasks may have ended since, and their slots may have been reused.
     () => found(results.filter(({ owner, slot, order, tag }) => owner.state.find(order, tag) === slot)),
@@ -166,7 +166,7 @@ export function searchTasks(
  * in between, so tasks that arrive or end meanwhile may be missed.
  */
 export function scanTasks(
-  broker: Searched,
+  broker: SearchScope,
   clock: Clock,
   visit: (owner: Owner, slot: number) => boolean,
   done: () => void,
@@ -174,7 +174,7 @@ export function scanTasks(
   let shard = 0;
   let slot = 0;
   const step = (): void => {
-    for (let left = SLICE; left > 0; left--) {
+    for (let left = SCAN_SLICE; left > 0; left--) {
       const owner = broker.owners[shard];
       if (!owner) return done();
       if (slot >= owner.state.tasks.end) {
@@ -194,26 +194,26 @@ export function scanTasks(
 export function cancelFound(
   found: Found | undefined,
   reason: string,
-  answer: (outcome: CancelOutcome) => void,
+  respond: (outcome: CancelOutcome) => void,
 ): void {
-  if (!found) return answer(CancelOutcome.NOT_FOUND);
+  if (!found) return respond(CancelOutcome.NOT_FOUND);
   const cancelled =
-    'slot' in found && found.owner.cancel(found.slot, reason, () => answer(CancelOutcome.CANCELLED));
-  if (!cancelled) answer(CancelOutcome.TOO_LATE);
+    'slot' in found && found.owner.cancel(found.slot, reason, () => respond(CancelOutcome.CANCELLED));
+  if (!cancelled) respond(CancelOutcome.TOO_LATE);
 }
 
 /** The API's view of a task that was found, including the task itself if `withContent`. */
 export function viewTask(
-  broker: Beside,
+  broker: ViewContext,
   found: Found,
   id: string,
   mailbox: string,
   now: number,
-  whole: boolean,
+  withContent: boolean,
 ): TaskView {
   const { owner } = found;
-  if ('slot' in found) return viewSlot(broker, owner, found.slot, now, whole);
-  if (found.kept !== undefined) return viewSlot(broker, owner, found.kept, now, whole);
+  if ('slot' in found) return viewSlot(broker, owner, found.slot, now, withContent);
+  if (found.kept !== undefined) return viewSlot(broker, owner, found.kept, now, withContent);
   return { id, mailbox, state: endedState(found.outcome), shard: owner.shard };
 }
 
@@ -221,18 +221,18 @@ export function viewTask(
 export function resultOf(found: Found): Result | undefined {
   const { state } = found.owner;
   if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
-  const death = state.deaths.get(found.slot);
+  const death = state.deadLetters.get(found.slot);
   if (death === undefined) return undefined;
   const { id, type, requester, contextId } = fieldsOf(state, found.slot);
   const { error, executor } = readFailure(death.error);
-  const isLate = death.reason === 'deadline' || death.reason === 'retention';
+  const isExpired = death.reason === 'deadline' || death.reason === 'retention';
   return create(ResultSchema, {
     taskId: id,
     to: sourceMailbox(addresseeOf(state, found.slot)),
     type,
     requester,
     contextId,
-    outcome: isLate ? Outcome.expired : Outcome.failed,
+    outcome: isExpired ? Outcome.expired : Outcome.failed,
     error,
     executor,
     attempts: state.tasks.attempts[found.slot]!,
@@ -245,45 +245,51 @@ function keptResult({ tasks, batches }: ShardState, slot: number): Result {
 }
 
 /** The API's view of a live task, a dead letter or a kept result, including the task itself if `withContent`. */
-export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number, whole: boolean): TaskView {
+export function viewSlot(
+  broker: ViewContext,
+  owner: Owner,
+  slot: number,
+  now: number,
+  withContent: boolean,
+): TaskView {
   const { state } = owner;
   const { tasks } = state;
   const bytes = state.batches.bytes(tasks.batch[slot]!);
   const body = entryBody(bytes, tasks.offset[slot]!);
-  const facts = fieldsOf(owner.state, slot);
+  const fields = fieldsOf(owner.state, slot);
   const name = state.mailboxes.name(tasks.mailbox[slot]!);
   const isKept = state.isKept(slot);
-  const death = isKept ? undefined : state.deaths.get(slot);
-  const holder = owner.holders.holderOf(slot);
-  const progress = broker.progress.of(addresseeOf(owner.state, slot), facts.id);
+  const death = isKept ? undefined : state.deadLetters.get(slot);
+  const holder = owner.leaseTable.holderOf(slot);
+  const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   return {
-    id: facts.id,
+    id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
     ...(waits ? { waitsFor: causeOf(owner, slot, now) } : {}),
-    type: facts.type,
-    requester: facts.requester,
+    type: fields.type,
+    requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),
-    attempts: owner.holders.attempts(slot),
-    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.endings.defaultMaxAttempts,
+    attempts: owner.leaseTable.attempts(slot),
+    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.transitions.defaultMaxAttempts,
     acceptedAtMs: milliseconds(tasks.accepted[slot]!),
     notBeforeMs: tasks.state[slot] === State.queued ? milliseconds(tasks.notBefore[slot]!) : 0n,
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
     sessionId: holder,
-    executor: owner.holders.executor(slot),
-    heldSinceMs: milliseconds(owner.holders.since(slot)),
+    executor: owner.leaseTable.executor(slot),
+    heldSinceMs: milliseconds(owner.leaseTable.since(slot)),
     payloadBytes: body.length,
     shard: owner.shard,
-    ...(death ? viewDeath(death) : {}),
+    ...(death ? viewDeadLetter(death) : {}),
     ...(progress ? { progress } : {}),
-    ...(tasks.kind[slot] === Kind.schedule ? { repeat: facts.repeat } : {}),
-    ...(whole && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
+    ...(tasks.kind[slot] === Kind.schedule ? { repeat: fields.repeat } : {}),
+    ...(withContent && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
   };
 }
 
-function viewDeath({
+function viewDeadLetter({
   reason,
   error: text,
   at,
@@ -297,7 +303,7 @@ export function stateOf(owner: Owner, slot: number, now: number): TaskState {
   const { tasks } = owner.state;
   if (owner.state.isKept(slot)) return endedState(keptResult(owner.state, slot).outcome);
   if (tasks.state[slot] === State.dead) return TaskState.DEAD;
-  if (tasks.state[slot] === State.leased || owner.decisions.decided[slot] === PendingTransition.leasing)
+  if (tasks.state[slot] === State.leased || owner.uncommitted.transition[slot] === PendingTransition.leasing)
     return TaskState.RUNNING;
   return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
 }

@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { Flag, State } from '../../core/shard/task-table.ts';
-import { takes } from '../../core/shard/subscription.ts';
+import { acceptsType } from '../../core/shard/subscription.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
@@ -12,23 +12,23 @@ import type { Owner } from '../owner/owner.ts';
 type Wait = MessageInitShape<typeof TaskWaitSchema>;
 
 /** The limit for counting the tasks ahead. */
-const MOST_AHEAD = 100_000;
+const MAX_AHEAD = 100_000;
 
 /** What a live task is waiting for; `undefined` for a dead letter. */
 export function waitOf(owner: Owner, slot: number, now: number): Wait | undefined {
-  const { state, ready, subscriptions, decisions, holders, endings } = owner;
+  const { state, ready, subscriptions, uncommitted, leaseTable, transitions } = owner;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
-  if (decisions.decided[slot]! >= PendingTransition.ending) return { cause: WaitCause.ENDING, mailbox };
-  const error = endings.failureOf(slot);
-  if (holders.isHeld(slot)) {
+  if (uncommitted.transition[slot]! >= PendingTransition.ending) return { cause: WaitCause.ENDING, mailbox };
+  const error = transitions.failureOf(slot);
+  if (leaseTable.isHeld(slot)) {
     return {
       cause: WaitCause.WORK,
       mailbox,
       error,
-      heldSinceMs: milliseconds(holders.since(slot)),
-      holderGone: !holders.consumer(slot) && holders.agentOf(holders.holderOf(slot), slot) === '',
+      heldSinceMs: milliseconds(leaseTable.since(slot)),
+      holderGone: !leaseTable.consumer(slot) && leaseTable.agentOf(leaseTable.holderOf(slot), slot) === '',
     };
   }
   const throttledMs = throttledFor(owner, slot, now);
@@ -36,12 +36,12 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   const untilMs = dueAt > now || throttledMs === Infinity ? dueAt : now + throttledMs;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   const type = types.text(tasks.type[slot]!);
-  const willing = workers.filter((worker) => takes(worker, type));
+  const willing = workers.filter((worker) => acceptsType(worker, type));
   return {
     cause: causeOf(owner, slot, now),
     mailbox,
     error,
-    ahead: ready.has(slot) ? ready.ahead(slot, MOST_AHEAD) : 0,
+    ahead: ready.has(slot) ? ready.ahead(slot, MAX_AHEAD) : 0,
     workers: workers.length,
     willing: willing.length,
     credit: willing.reduce((sum, { free }) => sum + free, 0),
@@ -59,18 +59,19 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   if (workers.length === 0) return WaitCause.NO_WORKER;
   const type = types.text(tasks.type[slot]!);
-  if (!workers.some((worker) => takes(worker, type))) return WaitCause.TYPE;
-  if (!owner.dispatcher.delivers(now)) return WaitCause.OWNER;
+  if (!workers.some((worker) => acceptsType(worker, type))) return WaitCause.TYPE;
+  if (!owner.dispatcher.canDeliver(now)) return WaitCause.OWNER;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
-  const free = workers.filter((worker) => worker.free > 0 && takes(worker, type));
+  const free = workers.filter((worker) => worker.free > 0 && acceptsType(worker, type));
   if (free.length === 0) return WaitCause.CREDIT;
   const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
-  if (isSuspect && !free.some(({ session }) => owner.trials.accepts(session, now))) return WaitCause.SUSPECT;
-  return owner.starved ? WaitCause.LOG : WaitCause.TURN;
+  if (isSuspect && !free.some(({ session }) => owner.poisonDetector.accepts(session, now)))
+    return WaitCause.SUSPECT;
+  return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
 }
 
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
 function throttledFor(owner: Owner, slot: number, now: number): number {
-  if (!owner.dispatcher.delivers(now)) return 0;
+  if (!owner.dispatcher.canDeliver(now)) return 0;
   return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait() ?? 0;
 }

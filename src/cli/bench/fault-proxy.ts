@@ -6,35 +6,35 @@ import { connect, createServer } from 'node:net';
 export class FaultProxy {
   private readonly server: Server;
   private readonly pairs: (readonly [Socket, Socket])[] = [];
-  private turn = 0;
+  private nextIndex = 0;
   /** Number of broken connections. */
   broken = 0;
 
   /** Starts forwarding to a host and port. */
   static async start(host: string, port: number): Promise<FaultProxy> {
-    const breaker = new FaultProxy(host, port);
-    breaker.server.listen(0, '127.0.0.1');
-    await once(breaker.server, 'listening');
-    return breaker;
+    const proxy = new FaultProxy(host, port);
+    proxy.server.listen(0, '127.0.0.1');
+    await once(proxy.server, 'listening');
+    return proxy;
   }
 
   private constructor(host: string, port: number) {
-    this.server = createServer((near) => {
-      const far = connect(port, host);
-      const pair = [near, far] as const;
+    this.server = createServer((client) => {
+      const upstream = connect(port, host);
+      const pair = [client, upstream] as const;
       this.pairs.push(pair);
       const end = (): void => {
-        near.destroy();
-        far.destroy();
-        const place = this.pairs.indexOf(pair);
-        if (place >= 0) this.pairs.splice(place, 1);
+        client.destroy();
+        upstream.destroy();
+        const index = this.pairs.indexOf(pair);
+        if (index >= 0) this.pairs.splice(index, 1);
       };
       for (const socket of pair) {
         socket.setNoDelay(true);
         socket.on('error', end);
         socket.on('close', end);
       }
-      near.pipe(far).pipe(near);
+      client.pipe(upstream).pipe(client);
     });
   }
 
@@ -45,7 +45,7 @@ export class FaultProxy {
 
   /** Resets one connection, chosen round-robin. */
   break(): void {
-    const pair = this.pairs[this.turn++ % Math.max(1, this.pairs.length)];
+    const pair = this.pairs[this.nextIndex++ % Math.max(1, this.pairs.length)];
     if (pair === undefined) return;
     this.broken++;
     for (const socket of pair) socket.resetAndDestroy();

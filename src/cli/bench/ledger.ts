@@ -1,5 +1,5 @@
 /** Totals of a {@link Ledger}. All except `accepted` and `ended` should be 0. */
-export interface LedgerSums {
+export interface LedgerTotals {
   readonly accepted: number;
   /** Tasks whose result the publisher got, or, without results, that were delivered. */
   readonly ended: number;
@@ -41,7 +41,7 @@ export class Ledger {
     disordered: 0,
   };
   /** Number of tasks that have ended or were not accepted. */
-  private over = 0;
+  private settled = 0;
   private sent = 0;
   /** Number of tasks that have ended. */
   ended = 0;
@@ -63,8 +63,8 @@ export class Ledger {
   }
 
   /** Number of tasks in flight. */
-  get open(): number {
-    return this.sent - this.over;
+  get inFlight(): number {
+    return this.sent - this.settled;
   }
 
   /** Called when a publisher sends tasks. */
@@ -85,7 +85,7 @@ export class Ledger {
   }
 
   /** Called when a publish has no response, so the task may or may not have been accepted. */
-  doubt(publisher: number, task: number): void {
+  markUndecided(publisher: number, task: number): void {
     this.counts.undecided++;
     this.mark(publisher, task, UNDECIDED);
   }
@@ -96,9 +96,9 @@ export class Ledger {
       this.counts.redelivered++;
       return;
     }
-    const lane = (publisher * this.agents + agent) * this.priorities + (task % this.priorities);
-    if (task < this.newest[lane]!) this.counts.disordered++;
-    else this.newest[lane] = task;
+    const stream = (publisher * this.agents + agent) * this.priorities + (task % this.priorities);
+    if (task < this.newest[stream]!) this.counts.disordered++;
+    else this.newest[stream] = task;
   }
 
   /** Called when the publisher has received a result. */
@@ -107,7 +107,7 @@ export class Ledger {
   }
 
   /** Totals over all tasks. */
-  sums(): LedgerSums {
+  totals(): LedgerTotals {
     let lost = 0;
     for (const page of this.pages) {
       for (const marks of page) if ((marks & (ACCEPTED | this.end)) === ACCEPTED) lost++;
@@ -125,8 +125,8 @@ export class Ledger {
     }
     const before = page[task]!;
     page[task] = before | mark;
-    const over = this.end | REFUSED | UNDECIDED;
-    if (mark & over && !(before & over)) this.over++;
+    const settled = this.end | REFUSED | UNDECIDED;
+    if (mark & settled && !(before & settled)) this.settled++;
     if (mark & this.end && !(before & mark)) this.ended++;
     return before;
   }

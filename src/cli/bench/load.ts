@@ -24,7 +24,7 @@ const TASK_PAYLOAD = 14;
 const RESULT_WINDOW = 4096;
 
 /** The dependencies of a {@link Load}. */
-export interface LoadParts {
+export interface LoadOptions {
   readonly plan: BenchPlan;
   /** Prefix of the mailboxes, unique to this run. */
   readonly run: string;
@@ -44,21 +44,21 @@ export interface LoadParts {
  */
 export class Load {
   readonly ledger: Ledger;
-  private readonly parts: LoadParts;
+  private readonly parts: LoadOptions;
   private readonly sent: number[];
   private readonly scanner = new Scanner();
   private readonly workers: BatchWorker[] = [];
-  private room: (() => void)[] = [];
-  private begun = 0;
+  private waiters: (() => void)[] = [];
+  private startMs = 0;
   /** Number of tasks that had ended when the warm-up was over. */
-  private warm = 0;
+  private endedInWarmup = 0;
   private stopped = false;
   /** The first error that is not retryable. It stops the load. */
-  private fault: HubError | undefined;
+  private fatalError: HubError | undefined;
   /** Number of tasks that ended after the warm-up and before the load stopped. */
   measured = 0;
 
-  constructor(parts: LoadParts) {
+  constructor(parts: LoadOptions) {
     const { publishers, agents, results, mixedPriorities } = parts.plan;
     this.parts = parts;
     this.ledger = new Ledger(publishers, agents, results, mixedPriorities ? PRIORITIES.length : 1);
@@ -77,8 +77,11 @@ export class Load {
     }
     if (plan.results) {
       for (const [session, hub] of hubs.entries()) {
-        const take = (deliveries: Delivery[], worker: BatchWorker): void => this.take(deliveries, worker);
-        attached.push(hub.workBatch(replyMailbox(this.requester(session)), take, { window: RESULT_WINDOW }));
+        const receiveResults = (deliveries: Delivery[], worker: BatchWorker): void =>
+          this.receiveResults(deliveries, worker);
+        attached.push(
+          hub.workBatch(replyMailbox(this.requester(session)), receiveResults, { window: RESULT_WINDOW }),
+        );
       }
     }
     this.workers.push(...(await Promise.all(attached)));
@@ -89,23 +92,23 @@ export class Load {
    *
    * @throws HubError if the broker refuses the tasks permanently, or the session has closed.
    */
-  async go(): Promise<void> {
+  async run(): Promise<void> {
     const { plan, clock } = this.parts;
-    this.begun = clock.now();
-    this.parts.timeline.begin(this.begun);
+    this.startMs = clock.now();
+    this.parts.timeline.begin(this.startMs);
     const length = plan.warmupMs + plan.durationMs;
     clock.after(plan.warmupMs, () => {
       this.parts.timings.begin();
-      this.warm = this.ledger.ended;
+      this.endedInWarmup = this.ledger.ended;
     });
     const timer = clock.after(length, () => this.stop());
-    const lanes = Array.from({ length: plan.publishers }, (_, publisher) =>
+    const publishers = Array.from({ length: plan.publishers }, (_, publisher) =>
       plan.rate > 0 ? this.paced(publisher, length) : this.saturated(publisher),
     );
-    await Promise.all(lanes);
+    await Promise.all(publishers);
     timer.cancel();
-    if (this.fault !== undefined) throw this.fault;
-    await this.rest();
+    if (this.fatalError !== undefined) throw this.fatalError;
+    await this.awaitInFlight();
   }
 
   /** Stops publishing. */
@@ -113,8 +116,8 @@ export class Load {
     if (this.stopped) return;
     this.stopped = true;
     this.parts.timings.end();
-    this.measured = this.ledger.ended - this.warm;
-    this.makeRoom();
+    this.measured = this.ledger.ended - this.endedInWarmup;
+    this.wakePublishers();
   }
 
   /** Detaches all workers. */
@@ -129,7 +132,7 @@ export class Load {
     const pending = new Set<Promise<void>>();
     return new Promise((resolve) => {
       const tick = (): void => {
-        const now = Math.min(clock.now() - this.begun, length);
+        const now = Math.min(clock.now() - this.startMs, length);
         for (let left = due(plan, publisher, now) - this.sent[publisher]!; left > 0; left -= plan.batch) {
           const batch = this.publish(publisher, Math.min(left, plan.batch)).finally(() =>
             pending.delete(batch),
@@ -145,14 +148,14 @@ export class Load {
 
   private async saturated(publisher: number): Promise<void> {
     const { plan } = this.parts;
-    const lane = async (): Promise<void> => {
+    const publishLoop = async (): Promise<void> => {
       while (!this.stopped) {
-        if (this.ledger.open >= plan.unfinished)
-          await new Promise<void>((resolve) => this.room.push(resolve));
+        if (this.ledger.inFlight >= plan.unfinished)
+          await new Promise<void>((resolve) => this.waiters.push(resolve));
         else await this.publish(publisher, plan.batch);
       }
     };
-    await Promise.all(Array.from({ length: PIPELINE }, lane));
+    await Promise.all(Array.from({ length: PIPELINE }, publishLoop));
   }
 
   private async publish(publisher: number, tasks: number): Promise<void> {
@@ -166,7 +169,7 @@ export class Load {
     const inputs = Array.from({ length: tasks }, (_, index) => {
       const number = first + index;
       const payload = Buffer.alloc(sizes[number % sizes.length]!);
-      const dueMs = plan.rate > 0 ? this.begun + dueAt(plan, publisher, number) : now;
+      const dueMs = plan.rate > 0 ? this.startMs + dueAt(plan, publisher, number) : now;
       writeStamp(payload, publisher, number, dueMs);
       const task = { to: this.mailbox(publisher + number), type: TYPE, requester, payload };
       if (!plan.mixedPriorities) return task;
@@ -181,28 +184,28 @@ export class Load {
         this.ledger.accept(publisher, number);
         timings.acknowledged(acked, readStamp(input.payload, 0).dueMs);
       } else if (error.code === 'exhausted') this.ledger.refuse(publisher, number);
-      else this.ledger.doubt(publisher, number);
-      if (error !== undefined && !retryable(error)) this.fault ??= error;
+      else this.ledger.markUndecided(publisher, number);
+      if (error !== undefined && !retryable(error)) this.fatalError ??= error;
     }
-    if (this.fault !== undefined) this.stop();
+    if (this.fatalError !== undefined) this.stop();
   }
 
-  private makeRoom(): void {
-    const { room } = this;
-    this.room = [];
-    for (const go of room) go();
+  private wakePublishers(): void {
+    const { waiters } = this;
+    this.waiters = [];
+    for (const run of waiters) run();
   }
 
   /** Resolves when no tasks are in flight, or after `settleMs`. */
-  private rest(): Promise<void> {
+  private awaitInFlight(): Promise<void> {
     const { plan, clock } = this.parts;
     const giveUpAt = clock.now() + plan.settleMs;
     return new Promise((resolve) => {
-      const look = (): void => {
-        if (this.ledger.open === 0 || clock.now() > giveUpAt) resolve();
-        else clock.after(20, look);
+      const poll = (): void => {
+        if (this.ledger.inFlight === 0 || clock.now() > giveUpAt) resolve();
+        else clock.after(20, poll);
       };
-      look();
+      poll();
     });
   }
 
@@ -218,7 +221,7 @@ export class Load {
       this.ledger.deliver(publisher, number, agent);
       timings.delivered(now, dueMs);
       if (!plan.results) {
-        timeline.note(now, dueMs);
+        timeline.record(now, dueMs);
         continue;
       }
       const payload = frame.subarray(at, at + STAMP_BYTES);
@@ -226,21 +229,21 @@ export class Load {
     }
     if (!plan.results) {
       worker.settleAll(deliveries);
-      this.makeRoom();
+      this.wakePublishers();
     }
   }
 
-  private take(deliveries: readonly Delivery[], worker: BatchWorker): void {
+  private receiveResults(deliveries: readonly Delivery[], worker: BatchWorker): void {
     const { clock, timings, timeline } = this.parts;
     const now = clock.now();
     for (const { frame, start, end } of deliveries) {
       const { publisher, number, dueMs } = readStamp(frame, this.find(RESULT_PAYLOAD, frame, start, end));
       this.ledger.complete(publisher, number);
       timings.completed(now, dueMs);
-      timeline.note(now, dueMs);
+      timeline.record(now, dueMs);
     }
     worker.settleAll(deliveries);
-    this.makeRoom();
+    this.wakePublishers();
   }
 
   /** Offset of a field's value in a message. */

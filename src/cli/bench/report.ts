@@ -2,8 +2,8 @@ import { durabilityName } from '../../client/messages.ts';
 import type { DescribeClusterResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { bytes, count, milliseconds, rate } from '../format.ts';
 import type { Output } from '../output.ts';
-import { figures } from '../output.ts';
-import type { LedgerSums } from './ledger.ts';
+import { numberColumn } from '../output.ts';
+import type { LedgerTotals } from './ledger.ts';
 import type { Load } from './load.ts';
 import type { BenchPlan } from './plan.ts';
 import type { Timeline } from './timeline.ts';
@@ -21,7 +21,7 @@ export interface BenchOutcome {
 }
 
 /** Describes lost, duplicated and reordered tasks; empty if there are none. */
-export function verdictOf({ lost, doubled, disordered }: LedgerSums): string {
+export function describeFaults({ lost, doubled, disordered }: LedgerTotals): string {
   const faults = [
     lost > 0 ? `${count(lost)} accepted tasks lost` : '',
     doubled > 0 ? `${count(doubled)} results duplicated` : '',
@@ -39,7 +39,7 @@ export function reportView({ plan, cluster, load, timings, timeline, broken }: B
     seconds: timings.seconds,
     tasksPerSecond: perSecond(load, timings),
     latencyMs: { ack, delivered, ...(plan.results ? { completed } : {}) },
-    ledger: load.ledger.sums(),
+    ledger: load.ledger.totals(),
     ...(plan.breakMs > 0 ? { connectionsBroken: broken } : {}),
     timeline: timeline.seconds,
   };
@@ -48,17 +48,17 @@ export function reportView({ plan, cluster, load, timings, timeline, broken }: B
 /** The report as human-readable text. */
 export function reportText({ plan, cluster, load, timings, broken }: BenchOutcome, output: Output): string {
   const { bold, dim, green, red } = output.colors;
-  const sums = load.ledger.sums();
+  const totals = load.ledger.totals();
   const { ack, delivered, completed } = timings.percentiles();
   const rows = [
     { name: 'publish → ack', ...ack },
     { name: 'publish → delivered', ...delivered },
     ...(plan.results ? [{ name: 'publish → result', ...completed }] : []),
   ];
-  const wanted = plan.rate > 0 ? `${count(plan.rate)} tasks/s` : 'saturation';
-  const verdict = verdictOf(sums);
+  const targetRate = plan.rate > 0 ? `${count(plan.rate)} tasks/s` : 'saturation';
+  const faults = describeFaults(totals);
   return [
-    `${wanted}, ${plan.publishers} publishers, ${plan.agents} agents on ${plan.mailboxes} mailboxes, ` +
+    `${targetRate}, ${plan.publishers} publishers, ${plan.agents} agents on ${plan.mailboxes} mailboxes, ` +
       `${plan.sessions} sessions, ${plan.fanOut > 1 ? `${plan.fanOut} tasks at a time, ` : ''}${plan.payloadBytes.map(bytes).join(', ')} payload, batches of up to ${plan.batch}; ` +
       `log: ${cluster.log}, ${durabilityName(cluster.durability)}`,
     '',
@@ -66,19 +66,19 @@ export function reportText({ plan, cluster, load, timings, broken }: BenchOutcom
     '',
     output.table(rows, [
       { head: 'LATENCY (ms)', value: ({ name }) => name },
-      figures('P50', ({ p50 }) => milliseconds(p50)),
-      figures('P90', ({ p90 }) => milliseconds(p90)),
-      figures('P99', ({ p99 }) => milliseconds(p99)),
-      figures('P99.9', ({ p999 }) => milliseconds(p999)),
-      figures('MAX', ({ max }) => milliseconds(max)),
-      figures('TASKS', (row) => count(row.count)),
+      numberColumn('P50', ({ p50 }) => milliseconds(p50)),
+      numberColumn('P90', ({ p90 }) => milliseconds(p90)),
+      numberColumn('P99', ({ p99 }) => milliseconds(p99)),
+      numberColumn('P99.9', ({ p999 }) => milliseconds(p999)),
+      numberColumn('MAX', ({ max }) => milliseconds(max)),
+      numberColumn('TASKS', (row) => count(row.count)),
     ]),
     '',
-    Object.entries(sums)
+    Object.entries(totals)
       .map(([name, value]) => `${dim(name)} ${count(value as number)}`)
       .join('   '),
     ...(plan.breakMs > 0 ? [`${count(broken)} connections broken on purpose`] : []),
-    verdict === '' ? green('Nothing lost, duplicated or out of order.') : red(verdict),
+    faults === '' ? green('Nothing lost, duplicated or out of order.') : red(faults),
   ].join('\n');
 }
 

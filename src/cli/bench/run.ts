@@ -12,12 +12,12 @@ import { Progress } from '../progress.ts';
 import { aborted } from '../terminal.ts';
 import { Load } from './load.ts';
 import type { BenchPlan } from './plan.ts';
-import { reportText, reportView, verdictOf } from './report.ts';
+import { reportText, reportView, describeFaults } from './report.ts';
 import { drawAll } from './svg.ts';
 import { Timeline } from './timeline.ts';
 import { Timings } from './timings.ts';
 
-const LOOK_MS = 100;
+const PROGRESS_MS = 100;
 
 /**
  * Runs a benchmark, and prints a report.
@@ -40,8 +40,8 @@ export async function runBench(
   using interruption = terminal.untilInterrupted();
   const { signal } = interruption;
   const interrupted = aborted(signal);
-  const breaker = plan.breakMs > 0 ? await cli.breaker(command) : undefined;
-  const options = breaker === undefined ? {} : { through: breaker.address };
+  const proxy = plan.breakMs > 0 ? await cli.startFaultProxy(command) : undefined;
+  const options = proxy === undefined ? {} : { through: proxy.address };
   const hubs: Hub[] = [];
   let breaking: Timer | undefined;
   try {
@@ -62,42 +62,42 @@ export async function runBench(
     if (!signal.aborted) await Promise.race([load.attach(), interrupted]);
     if (signal.aborted) throw new HubError('cancelled', 'interrupted before the benchmark started');
     signal.addEventListener('abort', () => load.stop());
-    const healsAt = clock.now() + plan.warmupMs + plan.durationMs;
+    const faultsEndAt = clock.now() + plan.warmupMs + plan.durationMs;
     const breakOne = (): void => {
       // Stop breaking connections at the end, so that the last tasks can arrive.
-      if (clock.now() >= healsAt) return;
-      breaker?.break();
+      if (clock.now() >= faultsEndAt) return;
+      proxy?.break();
       breaking = clock.after(plan.breakMs, breakOne);
     };
-    if (breaker !== undefined) breaking = clock.after(plan.breakMs, breakOne);
-    await watched(load, plan, cli);
+    if (proxy !== undefined) breaking = clock.after(plan.breakMs, breakOne);
+    await runWithProgress(load, plan, cli);
     breaking?.cancel();
     await load.detach();
     timeline.end();
     if (plot !== undefined) writeFileSync(plot, drawAll(timeline.charts()));
-    const outcome = { plan, cluster, load, timings, timeline, broken: breaker?.broken ?? 0 };
+    const outcome = { plan, cluster, load, timings, timeline, broken: proxy?.broken ?? 0 };
     if (output.json) output.document(reportView(outcome));
-    else output.say(reportText(outcome, output));
-    const verdict = verdictOf(load.ledger.sums());
-    if (verdict !== '') throw new BadOutcome(verdict);
+    else output.line(reportText(outcome, output));
+    const faults = describeFaults(load.ledger.totals());
+    if (faults !== '') throw new BadOutcome(faults);
   } finally {
     breaking?.cancel();
     await Promise.all(hubs.map((hub) => hub.close()));
-    breaker?.close();
+    proxy?.close();
   }
 }
 
 /** Runs the load, and shows its progress. */
-async function watched(load: Load, plan: BenchPlan, { clock, terminal }: Cli): Promise<void> {
+async function runWithProgress(load: Load, plan: BenchPlan, { clock, terminal }: Cli): Promise<void> {
   using progress = new Progress(terminal.stderr, 'bench', plan.warmupMs + plan.durationMs);
-  const begun = clock.now();
-  const look = (): void => {
-    const { accepted, ended, open } = load.ledger;
-    const ms = clock.now() - begun;
+  const startMs = clock.now();
+  const update = (): void => {
+    const { accepted, ended, inFlight } = load.ledger;
+    const ms = clock.now() - startMs;
     const speed = rate((ended / ms) * 1000);
-    progress.update(ms, `${count(accepted)} accepted  ${speed}/s  ${count(open)} in flight`);
-    timer = clock.after(LOOK_MS, look);
+    progress.update(ms, `${count(accepted)} accepted  ${speed}/s  ${count(inFlight)} in flight`);
+    timer = clock.after(PROGRESS_MS, update);
   };
-  let timer = clock.after(LOOK_MS, look);
-  await load.go().finally(() => timer.cancel());
+  let timer = clock.after(PROGRESS_MS, update);
+  await load.run().finally(() => timer.cancel());
 }

@@ -35,9 +35,9 @@ const BOTTOM = 50;
 const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000'];
 
 /** Longer lines have no markers, and only some of their x values are labelled. */
-const MARKED = 40;
-const NAMED = 10;
-const ROW = 22;
+const MAX_MARKERS = 40;
+const MAX_LABELS = 10;
+const ROW_HEIGHT = 22;
 
 /** Draws charts below each other, in one picture. */
 export function drawAll(charts: readonly Chart[]): string {
@@ -54,31 +54,31 @@ export function draw(chart: Chart | Bars): string {
 }
 
 function drawBars({ title, unit, groups }: Bars): string {
-  const most = Math.max(...groups.flatMap(({ bars }) => bars.map(({ value }) => value)), 1e-9);
+  const max = Math.max(...groups.flatMap(({ bars }) => bars.map(({ value }) => value)), 1e-9);
   const rows = groups.reduce((sum, { bars }) => sum + bars.length + 1.5, 0);
-  const height = TOP + rows * ROW + 10;
+  const height = TOP + rows * ROW_HEIGHT + 10;
   const [left, right] = [RIGHT, WIDTH - LEFT];
-  const parts = [...opening(height), text(10, TOP - 18, 'start', `${title} (${unit})`)];
+  const parts = [...svgHeader(height), text(10, TOP - 18, 'start', `${title} (${unit})`)];
   let y = TOP;
   for (const { name, bars } of groups) {
-    y += ROW;
+    y += ROW_HEIGHT;
     parts.push(`<text x="10" y="${y - 6}" font-weight="bold">${escape(name)}</text>`);
     for (const bar of bars) {
-      const width = Math.max(1, (bar.value / most) * (right - left));
+      const width = Math.max(1, (bar.value / max) * (right - left));
       const colour = bar.ours ? COLOURS[0]! : '#999999';
       parts.push(
         text(left - 8, y + 13, 'end', bar.name),
-        `<rect x="${left}" y="${y}" width="${width.toFixed(1)}" height="${ROW - 6}" fill="${colour}"/>`,
+        `<rect x="${left}" y="${y}" width="${width.toFixed(1)}" height="${ROW_HEIGHT - 6}" fill="${colour}"/>`,
         text(left + width + 6, y + 13, 'start', significant(bar.value)),
       );
-      y += ROW;
+      y += ROW_HEIGHT;
     }
-    y += ROW / 2;
+    y += ROW_HEIGHT / 2;
   }
   return [...parts, '</svg>', ''].join('\n');
 }
 
-function opening(height: number): string[] {
+function svgHeader(height: number): string[] {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="sans-serif" font-size="12">`,
     `<rect width="${WIDTH}" height="${height}" fill="#fff"/>`,
@@ -95,16 +95,16 @@ function drawLines(chart: Chart): string {
   const scale = (x: number): number => (chart.logX ? Math.log10(Math.max(x, 1)) : x);
   const xs = points.map(([x]) => scale(x));
   // Not spread into Math.max: after half a day there are more points than a call can have arguments.
-  const low = xs.reduce((least, x) => Math.min(least, x), Infinity);
-  const high = xs.reduce((most, x) => Math.max(most, x), -Infinity);
-  const top = nice(points.reduce((most, [, y]) => Math.max(most, y), 0));
+  const low = xs.reduce((min, x) => Math.min(min, x), Infinity);
+  const high = xs.reduce((max, x) => Math.max(max, x), -Infinity);
+  const top = niceCeiling(points.reduce((max, [, y]) => Math.max(max, y), 0));
   const right = WIDTH - RIGHT;
   const bottom = HEIGHT - BOTTOM;
   const px = (x: number): number =>
     LEFT + (high === low ? 0.5 : (scale(x) - low) / (high - low)) * (right - LEFT);
   const py = (y: number): number => bottom - (y / top) * (bottom - TOP);
   const parts = [
-    ...opening(HEIGHT),
+    ...svgHeader(HEIGHT),
     text(LEFT, TOP - 18, 'start', `${chart.title} (${chart.y})`),
     text((LEFT + right) / 2, HEIGHT - 12, 'middle', chart.x),
   ];
@@ -115,14 +115,14 @@ function drawLines(chart: Chart): string {
       text(LEFT - 8, py(y) + 4, 'end', significant(y)),
     );
   }
-  for (const x of named([...new Set(points.map(([x]) => x))]))
+  for (const x of labelledTicks([...new Set(points.map(([x]) => x))]))
     parts.push(text(px(x), bottom + 18, 'middle', significant(x)));
   for (const [index, series] of chart.series.entries()) {
     const colour = COLOURS[index % COLOURS.length]!;
     const line = series.points.map(([x, y]) => `${px(x).toFixed(1)},${py(y).toFixed(1)}`);
     parts.push(
       `<polyline points="${line.join(' ')}" fill="none" stroke="${colour}" stroke-width="2"/>`,
-      ...(series.points.length > MARKED ? [] : series.points).map(
+      ...(series.points.length > MAX_MARKERS ? [] : series.points).map(
         ([x, y]) => `<circle cx="${px(x).toFixed(1)}" cy="${py(y).toFixed(1)}" r="3" fill="${colour}"/>`,
       ),
       `<rect x="${right + 16}" y="${TOP + index * 20}" width="12" height="12" fill="${colour}"/>`,
@@ -133,13 +133,13 @@ function drawLines(chart: Chart): string {
 }
 
 /** The x values to label: all, or a selection if there are many. */
-function named(xs: readonly number[]): readonly number[] {
-  const step = Math.ceil(xs.length / NAMED);
-  return xs.length > MARKED ? xs.filter((_, index) => index % step === 0) : xs;
+function labelledTicks(xs: readonly number[]): readonly number[] {
+  const step = Math.ceil(xs.length / MAX_LABELS);
+  return xs.length > MAX_MARKERS ? xs.filter((_, index) => index % step === 0) : xs;
 }
 
 /** Rounds up to 1, 2, 2.5, 5 or 10 times a power of ten. */
-function nice(value: number): number {
+function niceCeiling(value: number): number {
   if (!(value > 0)) return 1;
   const power = 10 ** Math.floor(Math.log10(value));
   return power * ([1, 2, 2.5, 5, 10].find((step) => step * power >= value) ?? 10);

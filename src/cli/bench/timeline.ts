@@ -19,26 +19,26 @@ const SECOND_MS = 1000;
 export class Timeline {
   readonly seconds: Second[] = [];
   private readonly histogram: Histogram = build({ numberOfSignificantValueDigits: 2 });
-  private begun = 0;
+  private startMs = 0;
   private index = 0;
   private ended = 0;
 
   /** Starts the first second. */
   begin(now: number): void {
-    this.begun = now;
+    this.startMs = now;
   }
 
   /** Records a task that has ended. */
-  note(now: number, dueMs: number): void {
-    const index = Math.floor((now - this.begun) / SECOND_MS);
-    while (this.index < index) this.turn();
+  record(now: number, dueMs: number): void {
+    const index = Math.floor((now - this.startMs) / SECOND_MS);
+    while (this.index < index) this.completeSecond();
     this.ended++;
     this.histogram.recordValue(Math.max(1, Math.round((now - dueMs) * 1000)));
   }
 
   /** Ends the recording. The incomplete last second is added only if the whole run was shorter than a second. */
   end(): void {
-    if (this.seconds.length === 0 && this.ended > 0) this.turn();
+    if (this.seconds.length === 0 && this.ended > 0) this.completeSecond();
   }
 
   /** Charts of throughput and latencies. */
@@ -59,7 +59,7 @@ export class Timeline {
   }
 
   /** Completes the current second, and starts the next. */
-  private turn(): void {
+  private completeSecond(): void {
     const { histogram, index, ended } = this;
     const at = (percent: number): number => (ended === 0 ? 0 : percentileMs(histogram, percent));
     this.seconds.push({ at: index + 1, ended, p50: at(50), p99: at(99), max: at(100) });

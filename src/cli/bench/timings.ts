@@ -20,8 +20,8 @@ export class Timings {
   private readonly ack = histogram();
   private readonly delivery = histogram();
   private readonly completion = histogram();
-  private begun = 0;
-  private ended = 0;
+  private startMs = 0;
+  private endMs = 0;
 
   constructor(clock: Clock) {
     this.clock = clock;
@@ -29,17 +29,17 @@ export class Timings {
 
   /** Starts the measurement, after the warm-up. */
   begin(): void {
-    this.begun = this.clock.now();
+    this.startMs = this.clock.now();
   }
 
   /** Ends the measurement. */
   end(): void {
-    this.ended = this.clock.now();
+    this.endMs = this.clock.now();
   }
 
   /** Seconds between begin and end. */
   get seconds(): number {
-    return this.begun === 0 ? 0 : ((this.ended || this.clock.now()) - this.begun) / 1000;
+    return this.startMs === 0 ? 0 : ((this.endMs || this.clock.now()) - this.startMs) / 1000;
   }
 
   /** Records the acknowledgement of a task. */
@@ -72,7 +72,7 @@ export class Timings {
 
   private record(into: Histogram, now: number, dueMs: number): void {
     // Ignore tasks of the warm-up, which distort the percentiles.
-    if (this.begun === 0 || dueMs < this.begun) return;
+    if (this.startMs === 0 || dueMs < this.startMs) return;
     into.recordValue(Math.min(HOUR_US, Math.max(1, Math.round((now - dueMs) * 1000))));
   }
 }

@@ -1,11 +1,11 @@
 import type { Command } from 'commander';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import type { AgentView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { time } from '../format.ts';
-import { examples, whole } from '../options.ts';
-import { figures } from '../output.ts';
+import { examples, integerParser } from '../options.ts';
+import { numberColumn } from '../output.ts';
 import { limited, paged } from '../paged.ts';
 
 /** `agenthub agents` */
@@ -14,7 +14,7 @@ export function addAgents(program: Command, cli: Cli): void {
     .command('agents')
     .description('List connected agents and their mailboxes')
     .argument('[prefix]', 'only names with this prefix')
-    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
+    .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
     .addHelpText(
       'after',
       examples(
@@ -43,13 +43,13 @@ export function addAgents(program: Command, cli: Cli): void {
             { head: 'AGENT', value: ({ agent }) => agent },
             { head: 'MAILBOX', value: ({ mailbox }) => mailbox },
             { head: 'AS', value: ({ listener }) => (listener ? 'listener' : 'worker') },
-            figures('RUNNING', ({ inFlight }) => inFlight),
-            figures('WINDOW', ({ window }) => (window === 0 ? 'adaptive' : window)),
+            numberColumn('RUNNING', ({ inFlight }) => inFlight),
+            numberColumn('WINDOW', ({ window }) => (window === 0 ? 'adaptive' : window)),
             { head: 'TYPES', value: ({ types }) => types.join(',') || 'all' },
             { head: 'SESSION', value: ({ session }) => session },
             { head: 'CLIENT', value: ({ client }) => client },
             { head: 'PEER', value: ({ peer, connected }) => (connected ? peer : 'disconnected') },
-            figures('FOR', ({ attachedAt }) => span(now - Date.parse(attachedAt))),
+            numberColumn('FOR', ({ attachedAt }) => shortDuration(now - Date.parse(attachedAt))),
           ],
           `${which} is attached to a mailbox.`,
         );

@@ -12,7 +12,7 @@ import type { Action } from '../../auth/policy/permissions.ts';
 import { Permissions } from '../../auth/policy/permissions.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
-import { examples, several, withChoices } from '../options.ts';
+import { examples, collectValues, withChoices } from '../options.ts';
 
 interface Flags {
   readonly as: string;
@@ -34,7 +34,7 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
     .requiredOption('--as <principal>', 'the principal, such as token:planner or jwt:alice@example.org')
     .addOption(
       new Option('--group <name>', 'a group of the principal; can be repeated')
-        .argParser(several)
+        .argParser(collectValues)
         .default([]),
     )
     .option('--policy <file>', 'policy to test (default: auth.policyFile)')
@@ -53,17 +53,17 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
         ],
       ),
     )
-    .action((does: Grant, to: string, flags: Flags) => {
+    .action((verb: Grant, resource: string, flags: Flags) => {
       const path = flags.policy ?? cli.load(command, {}, ['auth.policyFile']).config.auth.policyFile;
       const policy = path === undefined ? undefined : readPolicy(readText(path, `the policy ${path}`), path);
-      if (does !== 'admin') checkMailbox(to, 'object');
-      const act: Action =
-        does === 'publish'
-          ? { verb: does, resource: to, type: flags.type, requester: flags.requester }
-          : { verb: does, resource: to };
-      const { allowed, rule, why } = Permissions.of(principalOf(flags), policy).judge(act);
-      const verdict = { allowed, rule, why };
-      cli.output(command).item(verdict, { allowed: allowed ? 'yes' : 'no', why });
+      if (verb !== 'admin') checkMailbox(resource, 'object');
+      const action: Action =
+        verb === 'publish'
+          ? { verb, resource, type: flags.type, requester: flags.requester }
+          : { verb, resource };
+      const { allowed, rule, why } = Permissions.of(principalOf(flags), policy).decide(action);
+      const decision = { allowed, rule, why };
+      cli.output(command).item(decision, { allowed: allowed ? 'yes' : 'no', why });
       if (!allowed) throw new BadOutcome('');
     });
 }

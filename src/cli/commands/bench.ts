@@ -6,7 +6,7 @@ import { SCENARIOS } from '../bench/plan.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { STAMP_BYTES } from '../bench/stamp.ts';
 import type { Cli } from '../cli.ts';
-import { aSize, durationOption, examples, whole, withChoices } from '../options.ts';
+import { parseSizeArg, durationOption, examples, integerParser, withChoices } from '../options.ts';
 
 interface Flags {
   readonly scenario: string;
@@ -43,13 +43,17 @@ export function addBench(program: Command, cli: Cli): void {
         Object.keys(SCENARIOS),
       ).default('steady'),
     )
-    .option('--publishers <number>', 'publishers', whole(1, 100_000))
-    .option('--agents <number>', 'workers', whole(1, 1_000_000))
-    .option('--mailboxes <number>', 'mailboxes; at most one for each agent', whole(1, 1_000_000))
-    .option('--sessions <number>', 'connections, shared by publishers and agents', whole(1, 10_000))
-    .option('--rate <number>', 'total tasks per second', whole(1, 100_000_000))
+    .option('--publishers <number>', 'publishers', integerParser(1, 100_000))
+    .option('--agents <number>', 'workers', integerParser(1, 1_000_000))
+    .option('--mailboxes <number>', 'mailboxes; at most one for each agent', integerParser(1, 1_000_000))
+    .option('--sessions <number>', 'connections, shared by publishers and agents', integerParser(1, 10_000))
+    .option('--rate <number>', 'total tasks per second', integerParser(1, 100_000_000))
     .addOption(new Option('--saturate', 'send as many tasks as the broker accepts').conflicts('rate'))
-    .option('--unfinished <number>', 'unfinished tasks at a time; with --saturate', whole(1, 100_000_000))
+    .option(
+      '--unfinished <number>',
+      'unfinished tasks at a time; with --saturate',
+      integerParser(1, 100_000_000),
+    )
     .addOption(durationOption('--duration', 'time to measure'))
     .addOption(durationOption('--warmup', 'time under load before measuring'))
     .option(
@@ -57,9 +61,13 @@ export function addBench(program: Command, cli: Cli): void {
       `payload size, at least ${STAMP_BYTES} bytes; several comma-separated sizes are used in turn`,
       sizes,
     )
-    .option('--batch <number>', 'tasks in a batch', whole(1, 10_000))
-    .option('--window <number>', 'unfinished tasks of an agent; 0: adaptive', whole(0, 65_536))
-    .option('--fan-out <number>', 'tasks sent at the same moment, each to another mailbox', whole(1, 100_000))
+    .option('--batch <number>', 'tasks in a batch', integerParser(1, 10_000))
+    .option('--window <number>', 'unfinished tasks of an agent; 0: adaptive', integerParser(0, 65_536))
+    .option(
+      '--fan-out <number>',
+      'tasks sent at the same moment, each to another mailbox',
+      integerParser(1, 100_000),
+    )
     .option('--mixed-priorities', 'use all priorities; order is checked within each')
     .addOption(durationOption('--kill-connection-every', 'interval at which a connection is broken'))
     .option('--plot <file>', 'write a chart over time to this file (SVG)')
@@ -104,7 +112,7 @@ function checkWritable(path: string): void {
 }
 
 function sizes(input: string): number[] {
-  return input.split(',').map(aSize);
+  return input.split(',').map(parseSizeArg);
 }
 
 function planOf(flags: Flags): BenchPlan {

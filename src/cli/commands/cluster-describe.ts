@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 import { durabilityName } from '../../client/messages.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { count, percent, rate, time } from '../format.ts';
 import { examples } from '../options.ts';
 import type { Column } from '../output.ts';
-import { figures } from '../output.ts';
+import { numberColumn } from '../output.ts';
 
 /** `agenthub cluster describe` */
 export function addClusterDescribe(cluster: Command, cli: Cli): void {
@@ -32,7 +32,7 @@ export function addClusterDescribe(cluster: Command, cli: Cli): void {
           ? `not responding for ${stalled} of ${shards} shards: they accept no tasks`
           : '';
       output.item({}, { log, durability, shards, 'queried broker': cluster.broker, nats });
-      output.say('');
+      output.line('');
       output.list(brokers, brokerColumns(now), 'No brokers.');
     });
 }
@@ -47,40 +47,40 @@ export function brokerColumns(now: number): readonly Column<BrokerRow>[] {
     { head: 'POOL', value: ({ pool }) => pool },
     { head: 'ADDRESS', value: ({ address }) => address },
     { head: 'VERSION', value: ({ version }) => version },
-    figures('SHARDS', ({ shards }) => shards ?? ''),
-    figures(
+    numberColumn('SHARDS', ({ shards }) => shards ?? ''),
+    numberColumn(
       'SESSIONS',
-      told(({ sessions }) => sessions, count),
+      ifReported(({ sessions }) => sessions, count),
     ),
-    figures(
+    numberColumn(
       'AGENTS',
-      told(({ agents }) => agents, count),
+      ifReported(({ agents }) => agents, count),
     ),
-    figures(
+    numberColumn(
       'TASKS/S',
-      told(({ tasksPerSecond }) => tasksPerSecond, rate),
+      ifReported(({ tasksPerSecond }) => tasksPerSecond, rate),
     ),
-    figures(
+    numberColumn(
       'LOAD',
-      told(({ load }) => load, percent),
+      ifReported(({ load }) => load, percent),
     ),
     {
       head: 'STATE',
       value: ({ cutOff, draining, stalledShards }) =>
         cutOff ? 'cut off' : stalledShards ? 'log stalled' : draining ? 'draining' : 'serving',
     },
-    figures(
+    numberColumn(
       'UP',
-      told(
+      ifReported(
         ({ startedAt }) => startedAt,
-        (at) => span(now - Date.parse(at)),
+        (at) => shortDuration(now - Date.parse(at)),
       ),
     ),
   ];
 }
 
 /** Formats a value, or nothing if the broker does not report it. */
-function told<T>(value: (row: BrokerRow) => T | undefined, show: (value: T) => string) {
+function ifReported<T>(value: (row: BrokerRow) => T | undefined, show: (value: T) => string) {
   return (row: BrokerRow): string => {
     const known = value(row);
     return known === undefined ? '' : show(known);

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
@@ -16,7 +16,7 @@ interface Flags {
 }
 
 /** Interval at which the drain status is polled, in milliseconds. */
-const ASK_MS = 250;
+const POLL_MS = 250;
 
 /** `agenthub cluster drain` */
 export function addClusterDrain(cluster: Command, cli: Cli): void {
@@ -43,14 +43,14 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
     .action(async ({ status = false, cancel = false, wait: waitMs = 0 }: Flags) => {
       cli.singleAddress(command, 'cluster drain');
       using broker = cli.caller(command);
-      let answer = await broker.call(Admin.method.drain, { status, cancel });
-      for (const until = cli.clock.now() + waitMs; !answer.finished && cli.clock.now() < until;) {
-        await sleep(cli.clock, ASK_MS);
-        answer = await broker.call(Admin.method.drain, { status: true });
+      let response = await broker.call(Admin.method.drain, { status, cancel });
+      for (const until = cli.clock.now() + waitMs; !response.finished && cli.clock.now() < until;) {
+        await sleep(cli.clock, POLL_MS);
+        response = await broker.call(Admin.method.drain, { status: true });
       }
-      const { draining, shardsLeft, sessionsLeft, leasesLeft } = answer;
-      const tasksLeft = Number(answer.tasksLeft);
-      const finished = answer.finished && tasksLeft === 0;
+      const { draining, shardsLeft, sessionsLeft, leasesLeft } = response;
+      const tasksLeft = Number(response.tasksLeft);
+      const finished = response.finished && tasksLeft === 0;
       const state = finished ? 'drained' : draining ? 'draining' : 'serving';
       cli.output(command).item(
         { state, draining, finished, shardsLeft, sessionsLeft, leasesLeft, tasksLeft },
@@ -59,11 +59,11 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
           'shards left': shardsLeft,
           'sessions left': sessionsLeft,
           'leases left': leasesLeft,
-          'tasks left': `${count(tasksLeft)}${answer.finished && !finished ? ', and there is no other broker to take them over' : ''}`,
+          'tasks left': `${count(tasksLeft)}${response.finished && !finished ? ', and there is no other broker to take them over' : ''}`,
         },
       );
       if (waitMs === 0 || finished) return;
-      if (answer.finished) {
+      if (response.finished) {
         throw new BadOutcome(
           `there is no other broker to take over the tasks that are left (${count(tasksLeft)}); they resume when this broker starts ` +
             'again, unless they are in memory only',
@@ -71,7 +71,7 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
       }
       throw new HubError(
         'deadline',
-        `not drained within ${span(waitMs)}; the drain continues, and agenthub cluster drain --status shows the progress`,
+        `not drained within ${shortDuration(waitMs)}; the drain continues, and agenthub cluster drain --status shows the progress`,
       );
     });
 }

@@ -19,7 +19,7 @@ export function addConfigPath(config: Command, cli: Cli): void {
       const output = cli.output(command);
       if (output.json) output.document({ path: path ?? null });
       else
-        output.say(
+        output.line(
           printable(path ?? `No configuration file is set; specify one with --config or ${FILE_ENV}.`),
         );
     });

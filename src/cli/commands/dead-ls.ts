@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
 import { hintAtCapability } from '../suggestions.ts';
-import { examples, whole } from '../options.ts';
+import { examples, integerParser } from '../options.ts';
 import { limited } from '../paged.ts';
 import { listTasks, showTasks } from '../tasks.ts';
 
@@ -12,7 +12,7 @@ export function addDeadLs(dead: Command, cli: Cli): void {
     .command('ls')
     .description('List dead letters, with their reasons')
     .argument('[mailbox]', 'only tasks sent to this mailbox')
-    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
+    .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
     .addHelpText(
       'after',
       examples(

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { purge, sweeps } from '../sweep.ts';
+import { purge, addBulkAction } from '../sweep.ts';
 
 /** `agenthub dead purge` */
 export function addDeadPurge(dead: Command, cli: Cli): void {
@@ -16,7 +16,10 @@ export function addDeadPurge(dead: Command, cli: Cli): void {
         ['agenthub dead purge planner --all', 'all tasks'],
       ),
     );
-  sweeps(command, cli, { what: 'dead letters', done: 'purged', states: ['dead'] }, (broker, mailbox, ids) =>
-    purge(broker, deadMailbox(sourceMailbox(mailbox)), ids),
+  addBulkAction(
+    command,
+    cli,
+    { what: 'dead letters', done: 'purged', states: ['dead'] },
+    (broker, mailbox, ids) => purge(broker, deadMailbox(sourceMailbox(mailbox)), ids),
   );
 }

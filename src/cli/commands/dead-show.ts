@@ -4,7 +4,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
 import { getTask } from '../tasks.ts';
-import { taskFacts, taskView } from '../views.ts';
+import { taskFields, taskView } from '../views.ts';
 
 /** `agenthub dead show` */
 export function addDeadShow(dead: Command, cli: Cli): void {
@@ -21,6 +21,6 @@ export function addDeadShow(dead: Command, cli: Cli): void {
       const request = { taskId: id, mailbox: deadMailbox(sourceMailbox(mailbox)), includeTask: true };
       const { info } = (await getTask(broker, request)) ?? {};
       if (info?.state !== 'dead') throw new HubError('not_found', `no dead letter ${id} of ${mailbox}`);
-      cli.output(command).item(taskView(info), taskFacts(info, cli.clock.now()));
+      cli.output(command).item(taskView(info), taskFields(info, cli.clock.now()));
     });
 }

@@ -19,20 +19,20 @@ import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags, examples } from '../options.ts';
 import { note } from '../output.ts';
 import { Progress } from '../progress.ts';
-import type { Bring } from '../transfer.ts';
+import type { SendBatch } from '../transfer.ts';
 
 /** How long to try to reach a broker, in milliseconds. */
-const PATIENCE_MS = 60_000;
+const RECONNECT_TIMEOUT_MS = 60_000;
 /** Pause before a retry, in milliseconds, unless the broker names another. */
-const AGAIN_MS = 1000;
+const RETRY_MS = 1000;
 /** How long crashed brokers may still count as members of their cluster, in milliseconds. */
-const GONE_MS = 10_000;
+const MEMBER_EXPIRY_MS = 10_000;
 
 /** The configuration sections that locate the log of the stopped broker. */
 const SOURCE_KEYS = ['data', 'nats', 'shards', 'cluster', 'service'];
 
 /** Nothing expires during the import: the new broker applies its own retention. */
-const FOREVER = {
+const UNLIMITED_RETENTION = {
   taskMs: Infinity,
   resultMs: Infinity,
   deadLetterMs: Infinity,
@@ -75,30 +75,30 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
   const interrupted = aborted(signal);
   // Opening the log can take long, for example while its disk is full.
   const source = await Promise.race([open(cli, command, config), interrupted]);
-  if (source === undefined) throw cutOff();
+  if (source === undefined) throw interruptedError();
   try {
     const { Transfer } = await import('../transfer.ts');
-    await takeAll(cli, source);
-    const bring = bringing(cli, target, signal);
+    await acquireAllShards(cli, source);
+    const send = batchSender(cli, target, signal);
     const transfer = new Transfer(source.broker, cli.clock, async (tasks) => {
-      const refused = await bring(tasks);
+      const refused = await send(tasks);
       progress.update(total - transfer.left, `${count(transfer.left)} left`);
       return refused;
     });
     const total = transfer.left;
     using progress = new Progress(cli.terminal.stderr, 'importing', total);
     await Promise.race([transfer.run(signal), source.failed.then((error) => Promise.reject(error))]);
-    const { arrived, refused, left } = transfer;
+    const { imported, refused, left } = transfer;
     cli.output(command).item(
-      { ...arrived, left },
+      { ...imported, left },
       {
-        tasks: count(arrived.tasks),
-        results: count(arrived.results),
-        'dead letters': count(arrived.deadLetters),
+        tasks: count(imported.tasks),
+        results: count(imported.results),
+        'dead letters': count(imported.deadLetters),
         left: count(left),
       },
     );
-    const others = source.broker.atlas.layout.pools.filter(({ name }) => name !== config.cluster.pool);
+    const others = source.broker.shardMap.layout.pools.filter(({ name }) => name !== config.cluster.pool);
     if (others.length > 0)
       note(
         cli.terminal.stderr,
@@ -109,13 +109,13 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
       throw new BadOutcome(
         `${count(refused.length)} were refused by the target broker, and remain in the source: ${first.message}`,
       );
-    if (signal.aborted) throw cutOff();
+    if (signal.aborted) throw interruptedError();
   } finally {
     await source.stop();
   }
 }
 
-function cutOff(): HubError {
+function interruptedError(): HubError {
   return new HubError('cancelled', 'interrupted; run the same command again to continue');
 }
 
@@ -123,14 +123,18 @@ function cutOff(): HubError {
 async function sourceOf(config: Config): Promise<Config> {
   const { data, nats } = config;
   if (data.log === 'memory')
-    throw new HubError('invalid', 'there is nothing to import: an in-memory log is lost when its broker stops', {
-      field: 'data.log',
-    });
+    throw new HubError(
+      'invalid',
+      'there is nothing to import: an in-memory log is lost when its broker stops',
+      {
+        field: 'data.log',
+      },
+    );
   if (data.log === 'jetstream') {
-    const { jetStreamLogAt } = await import('../../log/jetstream/jetstream-log.ts');
-    const made = await jetStreamLogAt({ ...nats, prefix: nats.streamPrefix, logger: silent });
-    if (made) {
-      const { shards, ...copies } = made;
+    const { findJetStreamLog } = await import('../../log/jetstream/jetstream-log.ts');
+    const stored = await findJetStreamLog({ ...nats, prefix: nats.streamPrefix, logger: silent });
+    if (stored) {
+      const { shards, ...copies } = stored;
       return { ...config, shards, nats: { ...nats, ...copies } };
     }
     const message = `NATS has no broker data under ${nats.streamPrefix}; specify the prefix with --nats-stream-prefix`;
@@ -143,32 +147,32 @@ async function sourceOf(config: Config): Promise<Config> {
 /** Starts a private broker on the log. */
 async function open(cli: Cli, command: Command, config: Config): Promise<BrokerProcess> {
   const { data, nats, shards, cluster, service } = config;
-  const usual = loadConfig({ env: {}, flags: {} }).config;
+  const defaults = loadConfig({ env: {}, flags: {} }).config;
   const { startBroker } = await import('../../server/server.ts');
   const log = { level: globalFlags(command).debug ? 'debug' : 'warn', format: 'auto' } as const;
   return await startBroker(
     {
-      ...usual,
+      ...defaults,
       data,
       nats,
       shards,
       cluster: { ...cluster, address: undefined },
       service,
-      grpc: { ...usual.grpc, host: '127.0.0.1', port: 0 },
-      retention: FOREVER,
+      grpc: { ...defaults.grpc, host: '127.0.0.1', port: 0 },
+      retention: UNLIMITED_RETENTION,
     },
     createLogger({ log, service }, cli.terminal.stderr),
   );
 }
 
 /** Waits until this broker owns all shards of its pool. Any other owner would still deliver tasks. */
-async function takeAll({ clock }: Cli, { broker }: BrokerProcess): Promise<void> {
-  const { cluster, atlas } = broker;
+async function acquireAllShards({ clock }: Cli, { broker }: BrokerProcess): Promise<void> {
+  const { cluster, shardMap } = broker;
   const others = (): string[] => cluster.members().flatMap(({ id }) => (id === broker.id ? [] : [id]));
   const pool = cluster.members().find(({ id }) => id === broker.id)?.pool;
   const served = (): boolean =>
-    broker.owners.length >= (atlas.layout.pools.find(({ name }) => name === pool)?.shards ?? 1);
-  for (const until = clock.now() + GONE_MS; others().length > 0 || !served();) {
+    broker.owners.length >= (shardMap.layout.pools.find(({ name }) => name === pool)?.shards ?? 1);
+  for (const until = clock.now() + MEMBER_EXPIRY_MS; others().length > 0 || !served();) {
     if (clock.now() > until) {
       const message =
         others().length > 0
@@ -181,28 +185,30 @@ async function takeAll({ clock }: Cli, { broker }: BrokerProcess): Promise<void>
 }
 
 /** Sends tasks to the target broker. Retries while that broker is full or briefly unreachable. */
-function bringing({ clock, terminal }: Cli, target: Caller, signal: AbortSignal): Bring {
-  const told = new Set<string>();
-  const pause = async ({ message, retryAfterMs = AGAIN_MS }: HubError): Promise<void> => {
-    if (!told.has(message)) note(terminal.stderr, `Waiting: ${message}`);
-    told.add(message);
+function batchSender({ clock, terminal }: Cli, target: Caller, signal: AbortSignal): SendBatch {
+  const reported = new Set<string>();
+  const pause = async ({ message, retryAfterMs = RETRY_MS }: HubError): Promise<void> => {
+    if (!reported.has(message)) note(terminal.stderr, `Waiting: ${message}`);
+    reported.add(message);
     await sleep(clock, retryAfterMs);
-    if (signal.aborted) throw cutOff();
+    if (signal.aborted) throw interruptedError();
   };
   return async (tasks) => {
     const refused = new Map<number, HubError>();
-    let heardAt = clock.now();
+    let respondedAt = clock.now();
     let rest = [...tasks.entries()];
     while (rest.length > 0) {
-      const asked: readonly (readonly [number, ImportedTask])[] = rest;
+      const batch: readonly (readonly [number, ImportedTask])[] = rest;
       try {
-        const answer = await target.call(Admin.method.importTasks, { tasks: asked.map(([, task]) => task) });
-        heardAt = clock.now();
+        const response = await target.call(Admin.method.importTasks, {
+          tasks: batch.map(([, task]) => task),
+        });
+        respondedAt = clock.now();
         rest = [];
         let wait: HubError | undefined;
-        for (const refusal of answer.refused) {
+        for (const refusal of response.refused) {
           const error = errorOfRefusal(refusal);
-          const item = asked[refusal.index]!;
+          const item = batch[refusal.index]!;
           // A refusal without a retry delay is permanent: this task will never fit.
           if (retryable(error) && error.retryAfterMs !== undefined) {
             rest.push([...item]);
@@ -212,7 +218,7 @@ function bringing({ clock, terminal }: Cli, target: Caller, signal: AbortSignal)
         if (wait) await pause(wait);
       } catch (cause) {
         const error = toHubError(cause);
-        if (error.code !== 'unavailable' || clock.now() - heardAt > PATIENCE_MS) throw error;
+        if (error.code !== 'unavailable' || clock.now() - respondedAt > RECONNECT_TIMEOUT_MS) throw error;
         await pause(error);
       }
     }

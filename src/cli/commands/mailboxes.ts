@@ -1,14 +1,14 @@
 import type { Command } from 'commander';
 import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import type { MailboxView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
 import { bytes, count } from '../format.ts';
-import { examples, whole } from '../options.ts';
+import { examples, integerParser } from '../options.ts';
 import type { Column } from '../output.ts';
-import { figures } from '../output.ts';
+import { numberColumn } from '../output.ts';
 import { limited, paged } from '../paged.ts';
 
 /** A mailbox as JSON. */
@@ -17,16 +17,16 @@ export type MailboxRow = ReturnType<typeof viewOf>;
 /** Columns of the table of mailboxes. */
 export const MAILBOX_COLUMNS: readonly Column<MailboxRow>[] = [
   { head: 'MAILBOX', value: ({ mailbox }) => mailbox },
-  figures('QUEUED', ({ queued }) => count(queued)),
-  figures('DELAYED', ({ delayed }) => count(delayed)),
-  figures('RUNNING', ({ running }) => count(running)),
-  figures('DEAD', ({ dead }) => count(dead)),
-  figures('SIZE', (row) => bytes(row.bytes)),
-  figures('WORKERS', ({ workers }) => count(workers)),
-  figures('LISTENERS', ({ listeners }) => count(listeners)),
-  figures('CREDIT', ({ credit }) => count(credit)),
-  figures('OLDEST', ({ oldestMs }) => (oldestMs > 0 ? span(oldestMs) : '')),
-  figures('SHARD', ({ shard }) => shard),
+  numberColumn('QUEUED', ({ queued }) => count(queued)),
+  numberColumn('DELAYED', ({ delayed }) => count(delayed)),
+  numberColumn('RUNNING', ({ running }) => count(running)),
+  numberColumn('DEAD', ({ dead }) => count(dead)),
+  numberColumn('SIZE', (row) => bytes(row.bytes)),
+  numberColumn('WORKERS', ({ workers }) => count(workers)),
+  numberColumn('LISTENERS', ({ listeners }) => count(listeners)),
+  numberColumn('CREDIT', ({ credit }) => count(credit)),
+  numberColumn('OLDEST', ({ oldestMs }) => (oldestMs > 0 ? shortDuration(oldestMs) : '')),
+  numberColumn('SHARD', ({ shard }) => shard),
 ];
 
 /** `agenthub mailboxes` */
@@ -38,7 +38,7 @@ export function addMailboxes(program: Command, cli: Cli): void {
     .option(
       '--limit <number>',
       'maximum number of rows; with 1000 or more, they are sorted by name',
-      whole(1),
+      integerParser(1),
       100,
     )
     .addHelpText(
@@ -63,7 +63,7 @@ export function addMailboxes(program: Command, cli: Cli): void {
 export async function fullestMailboxes(cli: Cli, broker: Caller, limit: number): Promise<MailboxRow[]> {
   const request = { fullestFirst: true, pageSize: limit };
   const { mailboxes, missingPools } = await broker.call(Admin.method.listMailboxes, request);
-  cli.miss(missingPools);
+  cli.warnMissingPools(missingPools);
   return mailboxes
     .map(viewOf)
     .filter(({ queued, delayed, running, dead }) => queued + delayed + running + dead > 0);
@@ -75,7 +75,7 @@ function mailboxesOf(cli: Cli, broker: Caller, prefix: string, limit: number): A
     // Sort by name if there are several pages, because the order by size changes between pages.
     const request = { prefix, pageSize: Math.min(limit + 1, 1000), pageToken, fullestFirst: limit < 1000 };
     const { mailboxes, nextPageToken, missingPools } = await broker.call(Admin.method.listMailboxes, request);
-    cli.miss(missingPools);
+    cli.warnMissingPools(missingPools);
     return { items: mailboxes, nextPageToken };
   });
 }

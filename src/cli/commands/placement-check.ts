@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { plain } from '../views.ts';
+import { messageView } from '../views.ts';
 
 /** `agenthub placement check` */
 export function addPlacementCheck(placement: Command, cli: Cli): void {
@@ -23,14 +23,14 @@ export function addPlacementCheck(placement: Command, cli: Cli): void {
       const { pool, shard, broker: owner, address } = located;
       const output = cli.output(command);
       if (located.parts.length === 0) {
-        const facts = { mailbox, pool, shard, broker: owner, address };
-        return output.item(facts, facts);
+        const fields = { mailbox, pool, shard, broker: owner, address };
+        return output.item(fields, fields);
       }
-      const parts = located.parts.map(plain);
-      const places = located.parts.map((part): [string, string] => [
+      const parts = located.parts.map(messageView);
+      const locations = located.parts.map((part): [string, string] => [
         part.mailbox,
         `shard ${part.shard} at ${[part.broker, part.address].filter(Boolean).join(', ')}`,
       ]);
-      output.item({ mailbox, pool, parts }, { mailbox, pool, ...Object.fromEntries(places) });
+      output.item({ mailbox, pool, parts }, { mailbox, pool, ...Object.fromEntries(locations) });
     });
 }

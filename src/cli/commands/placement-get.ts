@@ -3,7 +3,7 @@ import type { PlacementRule } from '../../core/placement/rules.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { figures } from '../output.ts';
+import { numberColumn } from '../output.ts';
 import { placementView } from '../placement.ts';
 
 /** `agenthub placement get` */
@@ -28,13 +28,13 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
         pools,
         [
           { head: 'POOL', value: ({ name }) => name },
-          figures('BROKERS', ({ brokers }) => brokers),
-          figures('SHARDS', ({ shards }) => shards),
-          figures('FIRST SHARD', ({ firstShard }) => firstShard),
+          numberColumn('BROKERS', ({ brokers }) => brokers),
+          numberColumn('SHARDS', ({ shards }) => shards),
+          numberColumn('FIRST SHARD', ({ firstShard }) => firstShard),
         ],
         'No pools.',
       );
-      output.say('');
+      output.line('');
       const all = [
         ...rules.map((rule, at) => ({ at: `${at + 1}`, ...described(rule), pool: rule.pool })),
         { at: '', what: 'everything else', spread: '', pool: defaultPool },
@@ -49,7 +49,7 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
         ],
         '',
       );
-      output.say(`\nVersion ${version}.`);
+      output.line(`\nVersion ${version}.`);
     });
 }
 

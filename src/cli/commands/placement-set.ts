@@ -38,8 +38,8 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
       const view = placementView(
         (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!,
       );
-      const facts = { version: view.version, rules: view.rules.length, 'default pool': view.defaultPool };
-      cli.output(command).item(view, facts);
+      const fields = { version: view.version, rules: view.rules.length, 'default pool': view.defaultPool };
+      cli.output(command).item(view, fields);
     });
 }
 

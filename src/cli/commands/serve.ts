@@ -39,7 +39,7 @@ async function serve(cli: Cli, command: Command, flags: Record<string, unknown>)
   // Interrupted before it was ready: it holds nothing yet, so it can end at once.
   if (serving === undefined) return;
   const output = cli.output(command);
-  output.event(facts(config, serving), welcome(cli.version, config, serving));
+  output.event(readyEvent(config, serving), banner(cli.version, config, serving));
   const reason = await Promise.race([interrupted, serving.failed]);
   if (reason !== undefined) throw reason;
   logger.info({ signal: interruption.signal.reason as unknown }, 'stopping; a second signal stops at once');
@@ -60,17 +60,17 @@ interface Serving {
 /** Loads the broker on demand, because no other command needs it. */
 async function start(cli: Cli, config: Config, logger: Logger, threshold: LogThreshold): Promise<Serving> {
   if (config.workers > 1) {
-    const { startWorkers } = await import('../../server/processes/start.ts');
-    const workers = await startWorkers(config, logger, threshold, cli.version);
+    const { startProcesses } = await import('../../server/processes/start.ts');
+    const workers = await startProcesses(config, logger, threshold, cli.version);
     return { ...workers, failed: new Promise(() => {}) };
   }
-  const { startServer: startEmbedded } = await import('../../server/server.ts');
-  const embedded = await startEmbedded(config, logger, threshold);
+  const { startServer } = await import('../../server/server.ts');
+  const embedded = await startServer(config, logger, threshold);
   const { id, log } = embedded.broker;
   return { ...embedded, id, durability: log.durability };
 }
 
-function facts({ workers, grpc, http }: Config, serving: Serving): object {
+function readyEvent({ workers, grpc, http }: Config, serving: Serving): object {
   return {
     broker: serving.id,
     grpc: `${grpc.host}:${serving.grpcPort}`,
@@ -81,23 +81,23 @@ function facts({ workers, grpc, http }: Config, serving: Serving): object {
   };
 }
 
-function welcome(
+function banner(
   version: string,
   { workers, grpc, http, data, nats, tls, auth }: Config,
   { grpcPort, httpPort, durability }: Serving,
 ): string {
   // In a checkout, use the script next to package.json.
   const agenthub = import.meta.filename.endsWith('.ts') ? './agenthub' : 'agenthub';
-  const isAsked = (auth.adminTokens ?? []).length > 0 || auth.adminTokensFile !== undefined;
-  const at = [
+  const needsToken = (auth.adminTokens ?? []).length > 0 || auth.adminTokensFile !== undefined;
+  const clientFlags = [
     grpcPort === 50051 ? '' : ` --broker localhost:${grpcPort}`,
     tls.certFile === undefined ? '' : ' --ca-file <its CA certificate>',
     tls.clientCaFile === undefined || tls.clientCertificates === 'request'
       ? ''
       : ' --cert-file <a certificate> --key-file <its key>',
-    isAsked ? ' --token <a token>' : '',
+    needsToken ? ' --token <a token>' : '',
   ].join('');
-  const kept = {
+  const storage = {
     memory: 'in memory only: lost when this process exits',
     file: `${data.dir} (${durability})`,
     jetstream: `${nats.streamPrefix}-… on NATS at ${redactUrl(nats.servers.join(', '))} (${durability})`,
@@ -106,10 +106,10 @@ function welcome(
   return `AgentHub ${version} is ready.
   gRPC   ${grpc.host}:${grpcPort}${workers > 1 ? `  (${workers} workers)` : ''}
   HTTP   ${scheme}://${http.host}:${httpPort}  /healthz /readyz /metrics /capacity
-  tasks  ${kept}
+  tasks  ${storage}
 
 Try it in another terminal:
-  ${agenthub} work echo --exec cat${at}
-  ${agenthub} task publish echo 'hello' --wait${at}
+  ${agenthub} work echo --exec cat${clientFlags}
+  ${agenthub} task publish echo 'hello' --wait${clientFlags}
 `;
 }

@@ -5,7 +5,7 @@ import type { Cli } from '../cli.ts';
 import { bytes, count, rate } from '../format.ts';
 import { examples } from '../options.ts';
 import type { Column } from '../output.ts';
-import { figures } from '../output.ts';
+import { numberColumn } from '../output.ts';
 
 /** `agenthub shards ls` */
 export function addShardsLs(shards: Command, cli: Cli): void {
@@ -25,18 +25,18 @@ export function addShardsLs(shards: Command, cli: Cli): void {
 
 /** Columns of the table of shards. */
 export const SHARD_COLUMNS: readonly Column<ShardRow>[] = [
-  figures('SHARD', ({ shard }) => shard),
+  numberColumn('SHARD', ({ shard }) => shard),
   { head: 'OWNER', value: ownerText },
   { head: 'POOL', value: ({ pool }) => pool },
-  figures('EPOCH', ({ epoch }) => epoch),
-  figures('FIRST', ({ firstSequence }) => firstSequence),
-  figures('LAST', ({ lastSequence }) => lastSequence),
-  figures('LAG', ({ lag }) => count(lag)),
-  figures('LOG', (row) => bytes(row.bytes)),
-  figures('TASKS', ({ tasks }) => count(tasks)),
-  figures('MAILBOXES', ({ mailboxes }) => count(mailboxes)),
-  figures('TASKS/S', ({ tasksPerSecond }) => rate(tasksPerSecond)),
-  figures('OUTBOX', ({ outbox }) => count(outbox)),
+  numberColumn('EPOCH', ({ epoch }) => epoch),
+  numberColumn('FIRST', ({ firstSequence }) => firstSequence),
+  numberColumn('LAST', ({ lastSequence }) => lastSequence),
+  numberColumn('LAG', ({ lag }) => count(lag)),
+  numberColumn('LOG', (row) => bytes(row.bytes)),
+  numberColumn('TASKS', ({ tasks }) => count(tasks)),
+  numberColumn('MAILBOXES', ({ mailboxes }) => count(mailboxes)),
+  numberColumn('TASKS/S', ({ tasksPerSecond }) => rate(tasksPerSecond)),
+  numberColumn('OUTBOX', ({ outbox }) => count(outbox)),
 ];
 
 /** The shard's owner, whether its log is stalled, its next owner, and whether it is pinned. */

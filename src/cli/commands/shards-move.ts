@@ -2,14 +2,14 @@ import type { Command } from 'commander';
 import { Argument } from 'commander';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
-import { examples, whole } from '../options.ts';
+import { examples, integerParser } from '../options.ts';
 
 /** `agenthub shards move` */
 export function addShardsMove(shards: Command, cli: Cli): void {
   const command = shards
     .command('move')
     .description('Move a shard to another broker, and pin it there until `agenthub shards unpin`')
-    .addArgument(new Argument('<shard>', 'number of the shard').argParser(whole(0)))
+    .addArgument(new Argument('<shard>', 'number of the shard').argParser(integerParser(0)))
     .argument('<broker>', 'id of the broker, or a prefix of it')
     .addHelpText(
       'after',

@@ -5,14 +5,14 @@ import { time } from '../format.ts';
 import { examples } from '../options.ts';
 import { note } from '../output.ts';
 import { aborted } from '../terminal.ts';
-import { payloadView, shown } from '../views.ts';
+import { payloadView, payloadText } from '../views.ts';
 
 interface Flags {
   readonly type?: readonly string[];
 }
 
 /** How much of a payload fits into a line, in characters. */
-const SHOWN = 100;
+const MAX_PAYLOAD_CHARS = 100;
 
 /** `agenthub tail` */
 export function addTail(program: Command, cli: Cli): void {
@@ -63,16 +63,16 @@ function eventView({ atMs, state, executor, error, task, ...event }: TaskEvent):
 }
 
 function lineOf({ atMs, state, id, mailbox, requester, executor, attempt, error, task }: TaskEvent): string {
-  const facts = [
+  const details = [
     task !== undefined && requester !== '' ? ` from ${requester}` : '',
     executor === '' || executor === mailbox ? '' : ` by ${executor}`,
     attempt === 1 ? '' : `, attempt ${attempt}`,
   ].join('');
-  const said = error === '' && task !== undefined ? clipped(shown(task)) : error;
-  const what = `${time(atMs).slice(11, 23)} ${state.padEnd(9)} ${mailbox} ${id}${facts}`;
-  return (said === '' ? what : `${what}: ${said}`).replaceAll('\n', ' ');
+  const detail = error === '' && task !== undefined ? clipped(payloadText(task)) : error;
+  const what = `${time(atMs).slice(11, 23)} ${state.padEnd(9)} ${mailbox} ${id}${details}`;
+  return (detail === '' ? what : `${what}: ${detail}`).replaceAll('\n', ' ');
 }
 
 function clipped(text: string): string {
-  return text.length > SHOWN ? `${text.slice(0, SHOWN)}…` : text;
+  return text.length > MAX_PAYLOAD_CHARS ? `${text.slice(0, MAX_PAYLOAD_CHARS)}…` : text;
 }

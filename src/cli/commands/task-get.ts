@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
 import { getTask, noTask } from '../tasks.ts';
-import { taskFacts, taskView } from '../views.ts';
+import { taskFields, taskView } from '../views.ts';
 
 /** `agenthub task get` */
 export function addTaskGet(task: Command, cli: Cli): void {
@@ -23,6 +23,6 @@ export function addTaskGet(task: Command, cli: Cli): void {
       const found = await getTask(broker, { taskId: id, mailbox, includeTask: true, includeResult: true });
       if (found === undefined) throw noTask('get', id, mailbox);
       const { info } = found;
-      cli.output(command).item(taskView(info), taskFacts(info, cli.clock.now()));
+      cli.output(command).item(taskView(info), taskFields(info, cli.clock.now()));
     });
 }

@@ -4,7 +4,7 @@ import type { TaskInfo, TaskState } from '../../client/index.ts';
 import { withoutResults } from '../../client/task-summary.ts';
 import type { Cli } from '../cli.ts';
 import { hintAtCapability } from '../suggestions.ts';
-import { examples, whole, withChoices } from '../options.ts';
+import { examples, integerParser, withChoices } from '../options.ts';
 import { limited } from '../paged.ts';
 import { listTasks, showTasks } from '../tasks.ts';
 
@@ -34,7 +34,7 @@ export function addTaskList(task: Command, cli: Cli): void {
     )
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
-    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
+    .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
     .addHelpText(
       'after',
       examples(

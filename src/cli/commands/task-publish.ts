@@ -13,14 +13,14 @@ import { suggestMailbox } from '../../client/mailbox-hints.ts';
 import { printable } from '../../std/terminal.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
-import { durationOption, examples, several, whole, withChoices } from '../options.ts';
+import { durationOption, examples, collectValues, integerParser, withChoices } from '../options.ts';
 import { Progress } from '../progress.ts';
 import type { Output } from '../output.ts';
 import { note, warn } from '../output.ts';
 import { publishLines } from '../publish-lines.ts';
 import { checkPayload } from '../text-payload.ts';
-import { resultView, shown } from '../views.ts';
-import { Watch } from '../watch.ts';
+import { resultView, payloadText } from '../views.ts';
+import { WaitReporter } from '../watch.ts';
 
 interface Flags {
   readonly file?: string;
@@ -92,14 +92,14 @@ export function addTaskPublish(task: Command, cli: Cli): void {
       '--time-zone <zone>',
       'with --repeat: time zone of the schedule, such as Europe/Berlin (default: UTC)',
     )
-    .option('--max-attempts <number>', 'attempts before it becomes a dead letter', whole(1, 255))
+    .option('--max-attempts <number>', 'attempts before it becomes a dead letter', integerParser(1, 255))
     .addOption(durationOption('--backoff', 'delay before the second attempt; doubles with each attempt'))
     .addOption(durationOption('--max-run', 'time limit for an attempt'))
     .option(
       '--content-type <type>',
       'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
     )
-    .option('--header <name=value>', 'header of the task; can be repeated', several)
+    .option('--header <name=value>', 'header of the task; can be repeated', collectValues)
     .option('--context <id>', 'conversation that the task belongs to')
     .addOption(
       withChoices(
@@ -149,7 +149,7 @@ async function publish(
 ): Promise<void> {
   if (flags.lines) {
     if (payload !== undefined || flags.file !== undefined || flags.wait || flags.id !== undefined) {
-      throw wrong(
+      throw invalidFlag(
         '--lines',
         "reads its payloads from standard input, and can't be combined with a payload, --file, --id or --wait",
       );
@@ -160,9 +160,9 @@ async function publish(
   }
   const content = await payloadOf(cli, payload, flags);
   const task = taskOf(mailbox, content, flags);
-  if (flags.timeout !== undefined && !flags.wait) throw wrong('--timeout', 'requires --wait');
+  if (flags.timeout !== undefined && !flags.wait) throw invalidFlag('--timeout', 'requires --wait');
   if (flags.timeZone !== undefined && flags.repeat === undefined)
-    throw wrong('--time-zone', 'requires --repeat');
+    throw invalidFlag('--time-zone', 'requires --repeat');
   const output = cli.output(command);
   await using hub = await cli.connect(command, flags.requester);
   // Awaited, because the connection closes when this function returns.
@@ -173,8 +173,8 @@ async function publish(
   output.item({ ...handle, duplicate }, { ...handle, duplicate: duplicateText(duplicate) });
   // Only on a terminal: a user may have mistyped the mailbox, and can wait for the extra calls.
   const { stderr } = cli.terminal;
-  const meant = stderr.isTTY ? await suggestMailbox(hub, mailbox) : '';
-  if (meant !== '') note(stderr, `${mailbox} has no workers. ${meant}`);
+  const hint = stderr.isTTY ? await suggestMailbox(hub, mailbox) : '';
+  if (hint !== '') note(stderr, `${mailbox} has no workers. ${hint}`);
 }
 
 /** Publishes a task and prints its result, or that of the earlier task with the same id. */
@@ -194,11 +194,11 @@ async function publishAndWait(
     );
   using interruption = cli.terminal.untilInterrupted();
   const named = { ...task, id: task.id || systemRandom.token(8) };
-  using watch = output.json ? undefined : new Watch(hub, named, cli);
+  using watch = output.json ? undefined : new WaitReporter(hub, named, cli);
   const print = (result: TaskResult): void => {
     if (output.json) output.document({ ...resultView(result), ...(isDuplicate ? { duplicate: true } : {}) });
     else if (!stdout.isTTY) output.raw(result.payload);
-    else output.say(printable(shown(result)).replace(/\n$/, ''));
+    else output.line(printable(payloadText(result)).replace(/\n$/, ''));
   };
   const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
   try {
@@ -273,7 +273,7 @@ function taskOf(
 
 function headerOf(text: string): [string, string] {
   const at = text.indexOf('=');
-  if (at < 1) throw wrong('--header', `must be name=value, not ${text}`);
+  if (at < 1) throw invalidFlag('--header', `must be name=value, not ${text}`);
   return [text.slice(0, at), text.slice(at + 1)];
 }
 
@@ -283,7 +283,7 @@ async function payloadOf(
   { file, contentType }: Flags,
 ): Promise<string | Uint8Array> {
   if (file !== undefined && argument !== undefined)
-    throw wrong('--file', "can't be combined with another payload");
+    throw invalidFlag('--file', "can't be combined with another payload");
   const { stdin, stderr } = terminal;
   if (argument !== undefined && argument !== '-') {
     // Node has already replaced the invalid bytes of an argument.
@@ -322,6 +322,6 @@ async function readPayloadFile(file: string): Promise<Buffer> {
   }
 }
 
-function wrong(flag: string, what: string): HubError {
+function invalidFlag(flag: string, what: string): HubError {
   return new HubError('invalid', `${flag} ${what}`, { field: flag });
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { purge, sweeps } from '../sweep.ts';
+import { purge, addBulkAction } from '../sweep.ts';
 
 /** `agenthub task purge` */
 export function addTaskPurge(task: Command, cli: Cli): void {
@@ -17,5 +17,10 @@ export function addTaskPurge(task: Command, cli: Cli): void {
         ['agenthub task purge type:summarize --all', 'all waiting tasks of a capability'],
       ),
     );
-  sweeps(command, cli, { what: 'waiting tasks', done: 'purged', states: ['queued', 'delayed'] }, purge);
+  addBulkAction(
+    command,
+    cli,
+    { what: 'waiting tasks', done: 'purged', states: ['queued', 'delayed'] },
+    purge,
+  );
 }

@@ -4,12 +4,12 @@ import { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../client/index.ts';
 import { TaskResult } from '../../client/messages.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import { printable } from '../../std/terminal.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Cli } from '../cli.ts';
-import { durationOption, examples, whole } from '../options.ts';
-import { resultView, shown } from '../views.ts';
+import { durationOption, examples, integerParser } from '../options.ts';
+import { resultView, payloadText } from '../views.ts';
 
 interface Flags {
   readonly follow?: boolean;
@@ -31,7 +31,7 @@ export function addTaskResult(task: Command, cli: Cli): void {
     .argument('<requester>', 'agent that the results are for')
     .argument('[id]', 'consume only the result of this task')
     .option('--follow', 'keep waiting for further results')
-    .option('--limit <number>', 'maximum number of results', whole(1))
+    .option('--limit <number>', 'maximum number of results', integerParser(1))
     .addOption(durationOption('--wait', 'stop after this long without a result', '1s'))
     .addHelpText(
       'after',
@@ -42,11 +42,11 @@ export function addTaskResult(task: Command, cli: Cli): void {
       ),
     )
     .action((requester: string, id: string | undefined, flags: Flags) =>
-      takeResults(cli, command, requester, id, flags),
+      consumeResults(cli, command, requester, id, flags),
     );
 }
 
-async function takeResults(
+async function consumeResults(
   cli: Cli,
   command: Command,
   requester: string,
@@ -57,42 +57,42 @@ async function takeResults(
   using interruption = cli.terminal.untilInterrupted();
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();
   interruption.signal.addEventListener('abort', () => end());
-  const doze = (): { cancel(): void } => (follow ? { cancel() {} } : cli.clock.after(wait, end));
+  const startIdleTimer = (): { cancel(): void } => (follow ? { cancel() {} } : cli.clock.after(wait, end));
   await using hub = await cli.connect(command, requester);
-  let taken = 0;
+  let consumed = 0;
   let timer = { cancel(): void {} };
   const attached = hub.workBatch(
     replyMailbox(requester),
     (deliveries, worker) => {
       timer.cancel();
-      timer = doze();
+      timer = startIdleTimer();
       for (const delivery of deliveries) {
-        if (taken >= limit) return end();
+        if (consumed >= limit) return end();
         const result = resultOf(delivery);
         // Results that are not taken return to the mailbox when the session ends.
         if (id !== undefined && result.taskId !== id) continue;
-        taken++;
+        consumed++;
         output.event(resultView(result), textOf(result));
         worker.complete(delivery);
       }
-      if (taken >= limit) end();
+      if (consumed >= limit) end();
     },
     { window: WINDOW },
   );
   // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
   const worker = await Promise.race([attached, ended]);
   timer.cancel();
-  timer = doze();
+  timer = startIdleTimer();
   if (worker !== undefined) await Promise.race([ended, worker.closed]);
   timer.cancel();
-  if (taken > 0 || interruption.signal.aborted) return;
+  if (consumed > 0 || interruption.signal.aborted) return;
   if (id !== undefined) {
     throw new HubError(
       'not_found',
-      `no result of task ${id} has arrived for ${requester} within ${span(wait)}`,
+      `no result of task ${id} has arrived for ${requester} within ${shortDuration(wait)}`,
     );
   }
-  if (!output.json) output.say(printable(`No results are waiting for ${requester}.`));
+  if (!output.json) output.line(printable(`No results are waiting for ${requester}.`));
 }
 
 function resultOf({ frame, start, end }: Delivery): TaskResult {
@@ -103,5 +103,5 @@ function textOf(result: TaskResult): string {
   const { taskId, mailbox, outcome, executor, error } = result;
   const by = executor === '' || executor === mailbox ? '' : ` by ${executor}`;
   const why = error === '' ? '' : `: ${error}`;
-  return `${taskId} of ${mailbox} ${outcome}${by}${why}\n${shown(result)}`.trimEnd();
+  return `${taskId} of ${mailbox} ${outcome}${by}${why}\n${payloadText(result)}`.trimEnd();
 }

@@ -3,14 +3,14 @@ import type { TaskInfo } from '../../client/task-query.ts';
 import { CAUSES } from '../../client/task-query.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { suggestMailbox } from '../../client/mailbox-hints.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { count, time } from '../format.ts';
 import { examples } from '../options.ts';
 import { getTask, noTask } from '../tasks.ts';
-import { taskFacts, taskView } from '../views.ts';
+import { taskFields, taskView } from '../views.ts';
 
 /** `agenthub task why` */
 export function addTaskWhy(task: Command, cli: Cli): void {
@@ -32,10 +32,10 @@ export function addTaskWhy(task: Command, cli: Cli): void {
       if (found === undefined) throw noTask('why', id, mailbox);
       const { info, wait } = found;
       const now = cli.clock.now();
-      const meant = await suggestMailbox(broker, info.mailbox);
-      const why = [sentenceOf(info, wait, now), meant].filter(Boolean).join('. ');
+      const hint = await suggestMailbox(broker, info.mailbox);
+      const why = [explainTask(info, wait, now), hint].filter(Boolean).join('. ');
       const view = { ...taskView(info), why, ...(wait ? { wait: waitView(wait) } : {}) };
-      cli.output(command).item(view, { why, ...taskFacts(info, now), ...waitFacts(info, wait) });
+      cli.output(command).item(view, { why, ...taskFields(info, now), ...waitFields(info, wait) });
     });
 }
 
@@ -53,7 +53,7 @@ function waitView(wait: TaskWait): object {
   };
 }
 
-function waitFacts(info: TaskInfo, wait: TaskWait | undefined): Record<string, string | number | undefined> {
+function waitFields(info: TaskInfo, wait: TaskWait | undefined): Record<string, string | number | undefined> {
   if (wait === undefined) return {};
   const held = wait.heldSinceMs > 0n;
   return {
@@ -66,23 +66,23 @@ function waitFacts(info: TaskInfo, wait: TaskWait | undefined): Record<string, s
 }
 
 /** The broker stops counting the tasks ahead at this number. */
-const MOST_AHEAD = 100_000;
+const MAX_AHEAD = 100_000;
 
 function aheadText({ ahead }: TaskWait): string {
-  return ahead < MOST_AHEAD ? count(ahead) : `${count(ahead)} or more`;
+  return ahead < MAX_AHEAD ? count(ahead) : `${count(ahead)} or more`;
 }
 
 /** Explains the state of a task in a sentence, and what can be done. */
-export function sentenceOf(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
+export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
   const { state, type } = info;
-  if (wait === undefined) return endOf(info, now);
+  if (wait === undefined) return explainOutcome(info, now);
   // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
-  const turn = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
-  const until = span(Number(wait.untilMs) - now);
+  const position = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
+  const until = shortDuration(Number(wait.untilMs) - now);
   switch (wait.cause) {
     case WaitCause.TURN:
-      return `it is queued in ${mailbox}; ${turn}`;
+      return `it is queued in ${mailbox}; ${position}`;
     case WaitCause.DELAY:
       return info.repeat
         ? `it repeats; the next run is in ${until}`
@@ -97,14 +97,14 @@ export function sentenceOf(info: TaskInfo, wait: TaskWait | undefined, now: numb
       return `none of the ${count(wait.workers)} workers of ${mailbox} accepts tasks ${type === '' ? 'without a type' : `of type ${type}`}: start one that does`;
     case WaitCause.THROTTLE: {
       const next = wait.untilMs > 0n ? `the next task starts in ${until}` : 'a running task must end first';
-      return `${mailbox} is throttled (delivery.throttles): ${next}; ${turn}`;
+      return `${mailbox} is throttled (delivery.throttles): ${next}; ${position}`;
     }
     case WaitCause.CREDIT:
-      return `all workers that accept it are busy (${count(wait.willing)}); ${turn}. More workers would help`;
+      return `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
     case WaitCause.SUSPECT:
       return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';
     case WaitCause.WORK: {
-      const held = `${info.executor || 'a worker'} has been running it for ${span(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
+      const held = `${info.executor || 'a worker'} has been running it for ${shortDuration(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
       return wait.holderGone
         ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered`
         : held;
@@ -120,13 +120,13 @@ export function sentenceOf(info: TaskInfo, wait: TaskWait | undefined, now: numb
   }
 }
 
-function endOf(info: TaskInfo, now: number): string {
+function explainOutcome(info: TaskInfo, now: number): string {
   const { state, mailbox, id, deadReason, deadError, deadAtMs = now } = info;
   switch (state) {
     case 'dead': {
       const error = deadError === '' ? '' : `: ${deadError}`;
-      const again = `agenthub dead replay ${sourceMailbox(mailbox)} ${id}`;
-      return `it was dead-lettered ${span(now - deadAtMs)} ago, ${deadReason}${error}; to try again: ${again}`;
+      const replayCommand = `agenthub dead replay ${sourceMailbox(mailbox)} ${id}`;
+      return `it was dead-lettered ${shortDuration(now - deadAtMs)} ago, ${deadReason}${error}; to try again: ${replayCommand}`;
     }
     case 'succeeded':
       return 'it has ended: a worker completed it';

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { durabilityName } from '../../client/messages.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import { printable } from '../../std/terminal.ts';
 import type { Latency, ListShardsResponse, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -13,8 +13,8 @@ import { report } from '../failure.ts';
 import { bytes, count, milliseconds, percent, rate } from '../format.ts';
 import { durationOption, examples } from '../options.ts';
 import type { Column, Output } from '../output.ts';
-import { figures } from '../output.ts';
-import { plain } from '../views.ts';
+import { numberColumn } from '../output.ts';
+import { messageView } from '../views.ts';
 import type { BrokerRow } from './cluster-describe.ts';
 import { brokerColumns, brokerView } from './cluster-describe.ts';
 import type { MailboxRow } from './mailboxes.ts';
@@ -29,24 +29,24 @@ interface Flags {
 }
 
 /** How many mailboxes and shards are shown. JSON output has all shards. */
-const MAILBOXES = 10;
-const SHARDS = 6;
+const MAX_MAILBOXES = 10;
+const MAX_SHARDS = 6;
 
 /** The state of the cluster at one moment. */
-interface Look {
+interface Snapshot {
   readonly stats: StatsResponse;
   readonly mailboxes: readonly MailboxRow[];
   readonly shards: readonly ShardRow[];
   readonly brokers: readonly BrokerRow[];
 }
 
-type Fact = readonly [name: string, value: string];
+type Field = readonly [name: string, value: string];
 
 /** Moves the cursor to the top left, and clears the screen below. */
 const REDRAW = '\u001b[H\u001b[J';
 
 /** Escape sequences that disable and enable line wrapping. */
-const CUT = '\u001b[?7l';
+const NO_WRAP = '\u001b[?7l';
 const WRAP = '\u001b[?7h';
 
 /** `agenthub top` */
@@ -87,20 +87,20 @@ async function top(
   using broker = cli.caller(command);
   const { stdout, stderr } = cli.terminal;
   const redraw = once || output.json || !stdout.isTTY ? '' : REDRAW;
-  let hasSeen = false;
+  let hasConnected = false;
   do {
     try {
-      const look = await Promise.race([lookAt(cli, broker, here), interrupted]);
-      if (look === undefined) return;
-      hasSeen = true;
-      if (output.json) output.event(lookView(look), '');
+      const snapshot = await Promise.race([takeSnapshot(cli, broker, here), interrupted]);
+      if (snapshot === undefined) return;
+      hasConnected = true;
+      if (output.json) output.event(snapshotView(snapshot), '');
       else {
-        const screen = screenOf(output, look, cli.clock.now());
-        output.say(redraw === '' ? screen : `${redraw}${fitted(screen, stdout.rows)}`);
+        const screen = screenOf(output, snapshot, cli.clock.now());
+        output.line(redraw === '' ? screen : `${redraw}${fitted(screen, stdout.rows)}`);
       }
     } catch (error) {
       // Keep running through an outage, because users watch while brokers are replaced.
-      if (!hasSeen || toHubError(error).code !== 'unavailable') throw error;
+      if (!hasConnected || toHubError(error).code !== 'unavailable') throw error;
       stdout.write(redraw);
       report(error, stderr, { json: output.json, debug: false });
     }
@@ -112,13 +112,13 @@ async function top(
 function fitted(screen: string, rows: number | undefined): string {
   // Some terminals report 0 rows until their size is known.
   const lines = screen.split('\n').slice(0, rows ? rows - 1 : undefined);
-  return `${CUT}${lines.join('\n')}${WRAP}`;
+  return `${NO_WRAP}${lines.join('\n')}${WRAP}`;
 }
 
-async function lookAt(cli: Cli, broker: Caller, here: boolean): Promise<Look> {
+async function takeSnapshot(cli: Cli, broker: Caller, here: boolean): Promise<Snapshot> {
   const [stats, mailboxes, { shards }, { brokers }] = await Promise.all([
     broker.call(Admin.method.stats, { cluster: !here }),
-    fullestMailboxes(cli, broker, MAILBOXES).catch((error: unknown) => {
+    fullestMailboxes(cli, broker, MAX_MAILBOXES).catch((error: unknown) => {
       // This call needs all brokers. With --here, show the local statistics even if another broker is down.
       if (!here || toHubError(error).code !== 'unavailable') throw error;
       return [];
@@ -146,7 +146,7 @@ function noteworthy(shards: readonly ShardRow[]): ShardRow[] {
   return shards
     .filter((row) => unserved(row) || row.tasksPerSecond > 0 || row.lag > 0 || row.tasks > 0)
     .sort((a, b) => unserved(b) - unserved(a) || b.tasksPerSecond - a.tasksPerSecond || b.tasks - a.tasks)
-    .slice(0, SHARDS);
+    .slice(0, MAX_SHARDS);
 }
 
 function pause(cli: Cli, ms: number, signal: AbortSignal): Promise<void> {
@@ -162,25 +162,25 @@ function pause(cli: Cli, ms: number, signal: AbortSignal): Promise<void> {
   });
 }
 
-function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, now: number): string {
+function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapshot, now: number): string {
   const { routing, processing, endToEnd, append } = stats;
   const measured = { routing, processing, 'end to end': endToEnd, append };
   const latencies = Object.entries(measured).flatMap(([name, latency]) =>
     latency ? [{ name, latency }] : [],
   );
   const { bold, dim, yellow } = output.colors;
-  const line = (name: string, facts: readonly Fact[]): string =>
-    `${dim(name.padEnd(11))} ${facts.map(([fact, value]) => `${dim(fact)} ${value}`).join('   ')}`;
+  const line = (name: string, fields: readonly Field[]): string =>
+    `${dim(name.padEnd(11))} ${fields.map(([label, value]) => `${dim(label)} ${value}`).join('   ')}`;
   const state = stats.draining ? yellow('draining') : 'serving';
   // A caller in a namespace sees only the statistics of that namespace.
   const all = stats.memoryBytes > 0n;
   const who = stats.brokers <= 1 ? stats.broker : `${stats.brokers} brokers`;
   return [
-    `${bold(printable(who))}  ${printable(stats.version)}  up ${span(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
+    `${bold(printable(who))}  ${printable(stats.version)}  up ${shortDuration(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
     '',
     line('per second', [
       ['tasks', rate(stats.tasksPerSecond)],
-      ...only(all, [
+      ...fieldsIf(all, [
         ['results', rate(stats.resultsPerSecond)],
         ['progress', rate(stats.progressPerSecond)],
         ['messages', rate(stats.messagesPerSecond)],
@@ -188,7 +188,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, n
     ]),
     line('since start', [
       ['accepted', count(Number(stats.accepted))],
-      ...only(all, [
+      ...fieldsIf(all, [
         ['completed', count(Number(stats.completed))],
         ['failed', count(Number(stats.failed))],
         ['dead', count(Number(stats.dead))],
@@ -216,16 +216,16 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, n
     '',
     output.table(latencies, [
       { head: 'LATENCY (ms)', value: ({ name }) => name },
-      figures('P50', ({ latency }) => latencyText(latency, latency.p50)),
-      figures('P90', ({ latency }) => latencyText(latency, latency.p90)),
-      figures('P99', ({ latency }) => latencyText(latency, latency.p99)),
-      figures('MAX', ({ latency }) => latencyText(latency, latency.max)),
-      figures('COUNT', ({ latency }) => count(Number(latency.count))),
+      numberColumn('P50', ({ latency }) => latencyText(latency, latency.p50)),
+      numberColumn('P90', ({ latency }) => latencyText(latency, latency.p90)),
+      numberColumn('P99', ({ latency }) => latencyText(latency, latency.p99)),
+      numberColumn('MAX', ({ latency }) => latencyText(latency, latency.max)),
+      numberColumn('COUNT', ({ latency }) => count(Number(latency.count))),
     ]),
     '',
     output.table(brokers, brokerColumns(now)),
-    ...some(output, noteworthy(shards), SHARD_COLUMNS),
-    ...some(output, mailboxes, MAILBOX_COLUMNS),
+    ...tableIfAny(output, noteworthy(shards), SHARD_COLUMNS),
+    ...tableIfAny(output, mailboxes, MAILBOX_COLUMNS),
   ].join('\n');
 }
 
@@ -234,17 +234,17 @@ function latencyText({ count: measured }: Latency, ms: number): string {
   return measured === 0n ? '' : milliseconds(ms);
 }
 
-function only(shown: boolean, facts: readonly Fact[]): readonly Fact[] {
-  return shown ? facts : [];
+function fieldsIf(shown: boolean, fields: readonly Field[]): readonly Field[] {
+  return shown ? fields : [];
 }
 
-function some<T>(output: Output, rows: readonly T[], columns: readonly Column<T>[]): string[] {
+function tableIfAny<T>(output: Output, rows: readonly T[], columns: readonly Column<T>[]): string[] {
   return rows.length === 0 ? [] : ['', output.table(rows, columns)];
 }
 
 /** The snapshot as JSON. `members` is the number of brokers that the statistics cover. */
-function lookView({ stats, mailboxes, shards, brokers }: Look): object {
+function snapshotView({ stats, mailboxes, shards, brokers }: Snapshot): object {
   const { brokers: members, ...figures } = stats;
   const durability = durabilityName(stats.durability);
-  return { ...plain(figures), durability, members, brokers, shards, mailboxes };
+  return { ...messageView(figures), durability, members, brokers, shards, mailboxes };
 }

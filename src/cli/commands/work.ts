@@ -2,10 +2,10 @@ import { availableParallelism } from 'node:os';
 import type { Command } from 'commander';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { RetryLater } from '../../client/failures.ts';
-import { span } from '../../std/duration.ts';
+import { shortDuration } from '../../std/duration.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
-import { durationOption, examples, whole } from '../options.ts';
+import { durationOption, examples, integerParser } from '../options.ts';
 import { note } from '../output.ts';
 import { InteractiveWorker } from '../interactive-worker.ts';
 import { runCommand } from '../subprocess.ts';
@@ -19,7 +19,7 @@ interface Flags {
   readonly grace: number;
 }
 
-const BY_HAND: Pick<Flags, 'concurrency' | 'grace'> = { concurrency: 1, grace: 0 };
+const INTERACTIVE: Pick<Flags, 'concurrency' | 'grace'> = { concurrency: 1, grace: 0 };
 
 /** `agenthub work` */
 export function addWork(program: Command, cli: Cli): void {
@@ -34,11 +34,11 @@ export function addWork(program: Command, cli: Cli): void {
     .option(
       '--concurrency <number>',
       'commands that run concurrently (default: one per core)',
-      whole(1, 4096),
+      integerParser(1, 4096),
     )
     .option('--type <type...>', 'only tasks of these types')
     .option('--agent <id>', 'name of this worker in results (default: the mailbox)')
-    .option('--limit <number>', 'exit after this many tasks', whole(1))
+    .option('--limit <number>', 'exit after this many tasks', integerParser(1))
     .addOption(durationOption('--grace', 'time for running commands to finish on exit', '30s'))
     .addHelpText(
       'after',
@@ -63,15 +63,15 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
       field: '--exec',
     });
   // An interactive user answers one task at a time, and none after Ctrl-C.
-  const { concurrency = availableParallelism(), grace } = exec === undefined ? BY_HAND : flags;
+  const { concurrency = availableParallelism(), grace } = exec === undefined ? INTERACTIVE : flags;
   const output = cli.output(command);
   using interruption = terminal.untilInterrupted();
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();
   interruption.signal.addEventListener('abort', () => end());
-  using person = exec === undefined ? new InteractiveWorker(terminal, end) : undefined;
+  using interactive = exec === undefined ? new InteractiveWorker(terminal, end) : undefined;
   await using hub = await cli.connect(command, agent);
   const running = new Set<Promise<unknown>>();
-  let begun = 0;
+  let started = 0;
   let done = 0;
   const surplus = Promise.withResolvers<never>();
   surplus.promise.catch(() => {});
@@ -79,25 +79,25 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
     mailbox,
     async (task, context) => {
       // The window may hold more tasks than --limit. Those are requeued when the worker closes.
-      if (++begun > limit) return surplus.promise;
+      if (++started > limit) return surplus.promise;
       const start = clock.now();
       const state = { id: task.id, type: task.type, attempt: context.attempt };
-      const ending = (outcome: string, error = ''): void => {
+      const reportOutcome = (outcome: string, error = ''): void => {
         const ms = clock.now() - start;
-        const text = `${task.id} ${task.type} ${outcome} in ${span(ms)}${error === '' ? '' : `: ${error}`}`;
+        const text = `${task.id} ${task.type} ${outcome} in ${shortDuration(ms)}${error === '' ? '' : `: ${error}`}`;
         output.event({ ...state, outcome, ms: Math.round(ms), ...(error === '' ? {} : { error }) }, text);
         if (++done === limit) end();
       };
       const work =
-        exec === undefined ? person!.answer(task, context) : runCommand(exec, task, context, terminal);
+        exec === undefined ? interactive!.answer(task, context) : runCommand(exec, task, context, terminal);
       running.add(work);
       try {
         const result = await work;
-        ending('done');
+        reportOutcome('done');
         return result;
       } catch (error) {
         // If the command was aborted, the abort reason is more useful than the exit code.
-        ending(
+        reportOutcome(
           error instanceof RetryLater ? 'given back' : 'failed',
           toHubError(context.signal.aborted ? context.signal.reason : error).message,
         );

@@ -49,7 +49,7 @@ export async function openBucket(
   const name = bucketStream(plan.prefix);
   const found = await find(jsm, name);
   if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
-  const { config } = found ?? (await make(jsm, plan, now));
+  const { config } = found ?? (await createBucket(jsm, plan, now));
   if (config.metadata?.[FORMAT] !== '1') {
     throw new HubError(
       'precondition',
@@ -76,7 +76,7 @@ async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | u
   }
 }
 
-async function make(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<StreamInfo> {
+async function createBucket(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<StreamInfo> {
   const name = bucketStream(plan.prefix);
   try {
     return await jsm.streams.add({
@@ -99,8 +99,8 @@ async function make(jsm: JetStreamManager, plan: BucketPlan, now: number): Promi
     });
   } catch (error) {
     if (apiCode(error) === API.taken) {
-      const made = await find(jsm, name);
-      if (made) return made;
+      const created = await find(jsm, name);
+      if (created) return created;
       // Until the servers have agreed on a new stream, its name is taken, but the stream can't be found.
       throw new HubError('unavailable', `another broker is creating the stream ${name}; try again`, {
         retryAfterMs: 1000,

@@ -5,7 +5,7 @@ import { connectNats, watchConnection } from '../../nats/connection.ts';
 import { fromNatsError } from '../../nats/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
-import type { Bus, Heard } from '../bus.ts';
+import type { Bus, BusSubscription } from '../bus.ts';
 
 /** Options of {@link NatsBus.open}. */
 export interface NatsBusOptions extends NatsAccess {
@@ -18,9 +18,9 @@ export interface NatsBusOptions extends NatsAccess {
 }
 
 /** The timeout of the probe message, in milliseconds. */
-const HEARD_MS = 5000;
+const PROBE_TIMEOUT_MS = 5000;
 /** Pause before subscribing again after NATS has refused it, in milliseconds. */
-const FORBIDDEN_MS = 1000;
+const RESUBSCRIBE_MS = 1000;
 
 /** Messages between brokers over core NATS, on a connection of its own. */
 export class NatsBus implements Bus {
@@ -42,7 +42,7 @@ export class NatsBus implements Bus {
     const subject = createInbox(`${options.prefix}.b.probe`);
     try {
       // The request is sent to its own reply subject, so it is its own response.
-      await nats.request(subject, undefined, { noMux: true, reply: subject, timeout: HEARD_MS });
+      await nats.request(subject, undefined, { noMux: true, reply: subject, timeout: PROBE_TIMEOUT_MS });
     } catch (error) {
       await nats.close();
       throw fromNatsError(error, `publishing to other brokers on ${options.prefix}.b.>`);
@@ -56,9 +56,9 @@ export class NatsBus implements Bus {
     this.clock = clock;
     this.logger = logger;
     void watchConnection(nats, {
-      lost: () => this.connect(false),
-      back: () => this.connect(true),
-      denied: (subject) => this.complain(subject, `NATS forbids publishing to ${subject}`),
+      lost: () => this.setConnected(false),
+      restored: () => this.setConnected(true),
+      denied: (subject) => this.logOnce(subject, `NATS forbids publishing to ${subject}`),
     });
   }
 
@@ -67,21 +67,21 @@ export class NatsBus implements Bus {
     try {
       this.nats.publish(this.prefix + subject, bytes);
     } catch (error) {
-      this.complain(subject, fromNatsError(error, `publishing ${bytes.length} bytes to ${subject}`).message);
+      this.logOnce(subject, fromNatsError(error, `publishing ${bytes.length} bytes to ${subject}`).message);
     }
   }
 
-  subscribe(subject: string, heard: (bytes: Buffer) => void): Heard {
+  subscribe(subject: string, onMessage: (bytes: Buffer) => void): BusSubscription {
     let subscription: Subscription;
     let retry: Timer | undefined;
     const listen = (): void => {
       subscription = this.nats.subscribe(this.prefix + subject, {
         callback: (error, message) => {
           // Copy, because the data is a slice of a socket buffer, and would keep all of it in memory.
-          if (error === null) return heard(Buffer.from(message.data));
-          this.complain(subject, fromNatsError(error, `subscribing to ${this.prefix}${subject}`).message);
+          if (error === null) return onMessage(Buffer.from(message.data));
+          this.logOnce(subject, fromNatsError(error, `subscribing to ${this.prefix}${subject}`).message);
           // The NATS client drops a refused subscription, but it may be allowed soon.
-          retry = this.clock.after(FORBIDDEN_MS, () => {
+          retry = this.clock.after(RESUBSCRIBE_MS, () => {
             if (!this.nats.isClosed()) listen();
           });
         },
@@ -107,14 +107,14 @@ export class NatsBus implements Bus {
     await this.nats.close();
   }
 
-  private connect(connected: boolean): void {
+  private setConnected(connected: boolean): void {
     if (connected === this.connected) return;
     this.connected = connected;
     for (const watcher of this.watchers) watcher(connected);
   }
 
   /** Logs a problem with a subject, once. */
-  private complain(subject: string, message: string): void {
+  private logOnce(subject: string, message: string): void {
     if (this.denied.has(subject)) return;
     this.denied.add(subject);
     this.logger.error({ subject }, `${message}; brokers can't reach each other`);

@@ -3,7 +3,7 @@ import { createInbox, headers } from 'nats';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
-import { API, apiCode, fromNatsError, openingFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError, fromOpenError } from '../../nats/errors.ts';
 import { pushConsumer } from '../../nats/push-consumer.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { ServerVersions } from '../../nats/versions.ts';
@@ -12,12 +12,12 @@ import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { readPools } from '../../wire/documents/cluster-documents.ts';
-import type { Heard } from '../bus.ts';
+import type { BusSubscription } from '../bus.ts';
 import { POOLS } from '../metadata-cache.ts';
 import type { BucketPlan } from './bucket.ts';
 import { bucketStream, bucketSubjects, openBucket } from './bucket.ts';
 import { NatsWatch } from './watch.ts';
-import type { Store, Stored } from '../store.ts';
+import type { Store, StoredDocument } from '../store.ts';
 
 /** Options of {@link NatsStore.open}. */
 export interface NatsStoreOptions extends BucketPlan, NatsAccess {
@@ -30,11 +30,11 @@ export interface NatsStoreOptions extends BucketPlan, NatsAccess {
 }
 
 /** Timeout of requests, in milliseconds. */
-const ANSWER_MS = 2000;
+const REQUEST_TIMEOUT_MS = 2000;
 /** Timeout while opening, in milliseconds. Servers that have just started, and buckets with replicas, take longer. */
 const OPEN_MS = 5000;
 /** Interval of checks for silent watches, in milliseconds. */
-const LOOK_MS = 500;
+const CHECK_INTERVAL_MS = 500;
 /** Attempts for a write that NATS could not check because another one was in progress. */
 const UNDECIDED_TRIES = 20;
 /** Pause between these attempts, in milliseconds. */
@@ -70,10 +70,10 @@ export class NatsStore implements Store {
       return new NatsStore(
         options,
         nats,
-        await nats.jetstreamManager({ checkAPI: false, timeout: ANSWER_MS }),
+        await nats.jetstreamManager({ checkAPI: false, timeout: REQUEST_TIMEOUT_MS }),
       );
     } catch (error) {
-      const fault = openingFault(error, 'opening the documents of the cluster', nats.info);
+      const fault = fromOpenError(error, 'opening the documents of the cluster', nats.info);
       await nats.close();
       throw fault;
     }
@@ -87,7 +87,7 @@ export class NatsStore implements Store {
     this.subjects = bucketSubjects(options.prefix);
     void watchConnection(nats, {
       lost: () => {},
-      back: () => {
+      restored: () => {
         for (const watch of this.watches) watch.renew();
       },
       denied: (subject) => {
@@ -97,7 +97,7 @@ export class NatsStore implements Store {
         );
       },
     });
-    this.look();
+    this.scheduleCheck();
   }
 
   get(key: string, done: Parameters<Store['get']>[1]): void {
@@ -123,7 +123,10 @@ export class NatsStore implements Store {
     );
   }
 
-  watch(changed: (key: string, stored: Stored | undefined) => void, ready: () => void): Heard {
+  watch(
+    changed: (key: string, stored: StoredDocument | undefined) => void,
+    ready: () => void,
+  ): BusSubscription {
     const { clock, logger } = this.options;
     const { nats, jsm, stream, subjects } = this;
     const watch: NatsWatch = new NatsWatch({
@@ -137,7 +140,7 @@ export class NatsStore implements Store {
       changed,
       ready,
       // No version check: a running cluster must get its deleted bucket back.
-      remake: () => openBucket(jsm, this.options, clock.now()),
+      recreate: () => openBucket(jsm, this.options, clock.now()),
       stopped: () => this.watches.delete(watch),
     });
     this.watches.add(watch);
@@ -164,11 +167,11 @@ export class NatsStore implements Store {
     head ??= headers();
     head.set('Nats-Expected-Last-Subject-Sequence', String(revision));
     for (let tries = 1; ; tries++) {
-      const answer = await this.nats.request(this.subjects + key, Buffer.from(value), {
+      const response = await this.nats.request(this.subjects + key, Buffer.from(value), {
         headers: head,
-        timeout: ANSWER_MS,
+        timeout: REQUEST_TIMEOUT_MS,
       });
-      const { seq = 0, error } = answer.json<{ seq?: number; error?: { err_code?: number } }>();
+      const { seq = 0, error } = response.json<{ seq?: number; error?: { err_code?: number } }>();
       if (error === undefined) {
         if (seq > 0) return seq;
         // No resend: if this write is committed meanwhile, its copy would be reported as a conflict.
@@ -183,11 +186,11 @@ export class NatsStore implements Store {
     }
   }
 
-  private look(): void {
-    this.timer = this.options.clock.after(LOOK_MS, () => {
+  private scheduleCheck(): void {
+    this.timer = this.options.clock.after(CHECK_INTERVAL_MS, () => {
       const now = this.options.clock.now();
       for (const watch of this.watches) watch.check(now);
-      this.look();
+      this.scheduleCheck();
     });
   }
 }
@@ -220,7 +223,7 @@ async function lastMessage(
   jsm: JetStreamManager,
   prefix: string,
   key: string,
-): Promise<(Stored & { readonly removed: boolean }) | undefined> {
+): Promise<(StoredDocument & { readonly removed: boolean }) | undefined> {
   let message: StoredMsg;
   try {
     message = await jsm.streams.getMessage(bucketStream(prefix), {
@@ -245,18 +248,18 @@ async function probeWatch(jsm: JetStreamManager, prefix: string): Promise<void> 
   }
 }
 
-function fault(error: unknown, doing: string): HubError {
+function fault(error: unknown, action: string): HubError {
   const number = apiCode(error);
   if (number === API.wrongLastSequence) {
-    return new HubError('conflict', `${doing}: it was changed concurrently; read it again`, {
+    return new HubError('conflict', `${action}: it was changed concurrently; read it again`, {
       cause: error,
     });
   }
   if ((error as { code?: unknown }).code === '503' || number === API.conditionalInFlight) {
-    return new HubError('unavailable', `${doing}: the bucket has no leader at present; try again`, {
+    return new HubError('unavailable', `${action}: the bucket has no leader at present; try again`, {
       retryAfterMs: 500,
       cause: error,
     });
   }
-  return fromNatsError(error, doing);
+  return fromNatsError(error, action);
 }

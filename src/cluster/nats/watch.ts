@@ -1,16 +1,16 @@
 import type { JetStreamManager, Msg, NatsConnection, Subscription } from 'nats';
 import { createInbox } from 'nats';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
-import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../../nats/push-consumer.ts';
+import { handleControl, pushConsumer, pushMetadataOf, SILENCE_MS } from '../../nats/push-consumer.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
-import type { Heard } from '../bus.ts';
-import type { Stored } from '../store.ts';
+import type { BusSubscription } from '../bus.ts';
+import type { StoredDocument } from '../store.ts';
 
 /** Pause between attempts to create a consumer, in milliseconds. */
 const RETRY_MS = 200;
 /** The age at which the tombstone of a removed key is purged, in milliseconds. */
-const TOMB_MS = 3_600_000;
+const TOMBSTONE_MS = 3_600_000;
 
 /** Options of a {@link NatsWatch}. */
 export interface NatsWatchOptions {
@@ -23,10 +23,10 @@ export interface NatsWatchOptions {
   readonly subjects: string;
   /** Prefix of inboxes. */
   readonly inboxes: string;
-  readonly changed: (key: string, stored: Stored | undefined) => void;
+  readonly changed: (key: string, stored: StoredDocument | undefined) => void;
   readonly ready: () => void;
   /** Recreates the bucket after it was deleted. */
-  readonly remake: () => Promise<void>;
+  readonly recreate: () => Promise<void>;
   readonly stopped: () => void;
 }
 
@@ -35,19 +35,19 @@ export interface NatsWatchOptions {
  * missed a message. Each consumer starts with the whole bucket, which is small. So missed changes are reported, and
  * removed keys are detected by their absence.
  */
-export class NatsWatch implements Heard {
+export class NatsWatch implements BusSubscription {
   private readonly options: NatsWatchOptions;
-  private readonly given = new Set<string>();
+  private readonly reportedKeys = new Set<string>();
   /** Keys that the current consumer has delivered; undefined once it has delivered all existing ones. */
-  private pass: Set<string> | undefined;
-  private tombs: { readonly subject: string; readonly sequence: number }[] = [];
-  private readied = false;
+  private snapshotKeys: Set<string> | undefined;
+  private tombstones: { readonly subject: string; readonly sequence: number }[] = [];
+  private isReady = false;
   private attempt = 0;
-  private stoppedAlready = false;
+  private isStopped = false;
   private subscription: Subscription | undefined;
   private consumer: string | undefined;
   private delivered = 0;
-  private heardAt = 0;
+  private lastMessageAt = 0;
   private retry: Timer | undefined;
 
   constructor(options: NatsWatchOptions) {
@@ -56,27 +56,27 @@ export class NatsWatch implements Heard {
   }
 
   stop(): void {
-    if (this.stoppedAlready) return;
-    this.stoppedAlready = true;
-    this.leave();
+    if (this.isStopped) return;
+    this.isStopped = true;
+    this.dropConsumer();
     this.retry?.cancel();
     this.options.stopped();
   }
 
   /** Replaces the consumer. */
   renew(): void {
-    if (this.stoppedAlready) return;
-    this.leave();
+    if (this.isStopped) return;
+    this.dropConsumer();
     this.retry?.cancel();
     void this.open();
   }
 
   /** Replaces the consumer if it has been silent for too long. */
   check(now: number): void {
-    if (this.consumer !== undefined && Math.abs(now - this.heardAt) > SILENCE_MS) this.renew();
+    if (this.consumer !== undefined && Math.abs(now - this.lastMessageAt) > SILENCE_MS) this.renew();
   }
 
-  private leave(): void {
+  private dropConsumer(): void {
     const { jsm, stream } = this.options;
     this.attempt++;
     this.subscription?.unsubscribe();
@@ -90,35 +90,35 @@ export class NatsWatch implements Heard {
     const { nats, jsm, stream, clock } = this.options;
     const attempt = ++this.attempt;
     const stale = (): boolean => attempt !== this.attempt;
-    this.pass = new Set();
-    this.tombs = [];
+    this.snapshotKeys = new Set();
+    this.tombstones = [];
     this.delivered = 0;
     const inbox = createInbox(this.options.inboxes);
     this.subscription = nats.subscribe(inbox, {
       callback: (error, message) => {
         if (stale()) return;
         if (error) this.failed(error);
-        else this.take(message);
+        else this.onMessage(message);
       },
     });
     try {
       const { name, num_pending: pending } = await jsm.consumers.add(stream, pushConsumer(inbox));
       if (stale()) return void jsm.consumers.delete(stream, name).catch(() => {});
       this.consumer = name;
-      this.heardAt = clock.now();
-      if (pending === 0 && this.delivered === 0) this.passed();
+      this.lastMessageAt = clock.now();
+      if (pending === 0 && this.delivered === 0) this.snapshotComplete();
     } catch (error) {
       if (stale()) return;
-      if (apiCode(error) === API.noStream) await this.remake();
+      if (apiCode(error) === API.noStream) await this.recreate();
       if (!stale()) this.failed(error);
     }
   }
 
-  private async remake(): Promise<void> {
-    const { logger, stream, remake } = this.options;
+  private async recreate(): Promise<void> {
+    const { logger, stream, recreate } = this.options;
     logger.error({ stream }, 'the bucket of the cluster was deleted; recreating it');
     try {
-      await remake();
+      await recreate();
     } catch (error) {
       logger.warn(
         { error: fromNatsError(error, 'creating the bucket').message },
@@ -133,21 +133,21 @@ export class NatsWatch implements Heard {
       { error: fromNatsError(cause, `reading the stream ${stream}`).message },
       'watching the bucket failed; retrying',
     );
-    this.leave();
+    this.dropConsumer();
     this.retry?.cancel();
     this.retry = clock.after(RETRY_MS, () => this.renew());
   }
 
-  private take(message: Msg): void {
+  private onMessage(message: Msg): void {
     const { nats, clock, subjects, changed } = this.options;
-    this.heardAt = clock.now();
-    const pushed = pushedOf(message);
+    this.lastMessageAt = clock.now();
+    const pushed = pushMetadataOf(message);
     if (pushed === undefined) {
-      const delivered = answerControl(nats, message);
+      const delivered = handleControl(nats, message);
       if (delivered === undefined) return;
       if (delivered !== this.delivered) this.renew();
       // The consumer is idle, so any initial messages that did not arrive were replaced by newer ones.
-      else this.passed();
+      else this.snapshotComplete();
       return;
     }
     const { sequence } = pushed;
@@ -156,40 +156,40 @@ export class NatsWatch implements Heard {
     const key = message.subject.slice(subjects.length);
     if (message.headers?.has('KV-Operation') === true) {
       const age = clock.now() - Number(pushed.storedAt) / 1e6;
-      if (age > TOMB_MS) this.tombs.push({ subject: message.subject, sequence });
-      this.pass?.delete(key);
-      this.given.delete(key);
+      if (age > TOMBSTONE_MS) this.tombstones.push({ subject: message.subject, sequence });
+      this.snapshotKeys?.delete(key);
+      this.reportedKeys.delete(key);
       changed(key, undefined);
     } else {
-      this.pass?.add(key);
-      this.given.add(key);
+      this.snapshotKeys?.add(key);
+      this.reportedKeys.add(key);
       changed(key, { value: message.string(), revision: sequence });
     }
-    if (pushed.isLast) this.passed();
+    if (pushed.isLast) this.snapshotComplete();
   }
 
   /** Called when all existing messages have been delivered. */
-  private passed(): void {
-    const { pass, tombs, given } = this;
-    if (pass === undefined || this.stoppedAlready) return;
-    this.pass = undefined;
-    for (const key of [...given]) {
-      if (pass.has(key)) continue;
-      given.delete(key);
+  private snapshotComplete(): void {
+    const { snapshotKeys, tombstones, reportedKeys } = this;
+    if (snapshotKeys === undefined || this.isStopped) return;
+    this.snapshotKeys = undefined;
+    for (const key of [...reportedKeys]) {
+      if (snapshotKeys.has(key)) continue;
+      reportedKeys.delete(key);
       this.options.changed(key, undefined);
     }
-    if (!this.readied) {
-      this.readied = true;
+    if (!this.isReady) {
+      this.isReady = true;
       this.options.ready();
     }
-    void this.clear(tombs);
+    void this.purgeTombstones(tombstones);
   }
 
-  private async clear(tombs: NatsWatch['tombs']): Promise<void> {
+  private async purgeTombstones(tombstones: NatsWatch['tombstones']): Promise<void> {
     const { jsm, stream } = this.options;
     try {
-      for (const { subject, sequence } of tombs) {
-        if (this.stoppedAlready) return;
+      for (const { subject, sequence } of tombstones) {
+        if (this.isStopped) return;
         await jsm.streams.purge(stream, { filter: subject, seq: sequence + 1 });
       }
     } catch {

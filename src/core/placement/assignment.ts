@@ -27,7 +27,7 @@ export interface PoolMember extends Assignable {
 export const UNASSIGNED: Assignment = { owners: [], pins: {} };
 
 /** A broker's state while shards are being distributed. */
-interface Hand {
+interface Allocation {
   readonly id: string;
   readonly version: string;
   readonly pinned: number;
@@ -58,11 +58,11 @@ export function assign(
   const pins = Object.fromEntries(
     Object.entries(previous.pins).filter(([shard, id]) => Number(shard) < shards && present.has(id)),
   );
-  const open = sorted.filter(({ draining }) => !draining);
+  const available = sorted.filter(({ draining }) => !draining);
   const owners =
-    open.length > 0
-      ? balance(previous, open, pins, shards)
-      : keep(
+    available.length > 0
+      ? balance(previous, available, pins, shards)
+      : assignOrphans(
           Array.from({ length: shards }, (_, shard) => previous.owners[shard] ?? ''),
           sorted,
         );
@@ -90,10 +90,10 @@ export function assignPools(
       owners: previous.owners.slice(first, first + shards),
       pins: Object.fromEntries(own.filter(([shard]) => shard >= 0 && shard < shards)),
     };
-    const home = used.has(name) ? name : DEFAULT_POOL;
+    const servingPool = used.has(name) ? name : DEFAULT_POOL;
     const next = assign(
       part,
-      members.filter(({ pool }) => pool === home),
+      members.filter(({ pool }) => pool === servingPool),
       { shards },
     );
     owners.push(...next.owners);
@@ -120,53 +120,53 @@ function balance(
   pins: Assignment['pins'],
   shards: number,
 ): string[] {
-  const able = new Set(members.map(({ id }) => id));
+  const eligible = new Set(members.map(({ id }) => id));
   const owners = Array.from({ length: shards }, (_, shard) => {
     const pin = pins[shard];
-    return pin !== undefined && able.has(pin) ? pin : '';
+    return pin !== undefined && eligible.has(pin) ? pin : '';
   });
-  const loose = [...owners.keys()].filter((shard) => owners[shard] === '');
-  const hands = members.map(({ id, version }) => ({
+  const unpinned = [...owners.keys()].filter((shard) => owners[shard] === '');
+  const allocations = members.map(({ id, version }) => ({
     id,
     version,
     pinned: owners.filter((owner) => owner === id).length,
-    held: loose.filter((shard) => previous[shard] === id),
+    held: unpinned.filter((shard) => previous[shard] === id),
     quota: 0,
   }));
-  setQuotas(hands, loose.length);
-  for (const { id, held, quota } of hands) for (const shard of held.slice(0, quota)) owners[shard] = id;
-  const moving = loose.filter((shard) => owners[shard] === '');
-  for (const { id, held, quota } of hands.toSorted(newerFirst)) {
+  setQuotas(allocations, unpinned.length);
+  for (const { id, held, quota } of allocations) for (const shard of held.slice(0, quota)) owners[shard] = id;
+  const moving = unpinned.filter((shard) => owners[shard] === '');
+  for (const { id, held, quota } of allocations.toSorted(newerFirst)) {
     for (const shard of moving.splice(0, Math.max(0, quota - held.length))) owners[shard] = id;
   }
   return owners;
 }
 
 /** Sets the quotas for `count` shards, so that the totals, including pinned shards, are as even as possible. */
-function setQuotas(hands: readonly Hand[], count: number): void {
+function setQuotas(allocations: readonly Allocation[], count: number): void {
   const upTo = (level: number): number =>
-    hands.reduce((sum, { pinned }) => sum + Math.max(0, level - pinned), 0);
+    allocations.reduce((sum, { pinned }) => sum + Math.max(0, level - pinned), 0);
   let level = 0;
   while (upTo(level + 1) <= count) level++;
-  for (const hand of hands) hand.quota = Math.max(0, level - hand.pinned);
+  for (const allocation of allocations) allocation.quota = Math.max(0, level - allocation.pinned);
   // Brokers that can keep a shard thanks to a higher quota go first, which saves a move.
-  const keeps = (hand: Hand): number => Number(hand.held.length > hand.quota);
-  hands
+  const keeps = (allocation: Allocation): number => Number(allocation.held.length > allocation.quota);
+  allocations
     .filter(({ pinned }) => pinned <= level)
     .toSorted((a, b) => keeps(b) - keeps(a) || newerFirst(a, b))
     .slice(0, count - upTo(level))
-    .forEach((hand) => hand.quota++);
+    .forEach((allocation) => allocation.quota++);
 }
 
 /** Assigns only the shards without an owner, each to the broker that has the fewest at that point. */
-function keep(owners: string[], members: readonly Assignable[]): string[] {
+function assignOrphans(owners: string[], members: readonly Assignable[]): string[] {
   const counts = new Map(members.map(({ id }) => [id, 0]));
   for (const owner of owners) if (counts.has(owner)) counts.set(owner, counts.get(owner)! + 1);
   return owners.map((owner) => {
     if (counts.has(owner)) return owner;
     const [first, ...others] = counts.keys();
     if (first === undefined) return '';
-    const fewest = others.reduce((least, id) => (counts.get(id)! < counts.get(least)! ? id : least), first);
+    const fewest = others.reduce((best, id) => (counts.get(id)! < counts.get(best)! ? id : best), first);
     counts.set(fewest, counts.get(fewest)! + 1);
     return fewest;
   });

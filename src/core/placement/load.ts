@@ -1,5 +1,5 @@
 /** The current load of a broker. These fields are also in a capacity document (`wire/capacity.ts`). */
-export interface LoadFigures {
+export interface LoadMetrics {
   readonly activeAgents: number;
   readonly tasksPerSecond: number;
   /** CPU cores in use. */
@@ -22,13 +22,13 @@ export interface LoadCapacity {
  * How busy a broker is, from 0 (idle) to 1 (full). The scarcest resource decides: a broker without free memory is full
  * even if its CPU is idle.
  */
-export function loadScore(figures: LoadFigures, capacity: LoadCapacity): number {
+export function loadScore(load: LoadMetrics, capacity: LoadCapacity): number {
   const score = Math.max(
-    share(figures.activeAgents, capacity.activeAgents),
-    share(figures.tasksPerSecond, capacity.tasksPerSecond),
-    share(figures.cpu, capacity.cpu),
-    share(figures.memory, capacity.memory),
-    share(figures.eventLoopUtilization, 1),
+    share(load.activeAgents, capacity.activeAgents),
+    share(load.tasksPerSecond, capacity.tasksPerSecond),
+    share(load.cpu, capacity.cpu),
+    share(load.memory, capacity.memory),
+    share(load.eventLoopUtilization, 1),
   );
   return Math.min(1, score);
 }
@@ -38,7 +38,7 @@ function share(used: number, limit: number): number {
 }
 
 /** The weight of a full broker, so that one is chosen even if all are full. */
-const LEAST_ROOM = 0.01;
+const MIN_WEIGHT = 0.01;
 
 /** A broker that new sessions may be sent to. */
 export interface Candidate {
@@ -50,8 +50,11 @@ export interface Candidate {
  * Picks a broker at random, weighted by free capacity, so that sessions that are redirected at the same time spread
  * out. Returns `undefined` if there are no brokers. `random01` is a uniform random number in [0, 1).
  */
-export function anyWithRoom<T extends Candidate>(brokers: readonly T[], random01: number): T | undefined {
-  const rooms = brokers.map(({ loadScore }) => LEAST_ROOM + 1 - loadScore);
-  let at = random01 * rooms.reduce((sum, room) => sum + room, 0);
-  return brokers.find((_, index) => (at -= rooms[index]!) < 0) ?? brokers.at(-1);
+export function pickByFreeCapacity<T extends Candidate>(
+  brokers: readonly T[],
+  random01: number,
+): T | undefined {
+  const weights = brokers.map(({ loadScore }) => MIN_WEIGHT + 1 - loadScore);
+  let at = random01 * weights.reduce((sum, weight) => sum + weight, 0);
+  return brokers.find((_, index) => (at -= weights[index]!) < 0) ?? brokers.at(-1);
 }

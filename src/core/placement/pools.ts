@@ -63,7 +63,7 @@ export function withPool(pools: Pools, name: string, shards: number): Pools {
 }
 
 /** The error message for a pool that has no broker. */
-export function withoutBroker(pool: string): string {
+export function noBrokerMessage(pool: string): string {
   return `the pool ${pool} has no broker; start one with --cluster-pool ${pool}, or change the placement rules`;
 }
 

@@ -47,7 +47,7 @@ export const MAX_SPREAD = 256;
 const MAX_RULES = 10_000;
 const POOL_NAME = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
 const CAPABILITY = capabilityMailbox('');
-const LANE = /~\d+$/;
+const PARTITION_SUFFIX = /~\d+$/;
 const NO_RULE = Infinity;
 
 /**
@@ -59,7 +59,7 @@ const NO_RULE = Infinity;
 export class PlacementTable {
   readonly version: number;
   private readonly placements: readonly Placement[];
-  private readonly otherwise: Placement;
+  private readonly fallback: Placement;
   private readonly agents = new GlobIndex();
   private readonly taskTypes = new GlobIndex();
   private readonly regions = new Map<string, number>();
@@ -69,7 +69,7 @@ export class PlacementTable {
   constructor(document: PlacementRules) {
     checkPlacementRules(document);
     this.version = document.version;
-    this.otherwise = { pool: document.defaultPool, spread: 1 };
+    this.fallback = { pool: document.defaultPool, spread: 1 };
     this.placements = document.rules.map((rule) => ({
       pool: rule.pool,
       spread: 'taskTypes' in rule ? (rule.spread ?? 1) : 1,
@@ -92,12 +92,13 @@ export class PlacementTable {
    * broadcast mailbox gets the default pool. Rules match names without their namespace.
    */
   place(mailbox: string): Placement {
-    if (this.placements.length === 0) return this.otherwise;
+    if (this.placements.length === 0) return this.fallback;
     const owner = parseMailbox(routingKey(bareName(mailbox)));
     let rule = NO_RULE;
-    if (owner.kind === 'capability') rule = this.taskTypes.first(owner.taskType.replace(LANE, ''), NO_RULE);
+    if (owner.kind === 'capability')
+      rule = this.taskTypes.first(owner.taskType.replace(PARTITION_SUFFIX, ''), NO_RULE);
     else if (owner.kind === 'agent') rule = this.ruleOfAgent(owner.agent);
-    return rule === NO_RULE ? this.otherwise : this.placements[rule]!;
+    return rule === NO_RULE ? this.fallback : this.placements[rule]!;
   }
 
   private ruleOfAgent(agent: string): number {
@@ -125,15 +126,17 @@ export class PlacementTable {
  * mailbox already is a partition.
  */
 export function partition(mailbox: string, spread: number, number: number): string {
-  return spread === 1 || LANE.test(mailbox) ? mailbox : `${mailbox}~${number % spread}`;
+  return spread === 1 || PARTITION_SUFFIX.test(mailbox) ? mailbox : `${mailbox}~${number % spread}`;
 }
 
 /**
  * Parses the name of a partition, or of its dead letters: `type:ocr~3` → `type:ocr`, 3. Returns `undefined` for any
  * other mailbox. Agents have no partitions: `planner~3` is unrelated to `planner`.
  */
-export function laneOf(mailbox: string): { readonly base: string; readonly number: number } | undefined {
-  const mark = LANE.exec(mailbox)?.index;
+export function parsePartition(
+  mailbox: string,
+): { readonly base: string; readonly number: number } | undefined {
+  const mark = PARTITION_SUFFIX.exec(mailbox)?.index;
   return mark === undefined || !routingKey(mailbox).startsWith(CAPABILITY)
     ? undefined
     : { base: mailbox.slice(0, mark), number: Number(mailbox.slice(mark + 1)) };

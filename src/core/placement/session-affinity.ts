@@ -17,15 +17,15 @@ const SESSIONS_SLACK = 1.1;
  * The broker with the highest affinity to a session. Returns `undefined` unless that is more than twice the affinity to
  * this broker, because a reconnect has a cost.
  */
-export function preferredBroker(self: string, ties: ReadonlyMap<string, number>): string | undefined {
-  let home: string | undefined;
-  let most = 2 * (ties.get(self) ?? 0);
-  for (const [broker, tie] of ties) {
-    if (broker === self || tie <= most) continue;
-    most = tie;
-    home = broker;
+export function preferredBroker(self: string, affinities: ReadonlyMap<string, number>): string | undefined {
+  let preferred: string | undefined;
+  let threshold = 2 * (affinities.get(self) ?? 0);
+  for (const [broker, affinity] of affinities) {
+    if (broker === self || affinity <= threshold) continue;
+    threshold = affinity;
+    preferred = broker;
   }
-  return home;
+  return preferred;
 }
 
 /**
@@ -40,13 +40,13 @@ export function overflow(
   if (mode === 'stay' || others.length === 0 || self.sessions === 0) return undefined;
   const measure = ({ loadScore, sessions }: BrokerLoad): number =>
     mode === 'capacity' ? loadScore : sessions;
-  const least = others.reduce((best, other) => (measure(other) < measure(best) ? other : best));
+  const lightest = others.reduce((best, other) => (measure(other) < measure(best) ? other : best));
   const mean = (measure(self) + others.reduce((sum, other) => sum + measure(other), 0)) / (others.length + 1);
   const excess = measure(self) - mean;
-  const enough =
+  const isImbalanced =
     mode === 'capacity'
-      ? measure(self) - measure(least) > LOAD_SLACK
+      ? measure(self) - measure(lightest) > LOAD_SLACK
       : self.sessions > mean * SESSIONS_SLACK + 1;
-  if (!enough || excess <= 0) return undefined;
-  return { to: least.id, share: excess / measure(self) };
+  if (!isImbalanced || excess <= 0) return undefined;
+  return { to: lightest.id, share: excess / measure(self) };
 }

@@ -1,15 +1,15 @@
 import { fnv1aText } from '../../std/hash/fnv1a.ts';
-import { partition, laneOf, PlacementTable } from './rules.ts';
+import { partition, parsePartition, PlacementTable } from './rules.ts';
 import type { Layout, Pool } from './pools.ts';
 import { plainLayout, poolOf } from './pools.ts';
 import { capabilityMailbox, routingKey, shardOf, shardOfBytes } from '../mailbox-name.ts';
 
 /** The maximum number of cached locations. */
-const REMEMBERED = 100_000;
+const MAX_CACHED = 100_000;
 const CAPABILITY = capabilityMailbox('');
 
 /** Where a mailbox lives. */
-export interface Place {
+export interface MailboxLocation {
   readonly pool: string;
   readonly shard: number;
   /** The partitions that receive the tasks of a split capability (see {@link partition}); otherwise empty. */
@@ -26,7 +26,7 @@ export class ShardMap {
   private readonly pools = new Map<string, Pool>();
   /** The number of shards in the default pool if everything lives there, otherwise 0. */
   private plainShards = 0;
-  private readonly known = new Map<string, Place>();
+  private readonly cache = new Map<string, MailboxLocation>();
 
   constructor(layout: Layout) {
     this.current = layout;
@@ -49,7 +49,7 @@ export class ShardMap {
   }
 
   /** Whether rules have never been set, so that no mailbox has ever changed its shard. */
-  get isUntouched(): boolean {
+  get neverHadRules(): boolean {
     return this.current.rules.version === 0;
   }
 
@@ -62,65 +62,65 @@ export class ShardMap {
     const { rules, defaultPool } = layout.rules;
     const first = layout.pools[0]!;
     this.plainShards = rules.length === 0 && defaultPool === first.name ? first.shards : 0;
-    this.known.clear();
+    this.cache.clear();
   }
 
   /** The shard that holds the mailbox. */
   shardOf(mailbox: string): number {
-    return this.plainShards > 0 ? shardOf(mailbox, this.plainShards) : this.place(mailbox).shard;
+    return this.plainShards > 0 ? shardOf(mailbox, this.plainShards) : this.locate(mailbox).shard;
   }
 
   /** {@link shardOf} for an agent or a capability whose hash is already known. */
   shardOfHash(mailbox: string, hash: number): number {
-    return this.plainShards > 0 ? hash % this.plainShards : this.place(mailbox).shard;
+    return this.plainShards > 0 ? hash % this.plainShards : this.locate(mailbox).shard;
   }
 
   /** {@link shardOf} for a mailbox whose name is also available as `bytes`. */
   shardOfBytes(bytes: Uint8Array, mailbox: string): number {
     return this.plainShards > 0
       ? shardOfBytes(bytes, 0, bytes.length, this.plainShards)
-      : this.place(mailbox).shard;
+      : this.locate(mailbox).shard;
   }
 
   /** Where the mailbox lives. */
-  place(mailbox: string): Place {
-    const known = this.known.get(mailbox);
-    if (known) return known;
-    if (this.known.size === REMEMBERED) this.known.clear();
-    const place = this.find(mailbox);
-    this.known.set(mailbox, place);
-    return place;
+  locate(mailbox: string): MailboxLocation {
+    const cache = this.cache.get(mailbox);
+    if (cache) return cache;
+    if (this.cache.size === MAX_CACHED) this.cache.clear();
+    const locate = this.find(mailbox);
+    this.cache.set(mailbox, locate);
+    return locate;
   }
 
   /** The number of shards in the pool that the shard belongs to. */
-  peers(shard: number): number {
+  poolSize(shard: number): number {
     return poolOf(this.current.pools, shard)?.shards ?? 1;
   }
 
   /** The mailboxes that receive the tasks for `mailbox`: its partitions, or itself. */
   partitions(mailbox: string): readonly string[] {
     if (this.plainShards > 0) return [mailbox];
-    const { partitions } = this.place(mailbox);
+    const { partitions } = this.locate(mailbox);
     return partitions.length > 0 ? partitions : [mailbox];
   }
 
   /** The partition that receives a task, given one word of the task's id hash. */
   partitionOf(mailbox: string, word: number): string {
     if (this.plainShards > 0) return mailbox;
-    const { partitions } = this.place(mailbox);
+    const { partitions } = this.locate(mailbox);
     return partitions.length > 0 ? partitions[word % partitions.length]! : mailbox;
   }
 
-  private find(mailbox: string): Place {
+  private find(mailbox: string): MailboxLocation {
     const { rules, pools } = this.current;
     const { pool: wanted, spread } = this.table.place(mailbox);
     // Rules may name a pool that this broker does not know yet.
     const pool = this.pools.get(wanted) ?? this.pools.get(rules.defaultPool) ?? pools[0]!;
-    const of = routingKey(mailbox);
-    const isSplit = spread > 1 && of.startsWith(CAPABILITY);
-    const part = isSplit ? laneOf(of) : undefined;
+    const key = routingKey(mailbox);
+    const isSplit = spread > 1 && key.startsWith(CAPABILITY);
+    const part = isSplit ? parsePartition(key) : undefined;
     // Consecutive numbers put the partitions into as many different shards as possible.
-    const number = part ? fnv1aText(part.base) + part.number : fnv1aText(of);
+    const number = part ? fnv1aText(part.base) + part.number : fnv1aText(key);
     const count = isSplit && !part ? spread : 0;
     const partitions = Array.from({ length: count }, (_, index) => partition(mailbox, spread, index));
     return { pool: pool.name, shard: pool.first + (number % pool.shards), partitions };

@@ -75,7 +75,7 @@ export class Dedup {
     const before = this.count;
     const entry = this.intern(a, b, c, d);
     if (this.count === before) return -1;
-    this.enter(entry);
+    this.pushRing(entry);
     return entry;
   }
 
@@ -108,7 +108,7 @@ export class Dedup {
   /** Like {@link finish}, but keeps the previous outcome. */
   detach(entry: number): void {
     this.slots[entry] = NOT_LIVE;
-    if (this.inRing[entry] === 0) this.forget(entry);
+    if (this.inRing[entry] === 0) this.evict(entry);
   }
 
   /** The last outcome of a known id, as set by {@link finish}, or 0. */
@@ -153,7 +153,7 @@ export class Dedup {
     if (bytes.length % RING_RECORD_BYTES !== 0) {
       throw new HubError('corrupt', `a ring of recent task ids can't have ${bytes.length} bytes`);
     }
-    while (this.ringSize > 0) this.leave();
+    while (this.ringSize > 0) this.shiftRing();
     // The ring may still have to grow, and must not wrap before that.
     this.oldest = 0;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -166,12 +166,12 @@ export class Dedup {
       const d = view.getUint32(at + 12, true);
       const entry = this.intern(a, b, c, d);
       this.outcomes[entry] = bytes[count * ID_BYTES + index]!;
-      if (this.inRing[entry] === 0) this.enter(entry);
+      if (this.inRing[entry] === 0) this.pushRing(entry);
     }
   }
 
-  private enter(entry: number): void {
-    if (this.ringSize === this.capacity) this.leave();
+  private pushRing(entry: number): void {
+    if (this.ringSize === this.capacity) this.shiftRing();
     else if (this.ringSize === this.ring.length) {
       this.ring = grown(this.ring, Math.min(this.capacity, 2 * this.ringSize));
     }
@@ -183,12 +183,12 @@ export class Dedup {
   }
 
   /** Removes the oldest id from the ring. */
-  private leave(): void {
+  private shiftRing(): void {
     const entry = this.ring[this.oldest]!;
     this.oldest = this.oldest + 1 === this.ring.length ? 0 : this.oldest + 1;
     this.ringSize--;
     this.inRing[entry] = 0;
-    if (this.slots[entry] === NOT_LIVE) this.forget(entry);
+    if (this.slots[entry] === NOT_LIVE) this.evict(entry);
   }
 
   /** The entry of an id, created if the id is not known. */
@@ -197,7 +197,7 @@ export class Dedup {
     const known = this.table[2 * cell]!;
     if (known !== 0) return known - 1;
 
-    const entry = this.takeEntry();
+    const entry = this.allocateEntry();
     const ids = this.ids;
     ids[4 * entry] = a;
     ids[4 * entry + 1] = b;
@@ -213,7 +213,7 @@ export class Dedup {
     return entry;
   }
 
-  private takeEntry(): number {
+  private allocateEntry(): number {
     if (this.free !== NOT_LIVE) {
       const entry = this.free;
       this.free = this.slots[entry]!;
@@ -230,7 +230,7 @@ export class Dedup {
   }
 
   /** Removes an id from the table, shifting entries back, and frees its entry. */
-  private forget(entry: number): void {
+  private evict(entry: number): void {
     const table = this.table;
     const mask = this.mask;
     const ids = this.ids;

@@ -2,7 +2,7 @@ import { keptMailbox } from '../mailbox-name.ts';
 import { grown } from './task-table.ts';
 
 /** The kind of a mailbox. Derived from the name once, because reading the name usually misses the CPU cache. */
-const Role = { other: 0, reply: 1, lane: 2, kept: 3 } as const;
+const Role = { other: 0, reply: 1, replyQueue: 2, kept: 3 } as const;
 
 const KEPT = keptMailbox('');
 
@@ -43,13 +43,13 @@ export class Mailboxes {
   }
 
   /** Whether the mailbox is the reply queue of a single session. */
-  isLane(id: number): boolean {
-    return this.roles[id] === Role.lane;
+  isReplyQueue(id: number): boolean {
+    return this.roles[id] === Role.replyQueue;
   }
 
   /** Whether the mailbox holds replies, for an agent or for one of its sessions. */
   isForReplies(id: number): boolean {
-    return this.roles[id] === Role.reply || this.isLane(id);
+    return this.roles[id] === Role.reply || this.isReplyQueue(id);
   }
 
   /** Whether the mailbox holds kept results. */
@@ -103,6 +103,6 @@ export class Mailboxes {
 }
 
 function roleOf(name: string): number {
-  if (name.startsWith('reply:')) return name.includes('#') ? Role.lane : Role.reply;
+  if (name.startsWith('reply:')) return name.includes('#') ? Role.replyQueue : Role.reply;
   return name.startsWith(KEPT) ? Role.kept : Role.other;
 }

@@ -25,7 +25,7 @@ export class Outbox {
 
   /** `shards` is the initial number of shards. The outbox grows when it sees higher shard numbers. */
   constructor(shards: number) {
-    if (shards > 0) this.know(shards - 1);
+    if (shards > 0) this.ensureShard(shards - 1);
   }
 
   /** The number of shards known so far. */
@@ -44,37 +44,37 @@ export class Outbox {
   }
 
   /** Whether a pending message satisfies the predicate. */
-  has(wanted: (parcel: OutboxMessage) => boolean): boolean {
-    return this.waiting.some((parcels) => parcels.some(wanted));
+  has(predicate: (message: OutboxMessage) => boolean): boolean {
+    return this.waiting.some((messages) => messages.some(predicate));
   }
 
   get size(): number {
-    return this.waiting.reduce((sum, parcels) => sum + parcels.length, 0);
+    return this.waiting.reduce((sum, messages) => sum + messages.length, 0);
   }
 
   /** Adds a message. Ignores one that is already known, as after replaying a record. */
-  add(destination: number, parcel: OutboxMessage): void {
-    this.know(destination);
-    if (parcel.number <= this.lastIssued[destination]!) return;
-    this.lastIssued[destination] = parcel.number;
-    if (parcel.number > this.lastForwarded[destination]!) this.waiting[destination]!.push(parcel);
+  add(destination: number, message: OutboxMessage): void {
+    this.ensureShard(destination);
+    if (message.number <= this.lastIssued[destination]!) return;
+    this.lastIssued[destination] = message.number;
+    if (message.number > this.lastForwarded[destination]!) this.waiting[destination]!.push(message);
   }
 
   /** Records that all messages up to `upTo` are in the destination's log. */
   forwarded(destination: number, upTo: number): void {
-    this.know(destination);
+    this.ensureShard(destination);
     if (upTo <= this.lastForwarded[destination]!) return;
     this.lastForwarded[destination] = upTo;
     if (upTo > this.lastIssued[destination]!) this.lastIssued[destination] = upTo;
-    const parcels = this.waiting[destination]!;
+    const messages = this.waiting[destination]!;
     let count = 0;
-    while (count < parcels.length && parcels[count]!.number <= upTo) count++;
-    parcels.splice(0, count);
+    while (count < messages.length && messages[count]!.number <= upTo) count++;
+    messages.splice(0, count);
   }
 
   /** Records a message from `source`. Returns false for a duplicate. */
   receive(source: number, number: number): boolean {
-    this.know(source);
+    this.ensureShard(source);
     if (number <= this.lastReceived[source]!) return false;
     this.lastReceived[source] = number;
     return true;
@@ -83,8 +83,8 @@ export class Outbox {
   /** The lowest sequence number of a record that holds a pending message, or `Infinity`. */
   oldest(): number {
     let oldest = Infinity;
-    for (const parcels of this.waiting) {
-      if (parcels.length > 0) oldest = Math.min(oldest, parcels[0]!.sequence);
+    for (const messages of this.waiting) {
+      if (messages.length > 0) oldest = Math.min(oldest, messages[0]!.sequence);
     }
     return oldest;
   }
@@ -98,13 +98,13 @@ export class Outbox {
   restore(marks: { forwarded: readonly number[]; received: readonly number[] }): void {
     marks.forwarded.forEach((number, shard) => this.forwarded(shard, number));
     marks.received.forEach((number, shard) => {
-      this.know(shard);
+      this.ensureShard(shard);
       if (number > this.lastReceived[shard]!) this.lastReceived[shard] = number;
     });
   }
 
   /** Grows the tables to include `shard`. */
-  private know(shard: number): void {
+  private ensureShard(shard: number): void {
     while (this.waiting.length <= shard) {
       this.waiting.push([]);
       this.lastIssued.push(0);

@@ -2,7 +2,7 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { namespaceOf } from '../namespace.ts';
 
 /** A task that was written to a subscriber without acknowledgements. */
-export interface Awaited {
+export interface PendingReply {
   readonly mailbox: string;
   readonly type: string;
   /**
@@ -17,15 +17,15 @@ export interface Awaited {
 
 interface Entry {
   readonly id: string;
-  readonly awaited: Awaited;
-  readonly share: Share;
+  readonly reply: PendingReply;
+  readonly share: NamespaceEntries;
   /** The earlier task with the same id in another mailbox. */
   other: Entry | undefined;
-  known: boolean;
+  isLive: boolean;
 }
 
 /** The entries of one namespace. */
-interface Share {
+interface NamespaceEntries {
   /** In order of arrival. A Map would have to skip all deleted entries to find the oldest one. */
   queue: Entry[];
   oldest: number;
@@ -34,9 +34,9 @@ interface Share {
 }
 
 /** The default limit for the total length of all names, in UTF-16 units. Their checkpoint must fit into a record. */
-const TEXT = 1_500_000;
+const MAX_TEXT_LENGTH = 1_500_000;
 /** How many deleted entries the queue may hold before it is compacted. */
-const DEAD = 1024;
+const MAX_TOMBSTONES = 1024;
 
 /**
  * The reply addresses of tasks that were delivered without a lease. Results of such tasks carry only the task id.
@@ -47,48 +47,48 @@ const DEAD = 1024;
  */
 export class PendingReplies {
   private readonly tasks = new ChurnMap<string, Entry>();
-  private readonly shares = new Map<string, Share>();
+  private readonly namespaces = new Map<string, NamespaceEntries>();
   private readonly capacity: number;
-  private readonly longest: number;
+  private readonly maxTextLength: number;
   private count = 0;
   private text = 0;
 
-  constructor(capacity = 16_384, longest = TEXT) {
+  constructor(capacity = 16_384, maxTextLength = MAX_TEXT_LENGTH) {
     this.capacity = capacity;
-    this.longest = longest;
+    this.maxTextLength = maxTextLength;
   }
 
   get size(): number {
     return this.count;
   }
 
-  add(id: string, awaited: Awaited): void {
-    this.delete(id, awaited.mailbox);
-    const share = this.shareOf(awaited.mailbox);
-    const entry: Entry = { id, awaited, share, other: this.tasks.get(id), known: true };
+  add(id: string, reply: PendingReply): void {
+    this.delete(id, reply.mailbox);
+    const share = this.entriesOf(reply.mailbox);
+    const entry: Entry = { id, reply, share, other: this.tasks.get(id), isLive: true };
     this.tasks.set(id, entry);
     share.queue.push(entry);
-    this.change(entry, 1);
-    while (this.count > this.capacity) this.forgetOldest('count');
-    while (this.text > this.longest) this.forgetOldest('text');
+    this.account(entry, 1);
+    while (this.count > this.capacity) this.evictOldest('count');
+    while (this.text > this.maxTextLength) this.evictOldest('text');
   }
 
   /** The task with that id in that mailbox, or the latest one in any mailbox if none is given. */
-  get(id: string, mailbox?: string): Awaited | undefined {
+  get(id: string, mailbox?: string): PendingReply | undefined {
     return this.find(id, (one) => mailbox === undefined || one === mailbox);
   }
 
   /** The latest task with that id in a mailbox for which `fits` returns true. */
-  find(id: string, fits: (mailbox: string) => boolean): Awaited | undefined {
+  find(id: string, matches: (mailbox: string) => boolean): PendingReply | undefined {
     let entry = this.tasks.get(id);
-    while (entry && !fits(entry.awaited.mailbox)) entry = entry.other;
-    return entry?.awaited;
+    while (entry && !matches(entry.reply.mailbox)) entry = entry.other;
+    return entry?.reply;
   }
 
   delete(id: string, mailbox: string): void {
     let later: Entry | undefined;
     let entry = this.tasks.get(id);
-    while (entry && entry.awaited.mailbox !== mailbox) {
+    while (entry && entry.reply.mailbox !== mailbox) {
       later = entry;
       entry = entry.other;
     }
@@ -96,39 +96,39 @@ export class PendingReplies {
     if (later) later.other = entry.other;
     else if (entry.other) this.tasks.set(id, entry.other);
     else this.tasks.delete(id);
-    entry.known = false;
-    this.change(entry, -1);
+    entry.isLive = false;
+    this.account(entry, -1);
     const { share } = entry;
-    if (share.count === 0) this.shares.delete(namespaceOf(mailbox));
-    else if (share.queue.length > 2 * share.count + DEAD) {
-      share.queue = share.queue.filter(({ known }) => known);
+    if (share.count === 0) this.namespaces.delete(namespaceOf(mailbox));
+    else if (share.queue.length > 2 * share.count + MAX_TOMBSTONES) {
+      share.queue = share.queue.filter(({ isLive }) => isLive);
       share.oldest = 0;
     }
   }
 
   /** All tasks, the oldest of each namespace first. */
-  *entries(): Generator<[string, Awaited]> {
-    for (const { queue } of this.shares.values())
-      for (const { id, awaited, known } of queue) if (known) yield [id, awaited];
+  *entries(): Generator<[string, PendingReply]> {
+    for (const { queue } of this.namespaces.values())
+      for (const { id, reply, isLive } of queue) if (isLive) yield [id, reply];
   }
 
   /** Deletes all entries, before a checkpoint is loaded. */
   clear(): void {
     this.tasks.clear();
-    this.shares.clear();
+    this.namespaces.clear();
     this.count = 0;
     this.text = 0;
   }
 
-  private shareOf(mailbox: string): Share {
+  private entriesOf(mailbox: string): NamespaceEntries {
     const namespace = namespaceOf(mailbox);
-    let share = this.shares.get(namespace);
-    if (!share) this.shares.set(namespace, (share = { queue: [], oldest: 0, count: 0, text: 0 }));
+    let share = this.namespaces.get(namespace);
+    if (!share) this.namespaces.set(namespace, (share = { queue: [], oldest: 0, count: 0, text: 0 }));
     return share;
   }
 
-  private change(entry: Entry, by: 1 | -1): void {
-    const text = by * textOf(entry);
+  private account(entry: Entry, by: 1 | -1): void {
+    const text = by * textLength(entry);
     entry.share.count += by;
     entry.share.text += text;
     this.count += by;
@@ -136,14 +136,16 @@ export class PendingReplies {
   }
 
   /** Evicts the oldest task of the namespace with the highest usage by this measure. */
-  private forgetOldest(most: 'count' | 'text'): void {
-    const share = [...this.shares.values()].reduce((one, other) => (other[most] > one[most] ? other : one));
-    while (!share.queue[share.oldest]!.known) share.oldest++;
-    const { id, awaited } = share.queue[share.oldest++]!;
-    this.delete(id, awaited.mailbox);
+  private evictOldest(measure: 'count' | 'text'): void {
+    const share = [...this.namespaces.values()].reduce((one, other) =>
+      other[measure] > one[measure] ? other : one,
+    );
+    while (!share.queue[share.oldest]!.isLive) share.oldest++;
+    const { id, reply } = share.queue[share.oldest++]!;
+    this.delete(id, reply.mailbox);
   }
 }
 
-function textOf({ id, awaited: { mailbox, type, requester } }: Entry): number {
+function textLength({ id, reply: { mailbox, type, requester } }: Entry): number {
   return id.length + mailbox.length + type.length + requester.length;
 }

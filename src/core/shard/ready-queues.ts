@@ -2,13 +2,13 @@ import type { ShardState } from './state.ts';
 import { Flag, grown, Kind, NONE, State } from './task-table.ts';
 
 /** The number of priority levels. */
-export const LEVELS = 5;
+export const PRIORITY_LEVELS = 5;
 
 /** The structure that holds a queued task. */
-const Place = { nowhere: 0, list: 1, heap: 2, aside: 3, unwanted: 4 } as const;
+const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4 } as const;
 
 /** The parked tasks of a mailbox, in binary heaps. */
-interface Aside {
+interface ParkedTasks {
   /** By {@link ReadyQueues.groupOf}. */
   readonly groups: Map<number, Group>;
   readonly unwanted: number[];
@@ -17,7 +17,7 @@ interface Aside {
 interface Group {
   readonly heap: number[];
   /** Whether the group is unparked: its first task is back in the queue, and the next follows when that is removed. */
-  isAwake: boolean;
+  isUnparked: boolean;
 }
 
 /**
@@ -37,8 +37,8 @@ export class ReadyQueues {
   private counts = new Uint32Array(0);
   /** Out-of-order tasks, by mailbox: a binary heap of slots, whose positions are in the column `prev`. */
   private readonly returned = new Map<number, number[]>();
-  private readonly aside = new Map<number, Aside>();
-  private place = new Uint8Array(0);
+  private readonly parked = new Map<number, ParkedTasks>();
+  private locations = new Uint8Array(0);
 
   constructor(state: ShardState) {
     this.state = state;
@@ -51,17 +51,17 @@ export class ReadyQueues {
 
   /** Whether the task is in the queues, parked or not. */
   has(slot: number): boolean {
-    return slot < this.place.length && this.place[slot] !== Place.nowhere;
+    return slot < this.locations.length && this.locations[slot] !== Location.none;
   }
 
   /** Adds a task that may be delivered now. */
   add(slot: number): void {
     const { tasks } = this.state;
-    if (slot >= this.place.length) this.place = grown(this.place, new Uint8Array(tasks.capacity));
+    if (slot >= this.locations.length) this.locations = grown(this.locations, new Uint8Array(tasks.capacity));
     const mailbox = tasks.mailbox[slot]!;
     if (mailbox >= this.counts.length) this.growMailboxes();
     this.counts[mailbox]!++;
-    const level = mailbox * LEVELS + tasks.priority[slot]!;
+    const level = mailbox * PRIORITY_LEVELS + tasks.priority[slot]!;
     const tail = this.tails[level]!;
     if (tail === NONE || tasks.order[tail]! < tasks.order[slot]!) {
       if (tail === NONE) this.heads[level] = slot;
@@ -69,10 +69,10 @@ export class ReadyQueues {
       tasks.prev[slot] = tail;
       tasks.next[slot] = NONE;
       this.tails[level] = slot;
-      this.place[slot] = Place.list;
+      this.locations[slot] = Location.list;
       return;
     }
-    this.push(this.returnedTo(mailbox), slot, Place.heap);
+    this.push(this.returnedTo(mailbox), slot, Location.heap);
   }
 
   /** Tasks of one group can go to the same workers: they have the same type, and all or none are suspects. */
@@ -85,26 +85,27 @@ export class ReadyQueues {
   park(slot: number): void {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.unlink(slot, mailbox);
-    let group = this.groupBeside(slot);
-    if (!group) this.asideOf(mailbox).groups.set(this.groupOf(slot), (group = { heap: [], isAwake: false }));
-    group.isAwake = false;
-    this.push(group.heap, slot, Place.aside);
+    let group = this.parkedGroupOf(slot);
+    if (!group)
+      this.parkedIn(mailbox).groups.set(this.groupOf(slot), (group = { heap: [], isUnparked: false }));
+    group.isUnparked = false;
+    this.push(group.heap, slot, Location.parked);
   }
 
   /** Whether an earlier task of the same group is parked. */
   isParked(slot: number): boolean {
-    const group = this.groupBeside(slot);
-    return group?.isAwake === false && this.before(group.heap[0]!, slot);
+    const group = this.parkedGroupOf(slot);
+    return group?.isUnparked === false && this.before(group.heap[0]!, slot);
   }
 
   /** Returns the groups of these types, or all groups, to their positions in the mailbox. */
   unpark(mailbox: number, types?: ReadonlySet<string>): void {
-    const groups = this.aside.size === 0 ? undefined : this.aside.get(mailbox)?.groups;
+    const groups = this.parked.size === 0 ? undefined : this.parked.get(mailbox)?.groups;
     if (!groups) return;
     const ids = types && [...types].map((type) => this.state.types.find(type)).filter((id) => id >= 0);
     for (const key of ids?.flatMap((id) => [id, ~id]) ?? groups.keys()) {
       const group = groups.get(key);
-      if (group?.isAwake === false) this.bringBack(group, mailbox);
+      if (group?.isUnparked === false) this.unparkFirst(group, mailbox);
     }
   }
 
@@ -113,12 +114,12 @@ export class ReadyQueues {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.remove(slot);
     this.counts[mailbox]!++;
-    this.push(this.asideOf(mailbox).unwanted, slot, Place.unwanted);
+    this.push(this.parkedIn(mailbox).unwanted, slot, Location.unwanted);
   }
 
   /** Requeues the unwanted tasks, because the receivers have changed. */
   reconsider(mailbox: number): void {
-    const unwanted = this.aside.get(mailbox)?.unwanted ?? [];
+    const unwanted = this.parked.get(mailbox)?.unwanted ?? [];
     for (const slot of [...unwanted]) {
       this.remove(slot);
       this.add(slot);
@@ -129,7 +130,11 @@ export class ReadyQueues {
   peek(mailbox: number): number {
     if (this.count(mailbox) === 0) return NONE;
     let first = NONE;
-    for (let level = mailbox * LEVELS + LEVELS - 1; level >= mailbox * LEVELS; level--) {
+    for (
+      let level = mailbox * PRIORITY_LEVELS + PRIORITY_LEVELS - 1;
+      level >= mailbox * PRIORITY_LEVELS;
+      level--
+    ) {
       first = this.heads[level]!;
       if (first !== NONE) break;
     }
@@ -138,16 +143,16 @@ export class ReadyQueues {
   }
 
   /** How many tasks of its mailbox precede a queued task, counting up to `max`. */
-  ahead(slot: number, most: number): number {
+  ahead(slot: number, max: number): number {
     const { tasks } = this.state;
     const mailbox = tasks.mailbox[slot]!;
     let count = 0;
-    for (let level = LEVELS - 1; level >= tasks.priority[slot]!; level--) {
-      let at = this.heads[mailbox * LEVELS + level] ?? NONE;
-      for (; at !== NONE && this.before(at, slot) && count < most; at = tasks.next[at]!) count++;
+    for (let level = PRIORITY_LEVELS - 1; level >= tasks.priority[slot]!; level--) {
+      let at = this.heads[mailbox * PRIORITY_LEVELS + level] ?? NONE;
+      for (; at !== NONE && this.before(at, slot) && count < max; at = tasks.next[at]!) count++;
     }
     for (const heap of this.heaps(mailbox)) {
-      for (let index = 0; index < heap.length && count < most; index++)
+      for (let index = 0; index < heap.length && count < max; index++)
         if (this.before(heap[index]!, slot)) count++;
     }
     return count;
@@ -158,12 +163,12 @@ export class ReadyQueues {
     if (this.count(mailbox) === 0) return Infinity;
     const { accepted } = this.state.tasks;
     let oldest = Infinity;
-    for (let level = mailbox * LEVELS; level < (mailbox + 1) * LEVELS; level++) {
+    for (let level = mailbox * PRIORITY_LEVELS; level < (mailbox + 1) * PRIORITY_LEVELS; level++) {
       const head = this.heads[level]!;
       if (head !== NONE) oldest = Math.min(oldest, accepted[head]!);
     }
     // Fast path: this is called for all mailboxes at once, and few have heaps.
-    if (!this.returned.has(mailbox) && !this.aside.has(mailbox)) return oldest;
+    if (!this.returned.has(mailbox) && !this.parked.has(mailbox)) return oldest;
     for (const heap of this.heaps(mailbox))
       for (const slot of heap) oldest = Math.min(oldest, accepted[slot]!);
     return oldest;
@@ -175,16 +180,16 @@ export class ReadyQueues {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.counts[mailbox]!--;
     // The rest of the group may be parked only because no worker accepted this task.
-    const wasFirst = this.place[slot] === Place.aside && this.state.tasks.prev[slot] === 0;
+    const wasFirst = this.locations[slot] === Location.parked && this.state.tasks.prev[slot] === 0;
     this.unlink(slot, mailbox);
-    const group = this.groupBeside(slot);
-    if (group && (group.isAwake || wasFirst)) this.bringBack(group, mailbox);
+    const group = this.parkedGroupOf(slot);
+    if (group && (group.isUnparked || wasFirst)) this.unparkFirst(group, mailbox);
   }
 
   private unlink(slot: number, mailbox: number): void {
     const { tasks } = this.state;
-    if (this.place[slot] === Place.list) {
-      const level = mailbox * LEVELS + tasks.priority[slot]!;
+    if (this.locations[slot] === Location.list) {
+      const level = mailbox * PRIORITY_LEVELS + tasks.priority[slot]!;
       const next = tasks.next[slot]!;
       const prev = tasks.prev[slot]!;
       if (prev === NONE) this.heads[level] = next;
@@ -198,18 +203,18 @@ export class ReadyQueues {
       if (last !== slot) {
         heap[at] = last;
         tasks.prev[last] = at;
-        this.up(heap, at);
-        this.down(heap, tasks.prev[last]);
+        this.siftUp(heap, at);
+        this.siftDown(heap, tasks.prev[last]);
       }
-      if (heap.length === 0) this.forgetHeap(slot, mailbox);
+      if (heap.length === 0) this.deleteHeap(slot, mailbox);
     }
-    this.place[slot] = Place.nowhere;
+    this.locations[slot] = Location.none;
     tasks.next[slot] = NONE;
     tasks.prev[slot] = NONE;
   }
 
   /** Fills the queues from the state. `later` is called for each task that may not be delivered yet. */
-  rebuild(now: number, later: (slot: number) => void): void {
+  rebuild(now: number, onNotDue: (slot: number) => void): void {
     const { tasks } = this.state;
     const orders: number[] = [];
     for (const slot of tasks.slots()) {
@@ -218,15 +223,15 @@ export class ReadyQueues {
     for (const order of Float64Array.from(orders).sort()) {
       const slot = this.state.at(order);
       if (isDue(this.state, slot, now)) this.add(slot);
-      else later(slot);
+      else onNotDue(slot);
     }
   }
 
   /** The heaps of the mailbox, which hold all tasks that are not in its lists. */
   private heaps(mailbox: number): readonly (readonly number[])[] {
-    const aside = this.aside.get(mailbox);
-    const groups = Array.from(aside?.groups.values() ?? [], ({ heap }) => heap);
-    return [this.returned.get(mailbox) ?? [], aside?.unwanted ?? [], ...groups];
+    const parked = this.parked.get(mailbox);
+    const groups = Array.from(parked?.groups.values() ?? [], ({ heap }) => heap);
+    return [this.returned.get(mailbox) ?? [], parked?.unwanted ?? [], ...groups];
   }
 
   private returnedTo(mailbox: number): number[] {
@@ -235,47 +240,47 @@ export class ReadyQueues {
     return heap;
   }
 
-  private asideOf(mailbox: number): Aside {
-    let aside = this.aside.get(mailbox);
-    if (!aside) this.aside.set(mailbox, (aside = { groups: new Map(), unwanted: [] }));
-    return aside;
+  private parkedIn(mailbox: number): ParkedTasks {
+    let parked = this.parked.get(mailbox);
+    if (!parked) this.parked.set(mailbox, (parked = { groups: new Map(), unwanted: [] }));
+    return parked;
   }
 
   /** The parked group that the task belongs to, if there is one. */
-  private groupBeside(slot: number): Group | undefined {
-    if (this.aside.size === 0) return undefined;
-    return this.aside.get(this.state.tasks.mailbox[slot]!)?.groups.get(this.groupOf(slot));
+  private parkedGroupOf(slot: number): Group | undefined {
+    if (this.parked.size === 0) return undefined;
+    return this.parked.get(this.state.tasks.mailbox[slot]!)?.groups.get(this.groupOf(slot));
   }
 
-  private bringBack(group: Group, mailbox: number): void {
+  private unparkFirst(group: Group, mailbox: number): void {
     const first = group.heap[0]!;
-    group.isAwake = true;
+    group.isUnparked = true;
     this.unlink(first, mailbox);
-    this.push(this.returnedTo(mailbox), first, Place.heap);
+    this.push(this.returnedTo(mailbox), first, Location.heap);
   }
 
   private heapOf(slot: number, mailbox: number): number[] {
-    if (this.place[slot] === Place.heap) return this.returned.get(mailbox)!;
-    return this.place[slot] === Place.aside
-      ? this.groupBeside(slot)!.heap
-      : this.aside.get(mailbox)!.unwanted;
+    if (this.locations[slot] === Location.heap) return this.returned.get(mailbox)!;
+    return this.locations[slot] === Location.parked
+      ? this.parkedGroupOf(slot)!.heap
+      : this.parked.get(mailbox)!.unwanted;
   }
 
-  private forgetHeap(slot: number, mailbox: number): void {
-    if (this.place[slot] === Place.heap) {
+  private deleteHeap(slot: number, mailbox: number): void {
+    if (this.locations[slot] === Location.heap) {
       this.returned.delete(mailbox);
       return;
     }
-    const aside = this.aside.get(mailbox)!;
-    if (this.place[slot] === Place.aside) aside.groups.delete(this.groupOf(slot));
-    if (aside.groups.size + aside.unwanted.length === 0) this.aside.delete(mailbox);
+    const parked = this.parked.get(mailbox)!;
+    if (this.locations[slot] === Location.parked) parked.groups.delete(this.groupOf(slot));
+    if (parked.groups.size + parked.unwanted.length === 0) this.parked.delete(mailbox);
   }
 
-  private push(heap: number[], slot: number, place: number): void {
-    this.place[slot] = place;
+  private push(heap: number[], slot: number, locations: number): void {
+    this.locations[slot] = locations;
     this.state.tasks.prev[slot] = heap.length;
     heap.push(slot);
-    this.up(heap, heap.length - 1);
+    this.siftUp(heap, heap.length - 1);
   }
 
   private before(a: number, b: number): boolean {
@@ -283,7 +288,7 @@ export class ReadyQueues {
     return priority[a] === priority[b] ? order[a]! < order[b]! : priority[a]! > priority[b]!;
   }
 
-  private up(heap: number[], from: number): void {
+  private siftUp(heap: number[], from: number): void {
     const { prev } = this.state.tasks;
     const slot = heap[from]!;
     let at = from;
@@ -299,7 +304,7 @@ export class ReadyQueues {
     prev[slot] = at;
   }
 
-  private down(heap: number[], from: number): void {
+  private siftDown(heap: number[], from: number): void {
     const { prev } = this.state.tasks;
     const slot = heap[from]!;
     let at = from;
@@ -319,11 +324,11 @@ export class ReadyQueues {
 
   private growMailboxes(): void {
     const size = this.state.mailboxes.queued.length;
-    const from = this.counts.length * LEVELS;
+    const from = this.counts.length * PRIORITY_LEVELS;
     this.counts = grown(this.counts, new Uint32Array(size));
-    this.heads = grown(this.heads, new Uint32Array(size * LEVELS));
+    this.heads = grown(this.heads, new Uint32Array(size * PRIORITY_LEVELS));
     this.heads.fill(NONE, from);
-    this.tails = grown(this.tails, new Uint32Array(size * LEVELS));
+    this.tails = grown(this.tails, new Uint32Array(size * PRIORITY_LEVELS));
     this.tails.fill(NONE, from);
   }
 }

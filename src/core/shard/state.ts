@@ -11,7 +11,7 @@ import {
   grown,
   indexOf,
   Kind,
-  MOST_DELIVERIES,
+  MAX_DELIVERIES,
   NONE,
   sequenceOf,
   State,
@@ -32,19 +32,19 @@ export const Outcome = {
 } as const;
 
 /** The reasons for dead-lettering a task. */
-export const DEATHS = ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'] as const;
-export type DeathReason = (typeof DEATHS)[number];
+export const DEAD_LETTER_REASONS = ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'] as const;
+export type DeadLetterReason = (typeof DEAD_LETTER_REASONS)[number];
 
 /** What is stored with a dead letter besides its task. Kept results use only `at`. */
 export interface DeadLetterInfo {
-  readonly reason: DeathReason;
+  readonly reason: DeadLetterReason;
   readonly error: string;
   /** Unix milliseconds. */
   readonly at: number;
 }
 
 /** A task as read from the log. The reader reuses a single object for all tasks. */
-export interface Arrival {
+export interface IncomingTask {
   order: number;
   tag: number;
   /** Ids in `ShardState.mailboxes` and `ShardState.types`. The state adds its own references. */
@@ -98,13 +98,13 @@ export class ShardState {
    * Whether the deduplication window is available. It is not until a replay reaches a checkpoint: until then every task
    * is added, and {@link dedup} stays empty until {@link registerId}.
    */
-  knowing = true;
-  readonly awaiting = new PendingReplies();
+  dedupRestored = true;
+  readonly pendingReplies = new PendingReplies();
   /** Tasks that already have their result, so that a second one is not mistaken for the result of an unknown task. */
-  readonly answered = new PendingReplies(4096, 200_000);
-  readonly deaths = new Map<number, DeadLetterInfo>();
+  readonly repliedTasks = new PendingReplies(4096, 200_000);
+  readonly deadLetters = new Map<number, DeadLetterInfo>();
   /** Slots of tasks whose bytes are no longer in their original record, by order. */
-  private readonly moved = new NumberMap();
+  private readonly relocated = new NumberMap();
   readonly outbox: Outbox;
 
   /** The sequence number of the last record that was applied. */
@@ -115,7 +115,7 @@ export class ShardState {
    * The log must not be truncated past this sequence number. That way a replay finds all tasks that were live at the
    * last checkpoint, and so has the complete deduplication window from the checkpoint on.
    */
-  checkpointCut = 0;
+  checkpointFloor = 0;
   /** The first and the last record of the last checkpoint. */
   checkpointFrom = 0;
   checkpointEnd = 0;
@@ -127,17 +127,17 @@ export class ShardState {
 
   private leaseHead = new Uint32Array(0);
 
-  constructor(shards: number, knownIds?: number) {
+  constructor(shards: number, dedupCapacity?: number) {
     this.outbox = new Outbox(shards);
-    this.dedup = new Dedup(knownIds);
+    this.dedup = new Dedup(dedupCapacity);
   }
 
   /** The slot of the task with that order, or `NONE`. */
   at(order: number): number {
     const slot = this.batches.slotAt(sequenceOf(order), indexOf(order));
     if (slot !== NONE && this.tasks.holds(slot, order)) return slot;
-    const moved = this.moved.get(order);
-    return moved < 0 ? NONE : moved;
+    const relocated = this.relocated.get(order);
+    return relocated < 0 ? NONE : relocated;
   }
 
   /**
@@ -155,74 +155,75 @@ export class ShardState {
   }
 
   /** Adds a task. If its id is already known, changes nothing and returns `NONE`. */
-  enqueue(arrival: Arrival): number {
-    if (!this.knowing) return this.insert(arrival);
+  enqueue(incoming: IncomingTask): number {
+    if (!this.dedupRestored) return this.insert(incoming);
     // A schedule stays out of the ring, so that its id is free when it ends and can be published with other times.
-    if (arrival.kind === Kind.schedule) return this.knows(arrival) ? NONE : this.adopt(arrival);
-    const entry = this.dedup.admit(arrival.a, arrival.b, arrival.c, arrival.d);
+    if (incoming.kind === Kind.schedule) return this.isKnown(incoming) ? NONE : this.adopt(incoming);
+    const entry = this.dedup.admit(incoming.a, incoming.b, incoming.c, incoming.d);
     if (entry < 0) return NONE;
-    const slot = this.insert(arrival);
+    const slot = this.insert(incoming);
     this.tasks.entry[slot] = entry;
     this.dedup.move(entry, slot);
     return slot;
   }
 
   /** Like {@link enqueue}, for a task migrated from another shard. A task that was migrated away may return. */
-  enqueueMigrated(arrival: Arrival): number {
-    const { a, b, c, d } = arrival;
-    const entry = this.knowing ? this.dedup.find(a, b, c, d) : -1;
-    const left = entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === Outcome.moved;
-    if (!left) return this.enqueue(arrival);
-    const slot = this.insert(arrival);
-    this.know(slot, a, b, c, d);
+  enqueueMigrated(incoming: IncomingTask): number {
+    const { a, b, c, d } = incoming;
+    const entry = this.dedupRestored ? this.dedup.find(a, b, c, d) : -1;
+    const wasMigrated =
+      entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === Outcome.moved;
+    if (!wasMigrated) return this.enqueue(incoming);
+    const slot = this.insert(incoming);
+    this.registerId(slot, a, b, c, d);
     return slot;
   }
 
   /** Adds a task from a copy that the owner wrote, without checking for a duplicate. */
-  adopt(arrival: Arrival): number {
-    const slot = this.insert(arrival);
-    if (this.knowing) this.know(slot, arrival.a, arrival.b, arrival.c, arrival.d);
+  adopt(incoming: IncomingTask): number {
+    const slot = this.insert(incoming);
+    if (this.dedupRestored) this.registerId(slot, incoming.a, incoming.b, incoming.c, incoming.d);
     return slot;
   }
 
   /** Registers the id of a live task, which may have been inserted before {@link dedupRestored}. */
-  know(slot: number, a: number, b: number, c: number, d: number): void {
+  registerId(slot: number, a: number, b: number, c: number, d: number): void {
     this.tasks.entry[slot] = this.dedup.adopt(a, b, c, d, slot);
   }
 
-  private knows({ a, b, c, d }: Arrival): boolean {
+  private isKnown({ a, b, c, d }: IncomingTask): boolean {
     return this.dedup.find(a, b, c, d) >= 0;
   }
 
-  private insert(arrival: Arrival): number {
+  private insert(incoming: IncomingTask): number {
     const { tasks } = this;
-    const slot = tasks.take(arrival.order);
-    tasks.kind[slot] = arrival.kind;
-    tasks.priority[slot] = arrival.priority;
-    tasks.flags[slot] = arrival.flags;
+    const slot = tasks.allocate(incoming.order);
+    tasks.kind[slot] = incoming.kind;
+    tasks.priority[slot] = incoming.priority;
+    tasks.flags[slot] = incoming.flags;
     tasks.attempts[slot] = 0;
     tasks.deliveries[slot] = 0;
-    tasks.mailbox[slot] = arrival.mailbox;
-    tasks.type[slot] = arrival.type;
-    tasks.batch[slot] = arrival.batch;
-    tasks.offset[slot] = arrival.offset;
-    tasks.length[slot] = arrival.length;
-    tasks.tag[slot] = arrival.tag;
+    tasks.mailbox[slot] = incoming.mailbox;
+    tasks.type[slot] = incoming.type;
+    tasks.batch[slot] = incoming.batch;
+    tasks.offset[slot] = incoming.offset;
+    tasks.length[slot] = incoming.length;
+    tasks.tag[slot] = incoming.tag;
     tasks.entry[slot] = NONE;
     tasks.session[slot] = NONE;
     tasks.next[slot] = NONE;
     tasks.prev[slot] = NONE;
-    tasks.accepted[slot] = arrival.accepted;
-    tasks.notBefore[slot] = arrival.notBefore;
-    tasks.deadline[slot] = arrival.deadline;
-    this.mailboxes.retain(arrival.mailbox);
-    this.mailboxes.queued[arrival.mailbox]!++;
-    this.mailboxes.bytes[arrival.mailbox]! += arrival.length;
-    this.bytes += arrival.length;
-    if (arrival.kind === Kind.result) this.resultBytes += arrival.length;
-    this.types.retain(arrival.type);
-    this.batches.retain(arrival.batch);
-    if (!this.batches.place(arrival.batch, arrival.order, slot)) this.moved.set(arrival.order, slot);
+    tasks.accepted[slot] = incoming.accepted;
+    tasks.notBefore[slot] = incoming.notBefore;
+    tasks.deadline[slot] = incoming.deadline;
+    this.mailboxes.retain(incoming.mailbox);
+    this.mailboxes.queued[incoming.mailbox]!++;
+    this.mailboxes.bytes[incoming.mailbox]! += incoming.length;
+    this.bytes += incoming.length;
+    if (incoming.kind === Kind.result) this.resultBytes += incoming.length;
+    this.types.retain(incoming.type);
+    this.batches.retain(incoming.batch);
+    if (!this.batches.place(incoming.batch, incoming.order, slot)) this.relocated.set(incoming.order, slot);
     return slot;
   }
 
@@ -237,7 +238,7 @@ export class ShardState {
     this.mailboxes.queued[mailbox]!--;
     this.mailboxes.leased[mailbox]!++;
     tasks.state[slot] = State.leased;
-    if (!resumes) tasks.deliveries[slot] = Math.min(tasks.deliveries[slot]! + 1, MOST_DELIVERIES);
+    if (!resumes) tasks.deliveries[slot] = Math.min(tasks.deliveries[slot]! + 1, MAX_DELIVERIES);
     else tasks.attempts[slot] = this.attemptsBeforeLoss(slot);
     tasks.session[slot] = session;
     tasks.notBefore[slot] = since;
@@ -266,9 +267,9 @@ export class ShardState {
    * and `counts` says whether the last one counts as an attempt. `addFlags` are added to its flags; `Flag.lost` is
    * cleared first, because it describes only the last worker.
    */
-  release(slot: number, deliveries: number, notBefore: number, counts: boolean, marks = 0): void {
+  release(slot: number, deliveries: number, notBefore: number, counts: boolean, addFlags = 0): void {
     this.unlease(slot);
-    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~Flag.lost) | marks;
+    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~Flag.lost) | addFlags;
     this.tasks.deliveries[slot] = deliveries;
     this.tasks.notBefore[slot] = notBefore;
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
@@ -296,35 +297,35 @@ export class ShardState {
   }
 
   /** Makes the task a dead letter in `dead:<mailbox>`. */
-  deadLetter(slot: number, deliveries: number, death: DeadLetterInfo, counts: boolean): void {
+  deadLetter(slot: number, deliveries: number, info: DeadLetterInfo, counts: boolean): void {
     const { tasks } = this;
     this.unlease(slot);
     tasks.deliveries[slot] = deliveries;
     if (counts && tasks.attempts[slot]! < 255) tasks.attempts[slot]!++;
-    this.rehome(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    this.moveToMailbox(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.dead;
-    this.deaths.set(slot, death);
+    this.deadLetters.set(slot, info);
   }
 
   /** Marks a newly added task as a dead letter, or a newly added result as kept. */
-  markDead(slot: number, death: DeadLetterInfo): void {
+  markDead(slot: number, info: DeadLetterInfo): void {
     const { tasks } = this;
     tasks.state[slot] = State.dead;
-    this.deaths.set(slot, death);
+    this.deadLetters.set(slot, info);
     if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
   }
 
   /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts yet. */
-  revive(slot: number, now: number): void {
+  redrive(slot: number, now: number): void {
     const { tasks } = this;
-    this.rehome(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    this.moveToMailbox(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.queued;
     tasks.attempts[slot] = 0;
     tasks.accepted[slot] = now;
     tasks.notBefore[slot] = 0;
     tasks.deadline[slot] = 0;
     tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect);
-    this.deaths.delete(slot);
+    this.deadLetters.delete(slot);
   }
 
   /** Records that the bytes of the task are now in another record. */
@@ -332,7 +333,7 @@ export class ShardState {
     this.batches.retain(batch);
     this.batches.release(this.tasks.batch[slot]!);
     this.batches.place(batch, this.tasks.order[slot]!, slot);
-    this.moved.set(this.tasks.order[slot]!, slot);
+    this.relocated.set(this.tasks.order[slot]!, slot);
     this.tasks.batch[slot] = batch;
     this.tasks.offset[slot] = offset;
   }
@@ -352,8 +353,9 @@ export class ShardState {
     const oldest = this.batches.oldest();
     const needed = oldest === NONE ? Infinity : this.batches.sequence(oldest);
     // If nothing has followed the last checkpoint, a new one would only free the last one, which is not worth it.
-    const said = this.ownerSequence === this.checkpointEnd ? this.checkpointFrom : this.ownerSequence;
-    return this.checkpointCut < Math.min(needed, this.outbox.oldest(), said);
+    const lastOwnerRecord =
+      this.ownerSequence === this.checkpointEnd ? this.checkpointFrom : this.ownerSequence;
+    return this.checkpointFloor < Math.min(needed, this.outbox.oldest(), lastOwnerRecord);
   }
 
   /** The {@link checkpointFloor} of a checkpoint made now. */
@@ -368,7 +370,7 @@ export class ShardState {
     return Math.min(
       oldest === NONE ? Infinity : this.batches.sequence(oldest),
       this.outbox.oldest(),
-      this.checkpointCut,
+      this.checkpointFloor,
       this.ownerSequence,
     );
   }
@@ -380,13 +382,13 @@ export class ShardState {
     mailboxes.queued[mailbox]!--;
     mailboxes.bytes[mailbox]! -= tasks.length[slot]!;
     this.bytes -= tasks.length[slot]!;
-    if (tasks.state[slot] === State.dead) this.deaths.delete(slot);
+    if (tasks.state[slot] === State.dead) this.deadLetters.delete(slot);
     else if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
     this.types.release(tasks.type[slot]!);
-    if (this.moved.size > 0) this.moved.delete(tasks.order[slot]!);
+    if (this.relocated.size > 0) this.relocated.delete(tasks.order[slot]!);
     this.batches.release(tasks.batch[slot]!);
     mailboxes.release(mailbox);
-    tasks.give(slot);
+    tasks.free(slot);
   }
 
   private unlease(slot: number): void {
@@ -408,7 +410,7 @@ export class ShardState {
     this.mailboxes.queued[mailbox]!++;
   }
 
-  private rehome(slot: number, name: string): void {
+  private moveToMailbox(slot: number, name: string): void {
     const { tasks, mailboxes } = this;
     const from = tasks.mailbox[slot]!;
     const to = mailboxes.acquire(name);

@@ -40,10 +40,10 @@ interface Receivers<A> {
 }
 
 /** The shared empty list. Never modified. */
-const NOBODY: never[] = [];
+const EMPTY: never[] = [];
 
 /** How many workers `capacity` compares: enough to find a good one, and still fast with 100,000 workers. */
-const COMPARED = 64;
+const MAX_COMPARED = 64;
 
 /**
  * The attachments of each mailbox of a shard, and the choice of the worker for the next task. Attaching, detaching and
@@ -57,7 +57,7 @@ export class Subscriptions<A extends Attachment> {
   private readonly compared: number;
 
   constructor(balance: Balance) {
-    this.compared = balance === 'capacity' ? COMPARED : 1;
+    this.compared = balance === 'capacity' ? MAX_COMPARED : 1;
   }
 
   /** An unused id for a new attachment. */
@@ -70,11 +70,11 @@ export class Subscriptions<A extends Attachment> {
     const { mailbox, listener, filtered } = attachment;
     let receivers = this.byMailbox[mailbox];
     if (!receivers) {
-      receivers = { workers: NOBODY, listeners: NOBODY, front: undefined, filtered: 0 };
+      receivers = { workers: EMPTY, listeners: EMPTY, front: undefined, filtered: 0 };
       this.byMailbox[mailbox] = receivers;
     }
-    if (listener) receivers.listeners = joined(receivers.listeners, attachment);
-    else receivers.workers = joined(receivers.workers, attachment);
+    if (listener) receivers.listeners = appended(receivers.listeners, attachment);
+    else receivers.workers = appended(receivers.workers, attachment);
     if (filtered) receivers.filtered++;
     this.credited(attachment);
   }
@@ -84,8 +84,8 @@ export class Subscriptions<A extends Attachment> {
     this.byId[attachment.id] = undefined;
     this.free.push(attachment.id);
     const receivers = this.byMailbox[attachment.mailbox]!;
-    if (attachment.listener) receivers.listeners = without(receivers.listeners, attachment);
-    else receivers.workers = without(receivers.workers, attachment);
+    if (attachment.listener) receivers.listeners = swapRemoved(receivers.listeners, attachment);
+    else receivers.workers = swapRemoved(receivers.workers, attachment);
     if (attachment.next) leaveRotation(receivers, attachment);
     if (attachment.filtered) receivers.filtered--;
     if (receivers.workers.length + receivers.listeners.length === 0)
@@ -104,16 +104,16 @@ export class Subscriptions<A extends Attachment> {
   }
 
   workers(mailbox: number): readonly A[] {
-    return this.byMailbox[mailbox]?.workers ?? NOBODY;
+    return this.byMailbox[mailbox]?.workers ?? EMPTY;
   }
 
   /** Whether the mailbox has workers. Avoids reading the list, which usually misses the CPU cache. */
   hasWorkers(mailbox: number): boolean {
-    return this.workers(mailbox) !== NOBODY;
+    return this.workers(mailbox) !== EMPTY;
   }
 
   listeners(mailbox: number): readonly A[] {
-    return this.byMailbox[mailbox]?.listeners ?? NOBODY;
+    return this.byMailbox[mailbox]?.listeners ?? EMPTY;
   }
 
   /** Whether some receiver of the mailbox accepts only some types. */
@@ -131,7 +131,7 @@ export class Subscriptions<A extends Attachment> {
    * change their types later.
    */
   serves(mailbox: number, type: string): boolean {
-    return this.hasWorkers(mailbox) || this.listeners(mailbox).some((one) => takes(one, type));
+    return this.hasWorkers(mailbox) || this.listeners(mailbox).some((one) => acceptsType(one, type));
   }
 
   /** Visits all attachments. */
@@ -145,7 +145,7 @@ export class Subscriptions<A extends Attachment> {
   }
 
   /** Whether some worker of the mailbox has free credit. */
-  idle(mailbox: number): boolean {
+  hasFreeWorker(mailbox: number): boolean {
     const receivers = this.byMailbox[mailbox];
     while (receivers?.front && receivers.front.inFlight >= receivers.front.window)
       leaveRotation(receivers, receivers.front);
@@ -161,24 +161,24 @@ export class Subscriptions<A extends Attachment> {
     mailbox: number,
     type: string,
     ready: (worker: A) => boolean,
-    suited?: (worker: A) => boolean,
+    eligible?: (worker: A) => boolean,
   ): A | undefined {
     const receivers = this.byMailbox[mailbox];
     if (!receivers) return undefined;
     const last = receivers.front?.previous;
     let best: A | undefined;
-    let most = 0;
+    let bestShare = 0;
     for (let next = receivers.front, left = this.compared; next && left > 0;) {
       const worker = next;
       next = worker === last ? undefined : worker.next;
-      const room = worker.window - worker.inFlight;
-      const fits = takes(worker, type) && (suited === undefined || suited(worker));
-      if (room <= 0 || (fits && !ready(worker))) leaveRotation(receivers, worker);
+      const credit = worker.window - worker.inFlight;
+      const fits = acceptsType(worker, type) && (eligible === undefined || eligible(worker));
+      if (credit <= 0 || (fits && !ready(worker))) leaveRotation(receivers, worker);
       else if (fits) {
         left--;
-        const share = room / worker.window;
-        if (share <= most) continue;
-        most = share;
+        const share = credit / worker.window;
+        if (share <= bestShare) continue;
+        bestShare = share;
         best = worker;
       }
     }
@@ -211,7 +211,7 @@ function leaveRotation<A extends Attachment>(receivers: Receivers<A>, worker: A)
  * Appends to a list. An array literal allocates exactly, whereas pushing to an empty array reserves 17 elements, and
  * most mailboxes have a single receiver.
  */
-function joined<A extends Attachment>(list: A[], one: A): A[] {
+function appended<A extends Attachment>(list: A[], one: A): A[] {
   one.index = list.length;
   if (list.length === 0) return [one];
   list.push(one);
@@ -219,16 +219,16 @@ function joined<A extends Attachment>(list: A[], one: A): A[] {
 }
 
 /** Removes from a list by moving the last element into the gap. */
-function without<A extends Attachment>(list: A[], { index }: A): A[] {
+function swapRemoved<A extends Attachment>(list: A[], { index }: A): A[] {
   const last = list.pop()!;
   if (index < list.length) {
     list[index] = last;
     last.index = index;
   }
-  return list.length === 0 ? NOBODY : list;
+  return list.length === 0 ? EMPTY : list;
 }
 
 /** Whether the attachment accepts tasks of that type. */
-export function takes(attachment: Attachment, type: string): boolean {
+export function acceptsType(attachment: Attachment, type: string): boolean {
   return !attachment.filtered || attachment.types.has(type);
 }

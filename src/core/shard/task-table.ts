@@ -2,10 +2,10 @@
 export const NONE = 0xffffffff;
 
 /** The maximum number of tasks per record. It lets sequence number and index fit into one exact 53-bit number. */
-export const RECORD_TASKS = 8192;
+export const MAX_RECORD_TASKS = 8192;
 
 /** The highest delivery number of a task, which has 16 bits in a lease. */
-export const MOST_DELIVERIES = 0xffff;
+export const MAX_DELIVERIES = 0xffff;
 
 /** The state of a slot, according to the log. */
 export const State = { free: 0, queued: 1, leased: 2, dead: 3 } as const;
@@ -19,7 +19,7 @@ export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4 } 
 /** Properties that most tasks don't have. A single test of the flags is enough for the common case. */
 export const Flag = {
   /** The requester wants the result. */
-  answers: 1,
+  wantsResult: 1,
   /** The task has a deadline. */
   deadline: 2,
   /** The task must not be delivered before a certain time. */
@@ -38,18 +38,18 @@ export const Flag = {
 
 /** The identity of a task in the log: the sequence number of its first record, and its index in that record. */
 export function orderOf(sequence: number, index: number): number {
-  return sequence * RECORD_TASKS + index;
+  return sequence * MAX_RECORD_TASKS + index;
 }
 
 /** The sequence number in an {@link orderOf}. */
 export function sequenceOf(order: number): number {
-  return Math.floor(order / RECORD_TASKS);
+  return Math.floor(order / MAX_RECORD_TASKS);
 }
 
 /** The index in an {@link orderOf}. */
 export function indexOf(order: number): number {
   // Faster than `%`, which is slow for numbers above 2^31.
-  return order - sequenceOf(order) * RECORD_TASKS;
+  return order - sequenceOf(order) * MAX_RECORD_TASKS;
 }
 
 /**
@@ -97,7 +97,7 @@ export class TaskTable {
   count = 0;
   /** Where the search for a free slot continues. */
   private cursor = 0;
-  private fresh = 0;
+  private highWater = 0;
 
   /** The number of rows. Columns kept outside this table need as many. */
   get capacity(): number {
@@ -111,12 +111,12 @@ export class TaskTable {
    * backlog over time, and each column of each task would then miss the CPU cache. The cursor wraps after a quarter
    * more slots than are in use, so the search is short on average.
    */
-  take(order: number): number {
-    const round = this.count + (this.count >>> 2) + 1;
+  allocate(order: number): number {
+    const wrapAt = this.count + (this.count >>> 2) + 1;
     let slot = this.freeFrom(this.cursor);
-    if (slot >= round) slot = this.freeFrom(0);
+    if (slot >= wrapAt) slot = this.freeFrom(0);
     if (slot === this.capacity) this.grow();
-    if (slot === this.fresh) this.fresh++;
+    if (slot === this.highWater) this.highWater++;
     this.cursor = slot + 1;
     this.state[slot] = State.queued;
     this.order[slot] = order;
@@ -125,19 +125,19 @@ export class TaskTable {
   }
 
   /** Frees the slot. */
-  give(slot: number): void {
+  free(slot: number): void {
     this.state[slot] = State.free;
     this.count--;
   }
 
   /** Whether the slot holds the task with that order. */
   holds(slot: number, order: number): boolean {
-    return slot < this.fresh && this.order[slot] === order && this.state[slot] !== State.free;
+    return slot < this.highWater && this.order[slot] === order && this.state[slot] !== State.free;
   }
 
   /** The slots in use, in no particular order. */
   *slots(): Generator<number> {
-    for (let slot = 0; slot < this.fresh; slot++) if (this.state[slot] !== State.free) yield slot;
+    for (let slot = 0; slot < this.highWater; slot++) if (this.state[slot] !== State.free) yield slot;
   }
 
   /** The slot that was allocated last, or -1. */
@@ -147,7 +147,7 @@ export class TaskTable {
 
   /** One more than the highest slot ever used. */
   get end(): number {
-    return this.fresh;
+    return this.highWater;
   }
 
   /** The first free slot at or after `slot`, or {@link capacity}. */

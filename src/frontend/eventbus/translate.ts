@@ -81,7 +81,7 @@ export function taskResultOf(message: Uint8Array, start: number, end: number): B
 /** Converts progress to an `eventbus.TaskProgress` for subscribers. */
 export function taskProgressOf(update: ProgressInit): Buffer {
   const payload = update.payload ?? new Uint8Array(0);
-  if (update.contentType === PROGRESS_TYPE && isGood(PROGRESS_VALIDATOR, payload, 0, payload.length))
+  if (update.contentType === PROGRESS_TYPE && isValid(PROGRESS_VALIDATOR, payload, 0, payload.length))
     return asBuffer(payload);
   return translated(update.contentType ?? '', payload, PROGRESS_VALIDATOR, (progressData) =>
     toBinary(
@@ -116,7 +116,7 @@ function payloadOf(
   typeField: number,
   payloadField: number,
   contentType: Buffer,
-  form: MessageValidator,
+  validator: MessageValidator,
 ): Buffer | undefined {
   const scanner = new Scanner();
   let is = false;
@@ -130,12 +130,12 @@ function payloadOf(
       to = scanner.stop;
     }
   }
-  return is && isGood(form, message, from, to) ? asBuffer(message.subarray(from, to)) : undefined;
+  return is && isValid(validator, message, from, to) ? asBuffer(message.subarray(from, to)) : undefined;
 }
 
-function isGood(form: MessageValidator, message: Uint8Array, start: number, end: number): boolean {
+function isValid(validator: MessageValidator, message: Uint8Array, start: number, end: number): boolean {
   try {
-    form.check(message, start, end);
+    validator.check(message, start, end);
     return true;
   } catch {
     return false;
@@ -146,14 +146,14 @@ function isGood(form: MessageValidator, message: Uint8Array, start: number, end:
 function translated(
   contentType: string,
   payload: Uint8Array,
-  form: MessageValidator,
+  validator: MessageValidator,
   encode: (struct: JsonObject | undefined) => Uint8Array,
 ): Buffer {
   if (payload.length === 0) return asBuffer(encode(undefined));
   if (/^application\/(.+\+)?json\b/i.test(contentType)) {
     try {
       const message = encode(objectOf(JSON.parse(asBuffer(payload).toString()) as JsonValue));
-      form.check(message, 0, message.length);
+      validator.check(message, 0, message.length);
       return asBuffer(message);
     } catch {
       // The payload is not JSON, can't be held by a Struct, or is nested too deeply for some decoders.

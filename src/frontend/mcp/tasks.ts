@@ -56,7 +56,7 @@ export class McpTasks {
   }
 
   /** Publishes a task, and returns its id. If an identical task was recently abandoned, returns its id instead. */
-  ask(broker: BrokerClient, to: string, payload: TaskInput['payload']): string {
+  publish(broker: BrokerClient, to: string, payload: TaskInput['payload']): string {
     const key = JSON.stringify([to, payload]);
     for (const [id, task] of this.open) {
       if (task.key !== key || task.retryUntilMs <= this.clock.now()) continue;
@@ -101,7 +101,7 @@ export class McpTasks {
     return [...this.open].filter(([, { hasEnded }]) => hasEnded).map(([id, { to }]) => ({ id, to }));
   }
 
-  /** The mailbox of a task; undefined if the id is not from {@link ask}. */
+  /** The mailbox of a task; undefined if the id is not from {@link publish}. */
   mailboxOf(id: string): string | undefined {
     const hex = /^[\da-f]{16}_((?:[\da-f]{2})+)$/.exec(id)?.[1];
     return hex === undefined ? this.open.get(id)?.to : Buffer.from(hex, 'hex').toString();

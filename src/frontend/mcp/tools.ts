@@ -6,18 +6,18 @@ import { withTimeout } from '../../client/timeout.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { isServed, suggestMailbox } from '../../client/mailbox-hints.ts';
-import { whyOf, withoutResults } from '../../client/task-summary.ts';
-import { span } from '../../std/duration.ts';
+import { reasonOf, withoutResults } from '../../client/task-summary.ts';
+import { shortDuration } from '../../std/duration.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { BrokerClient } from './broker-client.ts';
 import { contentOf, text } from './content.ts';
 import type { McpTasks, Waiter } from './tasks.ts';
 
 /** Maximum number of listed agents. A model can't choose among more. */
-const LISTED = 1000;
+const MAX_AGENTS = 1000;
 
 /** Maximum number of listed tasks. */
-const TASKS = 100;
+const MAX_TASKS = 100;
 
 /** Timeout for finding out why there is no result yet. */
 const HINT_MS = 1000;
@@ -56,7 +56,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       description: 'List the connected agents, by the names that ask_agent accepts.',
       annotations: { readOnlyHint: true },
     },
-    async () => text(await listed(await connection()).catch(unlisted)),
+    async () => text(await agentLines(await connection()).catch(explainDenial)),
   );
 
   server.registerTool(
@@ -80,8 +80,8 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
         .unread()
         .filter(({ to }) => state === undefined && (agent ?? to) === to)
         .map(({ id, to }) => `${id} for ${to}: ended, get_result has the result`);
-      const others = await listedTasks(await connection(), clock.now(), agent, state && [state]);
-      return text([...unread.slice(-TASKS), ...others].join('\n') || 'There are no such tasks.');
+      const others = await taskLines(await connection(), clock.now(), agent, state && [state]);
+      return text([...unread.slice(-MAX_TASKS), ...others].join('\n') || 'There are no such tasks.');
     },
   );
 
@@ -96,7 +96,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       const broker = await connection();
       const { signal } = context.mcpReq;
       signal.throwIfAborted();
-      const id = tasks.ask(broker, agent, task);
+      const id = tasks.publish(broker, agent, task);
       signal.addEventListener('abort', () => tasks.abandon(id));
       return outcome(broker, { id, mailbox: agent, offset: 0 }, context);
     },
@@ -194,7 +194,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     const result = await tasks.result(broker, id, mailbox, waiter).finally(() => timer.cancel());
     if (result !== undefined) return contentOf(result, offset);
     mcpReq.signal.throwIfAborted();
-    return text(await stateOf(broker, clock, id, mailbox, progress));
+    return text(await describePending(broker, clock, id, mailbox, progress));
   }
 
   return server;
@@ -214,7 +214,7 @@ function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgr
 }
 
 /** Why there is no result yet, and what to do about it. */
-async function stateOf(
+async function describePending(
   broker: BrokerClient,
   clock: Clock,
   id: string,
@@ -242,8 +242,8 @@ async function hintFor(broker: BrokerClient, to: string): Promise<string> {
 }
 
 /** The mailboxes with their numbers of free and busy workers, one per line. */
-async function listed(broker: BrokerClient): Promise<string> {
-  const { agents, nextPageToken } = await broker.call(Admin.method.listAgents, { pageSize: LISTED });
+async function agentLines(broker: BrokerClient): Promise<string> {
+  const { agents, nextPageToken } = await broker.call(Admin.method.listAgents, { pageSize: MAX_AGENTS });
   const workers = new Map<string, { free: number; busy: number }>();
   for (const { mailbox, listener, inFlight } of agents) {
     if (listener || mailbox.startsWith('reply:')) continue;
@@ -258,25 +258,25 @@ async function listed(broker: BrokerClient): Promise<string> {
 }
 
 /** The first tasks, one per line. */
-async function listedTasks(
+async function taskLines(
   broker: BrokerClient,
   now: number,
   agent?: string,
   states?: TaskQuery['states'],
 ): Promise<string[]> {
   const lines: string[] = [];
-  const query = { mailbox: agent, states, pageSize: TASKS + 1 };
+  const query = { mailbox: agent, states, pageSize: MAX_TASKS + 1 };
   for await (const task of withoutResults(broker.listTasks(query))) {
-    if (lines.length === TASKS) return [...lines, 'and more'];
-    const why = task.state === 'running' ? `${task.executor} works on it` : whyOf(task);
-    const facts = [task.state, `${span(now - task.acceptedAtMs)} old`, why].filter(Boolean);
-    lines.push(`${task.id} for ${task.mailbox}: ${facts.join(', ')}`);
+    if (lines.length === MAX_TASKS) return [...lines, 'and more'];
+    const why = task.state === 'running' ? `${task.executor} works on it` : reasonOf(task);
+    const fields = [task.state, `${shortDuration(now - task.acceptedAtMs)} old`, why].filter(Boolean);
+    lines.push(`${task.id} for ${task.mailbox}: ${fields.join(', ')}`);
   }
   return lines;
 }
 
 /** The response if the policy denies `listAgents`. `ask_agent` does not need that permission. */
-function unlisted(error: unknown): string {
+function explainDenial(error: unknown): string {
   if (toHubError(error).code !== 'permission') throw error;
   return 'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \
 An administrator can allow the list by a rule of the policy with admin: [listAgents].';

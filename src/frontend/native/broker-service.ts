@@ -48,10 +48,10 @@ function connect(client: Client, call: ServerCall<Buffer, Buffer>): void {
     }
   });
   call.on('end', () => {
-    session.gone();
+    session.closed();
     call.end();
   });
-  call.on('close', () => session.gone());
+  call.on('close', () => session.closed());
 }
 
 function publish(client: Client, request: Buffer, { metadata }: ServerCall<Buffer, Buffer>): Promise<Buffer> {

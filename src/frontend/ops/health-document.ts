@@ -18,13 +18,13 @@ export interface HealthDocument {
 }
 
 /** Lists all checks. The overall status depends on the `life` checks and, for `readiness`, on the others as well. */
-export function healthDocument(health: Health, verdict: HealthCheck['concerns']): HealthDocument {
-  const counting = health.checks.filter(({ concerns }) => verdict === 'readiness' || concerns === 'life');
+export function healthDocument(health: Health, probe: HealthCheck['concerns']): HealthDocument {
+  const relevant = health.checks.filter(({ concerns }) => probe === 'readiness' || concerns === 'life');
   return {
-    status: word(counting.every(({ healthy }) => healthy)),
+    status: statusText(relevant.every(({ healthy }) => healthy)),
     checks: health.checks.map(({ name, healthy, message, checkedAt, durationMs }) => ({
       name,
-      status: word(healthy),
+      status: statusText(healthy),
       ...(message === undefined ? {} : { message }),
       last_checked: new Date(checkedAt).toISOString(),
       duration: goDuration(durationMs),
@@ -46,6 +46,6 @@ export function goDuration(ms: number): string {
   return minutes < 60 ? `${minutes}m${seconds}` : `${Math.floor(minutes / 60)}h${minutes % 60}m${seconds}`;
 }
 
-function word(healthy: boolean): 'healthy' | 'unhealthy' {
+function statusText(healthy: boolean): 'healthy' | 'unhealthy' {
   return healthy ? 'healthy' : 'unhealthy';
 }

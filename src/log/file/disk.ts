@@ -21,7 +21,7 @@ import { type FolderLock, lockFolder } from './lock.ts';
 import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
 
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 /** On other platforms, O_DSYNC is missing, or weaker than fdatasync. */
 const WRITE_THROUGH = process.platform === 'linux' ? constants.O_DSYNC : 0;
 
@@ -29,10 +29,10 @@ const WRITE_THROUGH = process.platform === 'linux' ? constants.O_DSYNC : 0;
  * How many removed files are kept to be reused for new segments. On file systems that discard blocks at once, deleting
  * a file of 64 MiB stops all writes for 40 ms, several times a minute under load.
  */
-const SPARES = 2;
-const SPARE = '.spare';
+const MAX_SPARES = 2;
+const SPARE_SUFFIX = '.spare';
 /** No removed files are kept if the device has fewer free bytes than this. */
-const SCARCE = 1024 ** 3;
+const LOW_SPACE_BYTES = 1024 ** 3;
 
 /**
  * Whether the folder contains the log of a broker.
@@ -85,7 +85,7 @@ export class DiskStorage implements Storage {
   readonly folder: string;
   readonly #lock: FolderLock;
   readonly #spares: string[];
-  #scarce = false;
+  #lowSpace = false;
 
   /**
    * Locks `folder`, and creates it if necessary.
@@ -106,7 +106,7 @@ export class DiskStorage implements Storage {
   private constructor(folder: string, lock: FolderLock, names: readonly string[]) {
     this.folder = folder;
     this.#lock = lock;
-    this.#spares = names.filter((name) => name.endsWith(SPARE));
+    this.#spares = names.filter((name) => name.endsWith(SPARE_SUFFIX));
   }
 
   list(done: (error: StorageError | undefined, files: readonly StoredFile[]) => void): void {
@@ -133,11 +133,11 @@ export class DiskStorage implements Storage {
     done: (error: StorageError | undefined, bytes: Uint8Array) => void,
   ): void {
     open(this.#path(name), constants.O_RDONLY, (error, fd) => {
-      if (error !== null) return done(error, NOTHING);
+      if (error !== null) return done(error, EMPTY);
       const bytes = Buffer.allocUnsafeSlow(length);
       const finish = (error: StorageError | null, count: number): void => {
         close(fd, () => {
-          if (error !== null) done(error, NOTHING);
+          if (error !== null) done(error, EMPTY);
           else done(undefined, bytes.subarray(0, count));
         });
       };
@@ -160,7 +160,7 @@ export class DiskStorage implements Storage {
   ): void {
     // The file gets its final name once it is complete.
     const spare = size > start.length ? this.#spares.pop() : undefined;
-    const unnamed = spare ?? name + SPARE;
+    const unnamed = spare ?? name + SPARE_SUFFIX;
     this.#openFile(unnamed, constants.O_CREAT, durable, (error, file) => {
       if (file === undefined) return done(error, undefined);
       const failed = (error: StorageError): void => {
@@ -197,8 +197,8 @@ export class DiskStorage implements Storage {
       if (error !== null && error.code !== 'ENOENT') done(error);
       else this.remove(rest, done);
     };
-    if (this.#scarce || this.#spares.length >= SPARES) return unlink(this.#path(name), removed);
-    const spare = name + SPARE;
+    if (this.#lowSpace || this.#spares.length >= MAX_SPARES) return unlink(this.#path(name), removed);
+    const spare = name + SPARE_SUFFIX;
     rename(this.#path(name), this.#path(spare), (error) => {
       if (error === null) this.#spares.push(spare);
       removed(error);
@@ -208,8 +208,8 @@ export class DiskStorage implements Storage {
   free(done: (bytes: number) => void): void {
     statfs(this.folder, (error, stats) => {
       const bytes = error === null ? stats.bavail * stats.bsize : Infinity;
-      this.#scarce = bytes < SCARCE;
-      if (this.#scarce) for (const spare of this.#spares.splice(0)) unlink(this.#path(spare), () => {});
+      this.#lowSpace = bytes < LOW_SPACE_BYTES;
+      if (this.#lowSpace) for (const spare of this.#spares.splice(0)) unlink(this.#path(spare), () => {});
       done(bytes);
     });
   }
@@ -250,7 +250,7 @@ class DiskFile implements WritableFile {
   /** Whether to flush after each write. */
   readonly #flush: boolean;
   #running = 0;
-  #onQuiet: (() => void) | undefined;
+  #onIdle: (() => void) | undefined;
 
   constructor(fd: number, flush: boolean) {
     this.#fd = fd;
@@ -262,7 +262,7 @@ class DiskFile implements WritableFile {
     const from = (chunks: readonly Uint8Array[], position: number): void => {
       writev(this.#fd, chunks, position, (error, written) => {
         if (error !== null) return finish(error);
-        const rest = without(chunks, written);
+        const rest = skipBytes(chunks, written);
         if (rest.length > 0) from(rest, position + written);
         else if (this.#flush) fdatasync(this.#fd, finish);
         else finish(null);
@@ -286,7 +286,7 @@ class DiskFile implements WritableFile {
   close(done: Done): void {
     const run = (): void => close(this.#fd, (error) => done(error ?? undefined));
     if (this.#running === 0) run();
-    else this.#onQuiet = run;
+    else this.#onIdle = run;
   }
 
   /** Counts an operation as running until the returned function is called. */
@@ -294,9 +294,9 @@ class DiskFile implements WritableFile {
     this.#running++;
     return (error) => {
       this.#running--;
-      const onQuiet = this.#running === 0 ? this.#onQuiet : undefined;
+      const onIdle = this.#running === 0 ? this.#onIdle : undefined;
       done(error ?? undefined);
-      onQuiet?.();
+      onIdle?.();
     };
   }
 }
@@ -329,7 +329,7 @@ async function makeOne(path: string): Promise<Error | undefined> {
 }
 
 /** What remains of `chunks` after `written` bytes. */
-function without(chunks: readonly Uint8Array[], written: number): readonly Uint8Array[] {
+function skipBytes(chunks: readonly Uint8Array[], written: number): readonly Uint8Array[] {
   let skip = written;
   for (const [index, chunk] of chunks.entries()) {
     if (skip < chunk.length) return [chunk.subarray(skip), ...chunks.slice(index + 1)];

@@ -1,15 +1,15 @@
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { closed, full, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
+import { logClosedError, logFullError, MAX_RECORD_BYTES, checkAppend } from '../append-errors.ts';
 import type { RecordIndex } from './record-index.ts';
 import { Follower } from '../follower.ts';
 import { SegmentWriter, type Sync } from './segment-writer.ts';
-import type { Append, Durability, Extent, Fill, Log, LogReader, Reading } from '../log.ts';
+import type { Append, Durability, Extent, StoreUsage, Log, LogReader, ReadHandle } from '../log.ts';
 import { SegmentGc, type Settle } from './segment-gc.ts';
 import { recover, type Recovered } from './recovery.ts';
 import { Replay } from './replay.ts';
-import { badGeneration, encodeMark, type Entry, KIND, OVERHEAD } from './segment.ts';
+import { checkGeneration, encodeMark, type Entry, KIND, OVERHEAD } from './segment.ts';
 import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
@@ -39,14 +39,14 @@ export interface FileLogOptions {
 
 type AppendDone = Parameters<Log['append']>[2];
 
-interface Waiting extends Entry {
+interface PendingRecord extends Entry {
   readonly settle: Settle;
   /** Delivers the record to the readers of its shard. */
-  readonly tell?: () => void;
+  readonly notifyReaders?: () => void;
 }
 
 interface Shard {
-  readonly catalog: RecordIndex;
+  readonly index: RecordIndex;
   readonly followers: Set<Follower>;
   /** The last sequence number assigned to any record, and to an owner record. */
   accepted: number;
@@ -65,9 +65,9 @@ const MAX_SEGMENT_BYTES = 1024 * 1024 * 1024;
  * The fraction of the disk that a log may fill if no smaller limit is set. A full log needs up to a quarter more for
  * the records that settle tasks before it shrinks.
  */
-const DISK_SHARE = 2 / 3;
+const MAX_DISK_FRACTION = 2 / 3;
 /** Milliseconds between checks of the free disk space. */
-const FREE_MS = 1000;
+const FREE_SPACE_INTERVAL_MS = 1000;
 
 /**
  * A durable log in one folder: a single write-ahead log for all shards, with group commit.
@@ -87,12 +87,12 @@ export class FileLog implements Log {
   readonly #maxRecordBytes: number;
   readonly #segmentBytes: number;
   readonly #shards: readonly Shard[];
-  readonly #space: SegmentUsage;
+  readonly #segments: SegmentUsage;
   readonly #writer: SegmentWriter;
   readonly #replay: Replay;
-  readonly #reclaimer: SegmentGc;
+  readonly #gc: SegmentGc;
   /** Records that wait to be written, one group per commit. */
-  #waiting: Waiting[][] = [];
+  #waiting: PendingRecord[][] = [];
   #waitingBytes = 0;
   #lastGroupBytes = 0;
   #state: 'idle' | 'woken' | 'committing' = 'idle';
@@ -100,7 +100,7 @@ export class FileLog implements Log {
   #unmarked = false;
   #marks: ((failure: HubError | undefined) => void)[] = [];
   #free = Infinity;
-  #freeAskedAt = -Infinity;
+  #freeCheckedAt = -Infinity;
   #closed: Promise<void> | undefined;
   #whenIdle: (() => void) | undefined;
 
@@ -126,16 +126,16 @@ export class FileLog implements Log {
     done: (error: HubError | undefined, log: FileLog | undefined) => void,
   ): void {
     const { storage, logger, shards, generation } = options;
-    const bad = badGeneration(generation);
+    const bad = checkGeneration(generation);
     if (bad !== undefined) return options.clock.soon(() => done(bad, undefined));
     recover(storage, logger, { shards, generation }, (error, recovered) => {
       if (recovered === undefined) return done(error, undefined);
       const log = new FileLog(options, recovered);
       storage.free((bytes) => {
         log.#free = bytes;
-        log.#writer.start(recovered.left, (failure) => {
+        log.#writer.start(recovered.tail, (failure) => {
           if (failure !== undefined) return done(failure, undefined);
-          log.#grown();
+          log.#afterRecovery();
           done(undefined, log);
         });
       });
@@ -144,7 +144,7 @@ export class FileLog implements Log {
 
   private constructor(options: FileLogOptions, recovered: Recovered) {
     const { storage, clock, logger, sync, syncIntervalMs = 1000, segmentBytes = 64 * 1024 * 1024 } = options;
-    const { identity, catalogs, space } = recovered;
+    const { identity, indexes, space } = recovered;
     this.durability = sync === 'always' ? 'synced' : 'stored';
     this.shards = identity.shards;
     this.generation = identity.generation;
@@ -153,12 +153,12 @@ export class FileLog implements Log {
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#maxRecordBytes = options.maxRecordBytes ?? MAX_RECORD_BYTES;
     this.#segmentBytes = Math.min(segmentBytes, MAX_SEGMENT_BYTES);
-    this.#space = space;
-    this.#shards = catalogs.map((catalog) => ({
-      catalog,
+    this.#segments = space;
+    this.#shards = indexes.map((index) => ({
+      index,
       followers: new Set(),
-      accepted: catalog.next - 1,
-      acceptedOwner: catalog.owner,
+      accepted: index.next - 1,
+      acceptedOwner: index.owner,
     }));
     this.#writer = new SegmentWriter({
       storage,
@@ -168,15 +168,15 @@ export class FileLog implements Log {
       sync,
       syncIntervalMs,
       segmentBytes: () => this.#nextSegmentBytes(),
-      mark: () => encodeMark(catalogs),
+      mark: () => encodeMark(indexes),
       onFailure: (failure) => this.#fail(failure),
     });
     this.#replay = new Replay(storage, clock, space, identity.generation);
-    this.#reclaimer = new SegmentGc({
+    this.#gc = new SegmentGc({
       storage,
       clock,
       logger,
-      catalogs,
+      catalogs: indexes,
       space,
       writer: this.#writer,
       generation: identity.generation,
@@ -185,7 +185,7 @@ export class FileLog implements Log {
       enqueue: (entry, settle) => this.#enqueue({ ...entry, settle }),
       mark: (settle) => {
         this.#marks.push(settle);
-        this.#wake();
+        this.#scheduleFlush();
       },
       free: () => this.#free,
     });
@@ -196,8 +196,8 @@ export class FileLog implements Log {
     const { subject, bytes } = append;
     const refused =
       this.#writer.failure ??
-      (this.#closed === undefined ? undefined : closed()) ??
-      refusal(append, state.acceptedOwner, this.#maxRecordBytes) ??
+      (this.#closed === undefined ? undefined : logClosedError()) ??
+      checkAppend(append, state.acceptedOwner, this.#maxRecordBytes) ??
       (append.settles === true ? undefined : this.#overLimit(bytes));
     if (refused !== undefined) {
       this.#clock.soon(() => done(refused, 0));
@@ -209,64 +209,64 @@ export class FileLog implements Log {
     const kind = owner ? KIND.owner : KIND.tasks;
     const settle: Settle = (failure, segment, offset) => {
       if (failure !== undefined) return done(failure, 0);
-      state.catalog.put(sequence, segment, offset, bytes.length);
-      if (owner) state.catalog.owner = sequence;
-      this.#space.hold(segment, OVERHEAD + bytes.length);
+      state.index.put(sequence, segment, offset, bytes.length);
+      if (owner) state.index.owner = sequence;
+      this.#segments.retain(segment, OVERHEAD + bytes.length);
       done(undefined, sequence);
     };
-    const tell = (): void => {
+    const notifyReaders = (): void => {
       for (const follower of state.followers) {
-        if (follower.live && follower.next <= sequence) follower.give(sequence, subject, bytes);
+        if (follower.live && follower.next <= sequence) follower.deliver(sequence, subject, bytes);
       }
     };
-    this.#enqueue({ kind, shard, sequence, bytes, settle, tell });
+    this.#enqueue({ kind, shard, sequence, bytes, settle, notifyReaders });
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
-    const { catalog, followers } = this.#shard(shard);
-    const follower = new Follower(reader, from, catalog.next, () => followers.delete(follower));
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
+    const { index, followers } = this.#shard(shard);
+    const follower = new Follower(reader, from, index.next, () => followers.delete(follower));
     followers.add(follower);
     const { failure } = this.#writer;
     if (failure !== undefined) this.#clock.soon(() => follower.fail(failure));
-    else if (this.#closed === undefined) this.#replay.add(shard, catalog, follower);
+    else if (this.#closed === undefined) this.#replay.add(shard, index, follower);
     return follower;
   }
 
   truncate(shard: number, before: number): void {
-    const { catalog } = this.#shard(shard);
-    const limit = Math.min(before, catalog.next, catalog.owner === 0 ? Infinity : catalog.owner);
-    if (limit <= catalog.first) return;
-    catalog.stretches(catalog.first, limit, (segment, _first, records, bytes) => {
-      this.#space.release(segment, OVERHEAD * records + bytes, records);
+    const { index } = this.#shard(shard);
+    const limit = Math.min(before, index.next, index.owner === 0 ? Infinity : index.owner);
+    if (limit <= index.first) return;
+    index.forEachRun(index.first, limit, (segment, _first, records, bytes) => {
+      this.#segments.release(segment, OVERHEAD * records + bytes, records);
     });
-    catalog.drop(limit);
+    index.drop(limit);
     this.#unmarked = true;
-    this.#reclaimer.check();
+    this.#gc.check();
   }
 
   extent(shard: number): Extent {
-    const { first, next, bytes } = this.#shard(shard).catalog;
+    const { first, next, bytes } = this.#shard(shard).index;
     return { first, last: next - 1, bytes };
   }
 
-  room(): number {
-    this.#askFree();
-    return Math.max(0, Math.min(this.#maxBytes - this.#space.used, this.#free) - this.#waitingBytes);
+  freeBytes(): number {
+    this.#refreshFreeSpace();
+    return Math.max(0, Math.min(this.#maxBytes - this.#segments.used, this.#free) - this.#waitingBytes);
   }
 
-  fill(): Fill {
-    this.#askFree();
-    return { taken: this.#space.used + this.#waitingBytes, limit: this.#limit() };
+  usage(): StoreUsage {
+    this.#refreshFreeSpace();
+    return { taken: this.#segments.used + this.#waitingBytes, limit: this.#limit() };
   }
 
   close(): Promise<void> {
     this.#closed ??= new Promise<void>((resolve) => {
-      this.#reclaimer.stop(() => {
+      this.#gc.stop(() => {
         this.#whenIdle = resolve;
         // A final mark proves that all earlier records were durable, so damage to them is not mistaken for a torn
         // write.
         this.#marks.push(() => {});
-        this.#wake();
+        this.#scheduleFlush();
       });
     })
       .then(() => new Promise<void>((resolve) => this.#writer.close(() => resolve())))
@@ -274,10 +274,10 @@ export class FileLog implements Log {
     return this.#closed;
   }
 
-  #askFree(): void {
+  #refreshFreeSpace(): void {
     const now = this.#clock.now();
-    if (Math.abs(now - this.#freeAskedAt) < FREE_MS) return;
-    this.#freeAskedAt = now;
+    if (Math.abs(now - this.#freeCheckedAt) < FREE_SPACE_INTERVAL_MS) return;
+    this.#freeCheckedAt = now;
     this.#storage.free((bytes) => {
       this.#free = bytes;
     });
@@ -285,7 +285,7 @@ export class FileLog implements Log {
 
   /** The size in bytes at which the log is full. */
   #limit(): number {
-    return Math.min(this.#maxBytes, (this.#space.used + this.#free) * DISK_SHARE);
+    return Math.min(this.#maxBytes, (this.#segments.used + this.#free) * MAX_DISK_FRACTION);
   }
 
   /** Aims at 16 segments or more. With only a few, each would hold a retained record, and none could be reclaimed. */
@@ -294,15 +294,15 @@ export class FileLog implements Log {
   }
 
   #overLimit(bytes: Uint8Array): HubError | undefined {
-    const after = this.#space.used + this.#waitingBytes + OVERHEAD + bytes.length;
+    const after = this.#segments.used + this.#waitingBytes + OVERHEAD + bytes.length;
     if (after <= this.#maxBytes) return undefined;
-    return full(
+    return logFullError(
       `the log in ${this.#storage.folder} has reached its limit of ${this.#maxBytes} bytes; finish tasks, or raise it`,
       'data.maxBytes',
     );
   }
 
-  #enqueue(entry: Waiting): void {
+  #enqueue(entry: PendingRecord): void {
     const size = OVERHEAD + entry.bytes.length;
     const group = this.#waiting.at(-1);
     if (group !== undefined && group.length < GROUP_RECORDS && this.#lastGroupBytes + size <= GROUP_BYTES) {
@@ -313,10 +313,10 @@ export class FileLog implements Log {
       this.#lastGroupBytes = size;
     }
     this.#waitingBytes += size;
-    this.#wake();
+    this.#scheduleFlush();
   }
 
-  #wake(): void {
+  #scheduleFlush(): void {
     if (this.#state !== 'idle') return;
     this.#state = 'woken';
     this.#clock.soon(() => this.#flush());
@@ -332,35 +332,35 @@ export class FileLog implements Log {
       } else {
         const size = sizeOf(group);
         this.#free -= size;
-        const rolled = !this.#space.has(segment);
-        this.#space.extend(segment, offset + size);
+        const rolled = !this.#segments.has(segment);
+        this.#segments.extend(segment, offset + size);
         let at = offset;
         for (const { bytes, settle } of group) {
           settle(undefined, segment, at);
           at += OVERHEAD + bytes.length;
         }
-        if (rolled) this.#reclaimer.check();
+        if (rolled) this.#gc.check();
       }
       // Readers may take milliseconds, so the next write, if there is one, starts before they are called.
       const busy = this.#waiting.length > 0;
       if (busy) this.#flush();
-      if (failure === undefined) for (const { tell } of group) tell?.();
+      if (failure === undefined) for (const { notifyReaders } of group) notifyReaders?.();
       if (!busy) this.#flush();
     });
   }
 
-  #takeGroup(): Waiting[] {
+  #takeGroup(): PendingRecord[] {
     const group = this.#waiting.shift() ?? [];
     this.#waitingBytes -= sizeOf(group);
     if (this.#unmarked || this.#marks.length > 0) group.push(this.#mark());
     return group;
   }
 
-  #mark(): Waiting {
+  #mark(): PendingRecord {
     const waiting = this.#marks;
     this.#marks = [];
     this.#unmarked = false;
-    const entry = encodeMark(this.#shards.map(({ catalog }) => catalog));
+    const entry = encodeMark(this.#shards.map(({ index }) => index));
     const settle: Settle = (failure) => {
       if (failure !== undefined) this.#unmarked = true;
       for (const done of waiting) done(failure);
@@ -369,16 +369,16 @@ export class FileLog implements Log {
   }
 
   /** Refuses `group` and everything that was accepted after it. */
-  #refuse(group: readonly Waiting[], failure: HubError): void {
+  #refuse(group: readonly PendingRecord[], failure: HubError): void {
     const refused = [...group, ...this.#waiting.flat()];
     const marks = this.#marks;
     this.#waiting = [];
     this.#waitingBytes = 0;
     this.#marks = [];
-    this.#freeAskedAt = -Infinity;
+    this.#freeCheckedAt = -Infinity;
     for (const state of this.#shards) {
-      state.accepted = state.catalog.next - 1;
-      state.acceptedOwner = state.catalog.owner;
+      state.accepted = state.index.next - 1;
+      state.acceptedOwner = state.index.owner;
     }
     for (const { settle } of refused) settle(failure, 0, 0);
     for (const done of marks) done(failure);
@@ -400,11 +400,11 @@ export class FileLog implements Log {
   }
 
   /** Records where the log ends, and reclaims the segments that the previous process left behind. */
-  #grown(): void {
+  #afterRecovery(): void {
     const { segment, offset } = this.#writer.end;
-    this.#space.extend(segment, offset);
-    this.#reclaimer.check();
-    this.room();
+    this.#segments.extend(segment, offset);
+    this.#gc.check();
+    this.freeBytes();
   }
 
   #shard(shard: number): Shard {

@@ -18,14 +18,14 @@ const LOCK_FILE = 'lock.json';
 /** The longest path of a socket that all systems accept. */
 const MAX_SOCKET_PATH = 100;
 /** How long to wait for the holder's name, in milliseconds. A holder that does not respond still holds the lock. */
-const ANSWER_MS = 250;
+const PROBE_TIMEOUT_MS = 250;
 /** How long a new lock file must survive before the lock counts as acquired, in milliseconds. */
 const SETTLE_MS = 100;
 /**
  * Distinguishes this process from an earlier one with the same process id, which is common when a container is
  * restarted.
  */
-const SELF = randomBytes(8).toString('hex');
+const PROCESS_NONCE = randomBytes(8).toString('hex');
 /** The errors of systems or folders that don't support sockets. */
 const NO_SOCKETS = new Set(['EPERM', 'EACCES', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP']);
 
@@ -71,12 +71,12 @@ async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
     }
     for (const name of await readdir(folder)) {
       if (!name.startsWith(SOCKET_PREFIX) || name === own) continue;
-      const holder = await ask(`${base}/${name}`);
-      if (holder !== undefined) throw held(folder, holder);
+      const holder = await probeHolder(`${base}/${name}`);
+      if (holder !== undefined) throw inUseError(folder, holder);
       await unlink(join(folder, name)).catch(() => {});
     }
     // Another process may have removed this socket as dead, just before it began to listen.
-    if (!existsSync(join(folder, own))) throw held(folder, 'another process');
+    if (!existsSync(join(folder, own))) throw inUseError(folder, 'another process');
   } catch (error) {
     await release();
     throw error;
@@ -106,24 +106,24 @@ function listen(server: Server, path: string): Promise<boolean> {
 }
 
 /** The name of the process that listens at `path`, or undefined if there is none. */
-function ask(path: string): Promise<string | undefined> {
+function probeHolder(path: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     let holder = '';
     const socket = connect(path);
-    const answer = (): void => {
+    const finish = (): void => {
       socket.destroy();
       resolve(holder || 'another process');
     };
-    socket.setTimeout(ANSWER_MS, answer);
+    socket.setTimeout(PROBE_TIMEOUT_MS, finish);
     socket.on('data', (bytes) => {
       holder += bytes.toString('utf8');
     });
-    socket.on('end', answer);
+    socket.on('end', finish);
     socket.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
       if (code === 'ECONNREFUSED' || code === 'ENOENT') return resolve(undefined);
       if (code === 'EACCES')
         holder = 'a process of another user (if none runs, change the owner of its files: chown -R)';
-      answer();
+      finish();
     });
   });
 }
@@ -134,7 +134,7 @@ function ask(path: string): Promise<string | undefined> {
  */
 async function lockByFile(folder: string): Promise<FolderLock> {
   const file = join(folder, LOCK_FILE);
-  const own = JSON.stringify({ pid: process.pid, host: hostname(), self: SELF, id: randomUUID() });
+  const own = JSON.stringify({ pid: process.pid, host: hostname(), self: PROCESS_NONCE, id: randomUUID() });
   for (let attempt = 0; ; attempt++) {
     try {
       await writeFile(file, own, { flag: 'wx' });
@@ -147,7 +147,10 @@ async function lockByFile(folder: string): Promise<FolderLock> {
     }
     const text = await readFile(file, 'utf8').catch(() => '');
     if (attempt > 0 || !isDead(text))
-      throw held(folder, `the process named in ${LOCK_FILE} (${text}; if it is dead, remove that file)`);
+      throw inUseError(
+        folder,
+        `the process named in ${LOCK_FILE} (${text}; if it is dead, remove that file)`,
+      );
     await unlink(file).catch(() => {});
   }
 }
@@ -156,7 +159,7 @@ function isDead(text: string): boolean {
   try {
     const { pid, host, self } = JSON.parse(text) as { pid: number; host: string; self?: string };
     if (host !== hostname()) return false;
-    if (pid === process.pid) return self !== SELF;
+    if (pid === process.pid) return self !== PROCESS_NONCE;
     process.kill(pid, 0);
     return false;
   } catch (error) {
@@ -164,7 +167,7 @@ function isDead(text: string): boolean {
   }
 }
 
-function held(folder: string, holder: string): HubError {
+function inUseError(folder: string, holder: string): HubError {
   const advice = 'stop that broker, or use another folder';
   return new HubError('conflict', `${folder} is in use by ${holder}: ${advice}`, { field: 'data.dir' });
 }

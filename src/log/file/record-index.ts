@@ -1,5 +1,5 @@
 /** Records per page; the positions of a page share one allocation. */
-const PAGE = 1024;
+const PAGE_RECORDS = 1024;
 /** Numbers stored per record: segment, offset, length. */
 const FIELDS = 3;
 
@@ -28,9 +28,10 @@ export class RecordIndex {
   /** Stores where the record `sequence` is, replacing any previous position. */
   put(sequence: number, segment: number, offset: number, length: number): void {
     const index = sequence - this.#base;
-    while (this.#pages.length * PAGE <= index) this.#pages.push(new Uint32Array(PAGE * FIELDS));
-    const page = this.#pages[Math.floor(index / PAGE)] as Uint32Array;
-    const at = (index % PAGE) * FIELDS;
+    while (this.#pages.length * PAGE_RECORDS <= index)
+      this.#pages.push(new Uint32Array(PAGE_RECORDS * FIELDS));
+    const page = this.#pages[Math.floor(index / PAGE_RECORDS)] as Uint32Array;
+    const at = (index % PAGE_RECORDS) * FIELDS;
     this.bytes += length - page[at + 2]!;
     page[at] = segment;
     page[at + 1] = offset;
@@ -55,7 +56,7 @@ export class RecordIndex {
    * Calls `visit` for each run of consecutive records in `[from, to)` that are in the same segment, with the run's
    * first sequence number, its number of records, and their total length.
    */
-  stretches(
+  forEachRun(
     from: number,
     to: number,
     visit: (segment: number, first: number, records: number, bytes: number) => void,
@@ -74,15 +75,15 @@ export class RecordIndex {
   drop(before: number): void {
     for (; this.first < before; this.first++) this.bytes -= this.length(this.first);
     if (this.first > this.next) this.next = this.first;
-    const pages = Math.min(this.#pages.length, Math.floor((this.first - this.#base) / PAGE));
+    const pages = Math.min(this.#pages.length, Math.floor((this.first - this.#base) / PAGE_RECORDS));
     this.#pages.splice(0, pages);
-    this.#base += pages * PAGE;
+    this.#base += pages * PAGE_RECORDS;
     if (this.#pages.length === 0) this.#base = this.first;
   }
 
   #field(sequence: number, field: number): number {
     if (sequence < this.first || sequence >= this.next) return 0;
     const index = sequence - this.#base;
-    return this.#pages[Math.floor(index / PAGE)]?.[(index % PAGE) * FIELDS + field] ?? 0;
+    return this.#pages[Math.floor(index / PAGE_RECORDS)]?.[(index % PAGE_RECORDS) * FIELDS + field] ?? 0;
   }
 }

@@ -1,7 +1,7 @@
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { RecordIndex } from './record-index.ts';
-import type { Left } from './segment-writer.ts';
+import type { LogTail } from './segment-writer.ts';
 import {
   type Bounds,
   decodeEnd,
@@ -9,11 +9,11 @@ import {
   decodeMark,
   END_FILE,
   HEADER_BYTES,
-  type Identity,
+  type StoreIdentity,
   KIND,
   nextCandidate,
   OVERHEAD,
-  type Place,
+  type Position,
   RecordCursor,
   segmentName,
   segmentNumber,
@@ -23,16 +23,16 @@ import { SegmentUsage } from './segment-usage.ts';
 import type { Storage, StorageError, StoredFile } from './storage.ts';
 
 /** Bytes read at a time. */
-const WINDOW = 1024 * 1024;
+const READ_BYTES = 1024 * 1024;
 
 /** The contents of a store when it was opened. */
 export interface Recovered {
-  readonly identity: Identity;
+  readonly identity: StoreIdentity;
   /** The retained records of each shard. */
-  readonly catalogs: readonly RecordIndex[];
+  readonly indexes: readonly RecordIndex[];
   readonly space: SegmentUsage;
   /** Where to continue writing. Absent if the store has no segments yet. */
-  readonly left: Left | undefined;
+  readonly tail: LogTail | undefined;
 }
 
 /**
@@ -49,10 +49,10 @@ export interface Recovered {
 export function recover(
   storage: Storage,
   logger: Logger,
-  wanted: Identity,
+  expected: StoreIdentity,
   done: (error: HubError | undefined, recovered: Recovered | undefined) => void,
 ): void {
-  new Recovery(storage, logger, wanted, done).run();
+  new Recovery(storage, logger, expected, done).run();
 }
 
 class Recovery {
@@ -61,24 +61,24 @@ class Recovery {
   readonly #done: (error: HubError | undefined, recovered: Recovered | undefined) => void;
   readonly #space = new SegmentUsage();
   readonly #bounds: Bounds[];
-  #identity: Identity;
+  #identity: StoreIdentity;
   #segments: StoredFile[] = [];
-  #catalogs: RecordIndex[] = [];
-  #left: Left | undefined;
+  #indexes: RecordIndex[] = [];
+  #tail: LogTail | undefined;
   /** A position that the log is known to have reached, from {@link END_FILE}. */
-  #end: Place | undefined;
+  #end: Position | undefined;
 
   constructor(
     storage: Storage,
     logger: Logger,
-    wanted: Identity,
+    expected: StoreIdentity,
     done: (error: HubError | undefined, recovered: Recovered | undefined) => void,
   ) {
     this.#storage = storage;
     this.#logger = logger;
-    this.#identity = wanted;
+    this.#identity = expected;
     this.#done = done;
-    this.#bounds = Array.from({ length: wanted.shards }, () => ({ first: 1, next: 1 }));
+    this.#bounds = Array.from({ length: expected.shards }, () => ({ first: 1, next: 1 }));
   }
 
   run(): void {
@@ -88,19 +88,19 @@ class Recovery {
         .filter(({ name }) => segmentNumber(name) !== undefined)
         .sort((a, b) => (a.name < b.name ? -1 : 1));
       const end = files.find(({ name }) => name === END_FILE);
-      if (end === undefined) return this.#begin();
+      if (end === undefined) return this.#readLastSegment();
       this.#read(end, 0, end.size, (bytes) => {
         this.#end = decodeEnd(bytes);
-        this.#begin();
+        this.#readLastSegment();
       });
     });
   }
 
   /** Reads the identity of the store and the retained ranges from the last segment. */
-  #begin(): void {
+  #readLastSegment(): void {
     const last = this.#segments.at(-1);
     if (last === undefined) return this.#scan(0);
-    this.#read(last, 0, WINDOW, (bytes) => {
+    this.#read(last, 0, READ_BYTES, (bytes) => {
       const identity = decodeHeader(bytes, numberOf(last), this.#path(last));
       if (identity instanceof HubError) return this.#fail(identity);
       if (identity === undefined) return this.#damaged(last, 0, 'its header is unreadable');
@@ -119,13 +119,13 @@ class Recovery {
         return this.#damaged(last, HEADER_BYTES, 'it does not begin with a mark');
       }
       this.#identity = identity;
-      this.#mark(bytes.subarray(HEADER_BYTES + OVERHEAD, HEADER_BYTES + record.size));
+      this.#applyMark(bytes.subarray(HEADER_BYTES + OVERHEAD, HEADER_BYTES + record.size));
       this.#scan(0);
     });
   }
 
   #scan(index: number): void {
-    if (index === 0) this.#catalogs = this.#bounds.map(({ first }) => new RecordIndex(first));
+    if (index === 0) this.#indexes = this.#bounds.map(({ first }) => new RecordIndex(first));
     const segment = this.#segments[index];
     if (segment === undefined) return this.#finish();
     this.#read(segment, 0, HEADER_BYTES, (bytes) => {
@@ -137,27 +137,33 @@ class Recovery {
         return this.#damaged(segment, 0, 'its store id differs from that of the last segment');
       }
       const cursor = new RecordCursor(segmentSalt(generation, numberOf(segment)));
-      this.#records(index, segment, cursor, HEADER_BYTES, WINDOW);
+      this.#scanRecords(index, segment, cursor, HEADER_BYTES, READ_BYTES);
     });
   }
 
   /** Indexes the records from `offset` on. */
-  #records(index: number, segment: StoredFile, cursor: RecordCursor, offset: number, window: number): void {
+  #scanRecords(
+    index: number,
+    segment: StoredFile,
+    cursor: RecordCursor,
+    offset: number,
+    window: number,
+  ): void {
     const number = numberOf(segment);
     this.#read(segment, offset, window, (bytes) => {
       let at = 0;
       let found = cursor.read(bytes, at, offset);
       for (; found === 'whole'; found = cursor.read(bytes, at, offset)) {
-        const problem = this.#note(cursor, number, offset + at, bytes, at);
+        const problem = this.#indexRecord(cursor, number, offset + at, bytes, at);
         if (problem !== undefined) return this.#damaged(segment, offset + at, problem);
         at += cursor.size;
       }
       const next = offset + at;
       if (found === 'short' && next + cursor.size <= segment.size) {
-        return this.#records(index, segment, cursor, next, Math.max(WINDOW, cursor.size));
+        return this.#scanRecords(index, segment, cursor, next, Math.max(READ_BYTES, cursor.size));
       }
       this.#space.extend(number, next);
-      this.#left = { segment: number, offset: next, synced: Math.max(HEADER_BYTES, cursor.synced) };
+      this.#tail = { segment: number, offset: next, synced: Math.max(HEADER_BYTES, cursor.synced) };
       this.#isDamaged(segment, next, cursor, (damaged) => {
         if (damaged) return this.#damaged(segment, next, 'a record in the middle of the log is unreadable');
         this.#scan(index + 1);
@@ -165,7 +171,7 @@ class Recovery {
     });
   }
 
-  #note(
+  #indexRecord(
     record: RecordCursor,
     segment: number,
     offset: number,
@@ -174,18 +180,18 @@ class Recovery {
   ): string | undefined {
     const { kind, shard, sequence, size } = record;
     if (kind === KIND.mark) {
-      this.#mark(bytes.subarray(at + OVERHEAD, at + size));
+      this.#applyMark(bytes.subarray(at + OVERHEAD, at + size));
       return undefined;
     }
-    const catalog = this.#catalogs[shard];
-    if (catalog === undefined) return `it has a record of shard ${shard}, of ${this.#identity.shards}`;
-    if (sequence < catalog.first) return undefined;
-    catalog.put(sequence, segment, offset, size - OVERHEAD);
-    if (kind === KIND.owner) catalog.owner = Math.max(catalog.owner, sequence);
+    const index = this.#indexes[shard];
+    if (index === undefined) return `it has a record of shard ${shard}, of ${this.#identity.shards}`;
+    if (sequence < index.first) return undefined;
+    index.put(sequence, segment, offset, size - OVERHEAD);
+    if (kind === KIND.owner) index.owner = Math.max(index.owner, sequence);
     return undefined;
   }
 
-  #mark(body: Buffer): void {
+  #applyMark(body: Buffer): void {
     decodeMark(body).forEach(({ first, next }, shard) => {
       const known = this.#bounds[shard];
       if (known === undefined) return;
@@ -194,24 +200,24 @@ class Recovery {
   }
 
   #finish(): void {
-    const { segment, offset } = this.#left ?? { segment: 0, offset: 0 };
+    const { segment, offset } = this.#tail ?? { segment: 0, offset: 0 };
     const end = this.#end ?? { segment: 0, offset: 0 };
     if (segment < end.segment || (segment === end.segment && offset < end.offset)) {
       return this.#fail(
-        this.#lost(
+        this.#corruptError(
           `${this.#storage.folder} is incomplete: its log once extended to offset ${end.offset} of ${segmentName(end.segment)}`,
         ),
       );
     }
-    for (const [shard, catalog] of this.#catalogs.entries()) {
+    for (const [shard, index] of this.#indexes.entries()) {
       const { first, next } = this.#bounds[shard] as Bounds;
-      catalog.drop(first);
-      let absent: string | undefined = next > catalog.next ? missing(shard, catalog.next, next) : undefined;
-      catalog.stretches(catalog.first, catalog.next, (segment, from, records, bytes) => {
+      index.drop(first);
+      let absent: string | undefined = next > index.next ? missing(shard, index.next, next) : undefined;
+      index.forEachRun(index.first, index.next, (segment, from, records, bytes) => {
         if (segment === 0) absent = missing(shard, from, from + records);
-        else this.#space.hold(segment, OVERHEAD * records + bytes, records);
+        else this.#space.retain(segment, OVERHEAD * records + bytes, records);
       });
-      if (absent !== undefined) return this.#fail(this.#lost(absent));
+      if (absent !== undefined) return this.#fail(this.#corruptError(absent));
     }
     const { length } = this.#segments;
     this.#logger.info(
@@ -220,30 +226,30 @@ class Recovery {
     );
     this.#done(undefined, {
       identity: this.#identity,
-      catalogs: this.#catalogs,
+      indexes: this.#indexes,
       space: this.#space,
-      left: this.#left,
+      tail: this.#tail,
     });
   }
 
   /** Whether a record beyond `end`, the first unreadable offset, proves that the unreadable part was once durable. */
   #isDamaged(segment: StoredFile, end: number, cursor: RecordCursor, done: (damaged: boolean) => void): void {
-    const look = (offset: number, window: number): void => {
+    const search = (offset: number, window: number): void => {
       if (offset >= segment.size) return done(false);
       this.#read(segment, offset, window, (bytes) => {
         for (let at = nextCandidate(bytes, 0); at !== -1; at = nextCandidate(bytes, at + 1)) {
           const found = cursor.read(bytes, at, offset);
           if (found === 'whole' && cursor.synced > end) return done(true);
           if (found === 'short' && offset + at + cursor.size <= segment.size) {
-            return look(offset + at, Math.max(WINDOW, cursor.size));
+            return search(offset + at, Math.max(READ_BYTES, cursor.size));
           }
         }
         // The last bytes may be the beginning of a candidate.
         const last = offset + bytes.length >= segment.size;
-        look(offset + bytes.length - (last ? 0 : OVERHEAD), WINDOW);
+        search(offset + bytes.length - (last ? 0 : OVERHEAD), READ_BYTES);
       });
     };
-    look(end, WINDOW);
+    search(end, READ_BYTES);
   }
 
   #read(file: StoredFile, position: number, length: number, done: (bytes: Buffer) => void): void {
@@ -263,10 +269,10 @@ class Recovery {
   }
 
   #damaged(file: StoredFile, offset: number, problem: string): void {
-    this.#fail(this.#lost(`${this.#path(file)} is damaged at offset ${offset}: ${problem}`));
+    this.#fail(this.#corruptError(`${this.#path(file)} is damaged at offset ${offset}: ${problem}`));
   }
 
-  #lost(problem: string): HubError {
+  #corruptError(problem: string): HubError {
     return new HubError(
       'corrupt',
       `${problem}. Restore ${this.#storage.folder} from a backup, or copy its readable records with \`agenthub repair\``,

@@ -15,7 +15,7 @@ import {
   END_FILE,
   type Entry,
   HEADER_BYTES,
-  type Identity,
+  type StoreIdentity,
   KIND,
   nextCandidate,
   OVERHEAD,
@@ -29,7 +29,7 @@ import type { StorageError } from './storage.ts';
 /** The unit in which a device fails to read. */
 const PAGE_BYTES = 4096;
 const SEGMENT_BYTES = 64 * 1024 * 1024;
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 /** The retained range of a shard, and the sequence numbers of its readable records. */
 class Shard {
@@ -88,7 +88,7 @@ export async function repair(
   await promisify(writer.start.bind(writer))(undefined);
   for (const name of names) {
     const salt = segmentSalt(identity.generation, segmentNumber(name)!);
-    for (const entry of recordsIn(readable(join(folder, name)), salt, shards)) await commit([entry]);
+    for (const entry of recordsIn(readTolerantly(join(folder, name)), salt, shards)) await commit([entry]);
   }
   let kept = 0;
   let lost = 0;
@@ -98,29 +98,33 @@ export async function repair(
         kept++;
         continue;
       }
-      await commit([{ kind: KIND.tasks, shard, sequence, bytes: NOTHING }]);
+      await commit([{ kind: KIND.tasks, shard, sequence, bytes: EMPTY }]);
       lost++;
     }
   }
   await commit([encodeMark(shards)]);
   await promisify(writer.close.bind(writer))();
   undo.move();
-  return { kept, lost, cutShort: isCutShort(folder, names.at(-1)!) };
+  return { kept, lost, cutShort: isTailMissing(folder, names.at(-1)!) };
 }
 
 /** Whether the log once extended beyond the end of the file `last`. */
-function isCutShort(folder: string, last: string): boolean {
+function isTailMissing(folder: string, last: string): boolean {
   const path = join(folder, END_FILE);
-  const end = existsSync(path) ? decodeEnd(readable(path)) : undefined;
+  const end = existsSync(path) ? decodeEnd(readTolerantly(path)) : undefined;
   if (end === undefined) return false;
   const name = segmentName(end.segment);
   return last < name || (last === name && statSync(join(folder, last)).size < end.offset);
 }
 
 /** All segments have the same identity, so any readable header will do. */
-function identityOf(folder: string, names: readonly string[]): Identity {
+function identityOf(folder: string, names: readonly string[]): StoreIdentity {
   for (const name of names) {
-    const identity = decodeHeader(readable(join(folder, name), HEADER_BYTES), segmentNumber(name)!, name);
+    const identity = decodeHeader(
+      readTolerantly(join(folder, name), HEADER_BYTES),
+      segmentNumber(name)!,
+      name,
+    );
     if (identity instanceof HubError) throw identity;
     if (identity !== undefined) return identity;
   }
@@ -128,7 +132,7 @@ function identityOf(folder: string, names: readonly string[]): Identity {
 }
 
 /** Reads a file. Unreadable pages are returned as zeros. */
-function readable(path: string, most = Infinity): Buffer {
+function readTolerantly(path: string, maxBytes = Infinity): Buffer {
   let fd: number;
   try {
     fd = openSync(path, 'r');
@@ -136,7 +140,7 @@ function readable(path: string, most = Infinity): Buffer {
     throw unusable(dirname(path), cause);
   }
   try {
-    const bytes = Buffer.alloc(Math.min(most, fstatSync(fd).size));
+    const bytes = Buffer.alloc(Math.min(maxBytes, fstatSync(fd).size));
     for (let at = 0; at < bytes.length; at += PAGE_BYTES) {
       try {
         readSync(fd, bytes, at, Math.min(PAGE_BYTES, bytes.length - at), at);

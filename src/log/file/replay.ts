@@ -7,11 +7,11 @@ import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
 /** How many bytes of records are replayed per event-loop iteration. */
-const WINDOW = 256 * 1024;
+const CHUNK_BYTES = 256 * 1024;
 
-interface Pupil {
+interface ReplayEntry {
   readonly shard: number;
-  readonly catalog: RecordIndex;
+  readonly index: RecordIndex;
   readonly follower: Follower;
 }
 
@@ -27,7 +27,7 @@ export class Replay {
   readonly #clock: Clock;
   readonly #space: SegmentUsage;
   readonly #generation: string;
-  #pupils: Pupil[] = [];
+  #entries: ReplayEntry[] = [];
   #running = false;
 
   constructor(storage: Storage, clock: Clock, space: SegmentUsage, generation: string) {
@@ -37,49 +37,49 @@ export class Replay {
     this.#generation = generation;
   }
 
-  add(shard: number, catalog: RecordIndex, follower: Follower): void {
-    this.#pupils.push({ shard, catalog, follower });
+  add(shard: number, index: RecordIndex, follower: Follower): void {
+    this.#entries.push({ shard, index, follower });
     if (this.#running) return;
     this.#running = true;
-    this.#clock.soon(() => this.#turn());
+    this.#clock.soon(() => this.#step());
   }
 
-  #turn(): void {
-    this.#pupils = this.#pupils.filter((pupil) => this.#lacks(pupil));
-    const [first] = this.#pupils;
+  #step(): void {
+    this.#entries = this.#entries.filter((entry) => this.#needsReplay(entry));
+    const [first] = this.#entries;
     if (first === undefined) {
       this.#running = false;
       return;
     }
-    this.#pupils.push(...this.#pupils.splice(0, 1));
-    const { catalog, follower } = this.#rearmostNear(first);
+    this.#entries.push(...this.#entries.splice(0, 1));
+    const { index, follower } = this.#furthestBehindNear(first);
     const { next } = follower;
-    const segment = catalog.segment(next);
-    const offset = catalog.offset(next);
+    const segment = index.segment(next);
+    const offset = index.offset(next);
     // Never read beyond the end, where a write may be in progress.
-    const there = this.#space.end(segment) - offset;
-    const length = Math.min(there, Math.max(WINDOW, OVERHEAD + catalog.length(next)));
+    const available = this.#space.end(segment) - offset;
+    const length = Math.min(available, Math.max(CHUNK_BYTES, OVERHEAD + index.length(next)));
     this.#storage.read(segmentName(segment), offset, length, (error, bytes) => {
       // A segment may have been reclaimed during the read. Its records were then moved or truncated.
-      if (error !== undefined && catalog.segment(next) === segment) {
+      if (error !== undefined && index.segment(next) === segment) {
         follower.fail(unreadable(`${this.#storage.folder}/${segmentName(segment)}: ${error.message}`));
       } else if (error === undefined) {
-        this.#give(segment, offset, Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+        this.#deliverChunk(segment, offset, Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
       }
-      this.#clock.soon(() => this.#turn());
+      this.#clock.soon(() => this.#step());
     });
   }
 
   /** The follower that is furthest behind among those that need the same chunk as `entry`. */
-  #rearmostNear(pupil: Pupil): Pupil {
-    const segment = pupil.catalog.segment(pupil.follower.next);
-    const least = pupil.catalog.offset(pupil.follower.next) - WINDOW / 2;
-    let found = pupil;
-    let from = least + WINDOW / 2;
-    for (const other of this.#pupils) {
+  #furthestBehindNear(entry: ReplayEntry): ReplayEntry {
+    const segment = entry.index.segment(entry.follower.next);
+    const minOffset = entry.index.offset(entry.follower.next) - CHUNK_BYTES / 2;
+    let found = entry;
+    let from = minOffset + CHUNK_BYTES / 2;
+    for (const other of this.#entries) {
       const { next } = other.follower;
-      const offset = other.catalog.offset(next);
-      if (other.catalog.segment(next) !== segment || offset < least || offset >= from) continue;
+      const offset = other.index.offset(next);
+      if (other.index.segment(next) !== segment || offset < minOffset || offset >= from) continue;
       found = other;
       from = offset;
     }
@@ -87,25 +87,25 @@ export class Replay {
   }
 
   /** Whether there are records to replay for the follower. If not, the follower becomes live. */
-  #lacks({ catalog, follower }: Pupil): boolean {
+  #needsReplay({ index, follower }: ReplayEntry): boolean {
     if (follower.stopped) return false;
-    follower.next = Math.max(follower.next, catalog.first);
-    follower.settle();
+    follower.next = Math.max(follower.next, index.first);
+    follower.notifyIfCaughtUp();
     if (follower.stopped) return false;
-    follower.live = follower.next >= catalog.next;
+    follower.live = follower.next >= index.next;
     return !follower.live;
   }
 
   /** Delivers to every follower the records that it needs from the chunk of `segment` at `offset`. */
-  #give(segment: number, offset: number, bytes: Buffer): void {
+  #deliverChunk(segment: number, offset: number, bytes: Buffer): void {
     const cursor = new RecordCursor(segmentSalt(this.#generation, segment));
-    for (const { shard, catalog, follower } of this.#pupils) {
+    for (const { shard, index, follower } of this.#entries) {
       while (!follower.stopped) {
-        const sequence = Math.max(follower.next, catalog.first);
-        const at = catalog.offset(sequence) - offset;
-        const end = at + OVERHEAD + catalog.length(sequence);
+        const sequence = Math.max(follower.next, index.first);
+        const at = index.offset(sequence) - offset;
+        const end = at + OVERHEAD + index.length(sequence);
         // The chunk begins with a whole record, unless the file has been truncated.
-        if (catalog.segment(sequence) !== segment || at < 0 || (at > 0 && end > bytes.length)) break;
+        if (index.segment(sequence) !== segment || at < 0 || (at > 0 && end > bytes.length)) break;
         const found = cursor.read(bytes, at, offset);
         if (found !== 'whole' || cursor.sequence !== sequence || cursor.shard !== shard) {
           const file = `${this.#storage.folder}/${segmentName(segment)}`;
@@ -115,7 +115,7 @@ export class Replay {
         // Copy, so that a long-lived record does not keep the whole chunk in memory.
         const body = Buffer.allocUnsafe(cursor.size - OVERHEAD);
         bytes.copy(body, 0, at + OVERHEAD, end);
-        follower.give(sequence, cursor.kind === KIND.owner ? 'owner' : 'tasks', body);
+        follower.deliver(sequence, cursor.kind === KIND.owner ? 'owner' : 'tasks', body);
       }
     }
   }

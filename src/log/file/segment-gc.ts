@@ -11,7 +11,7 @@ import type { Storage } from './storage.ts';
 export type Settle = (failure: HubError | undefined, segment: number, offset: number) => void;
 
 /** The dependencies and settings of a {@link SegmentGc}. */
-export interface ReclaimerOptions {
+export interface SegmentGcOptions {
   readonly storage: Storage;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -32,13 +32,13 @@ export interface ReclaimerOptions {
 }
 
 /** The work per event-loop iteration: records scanned, and bytes and records copied. */
-const LOOK = 20_000;
+const SCAN_RECORDS = 20_000;
 const BATCH_BYTES = 256 * 1024;
 const BATCH_RECORDS = 256;
 /** A segment is worth copying if at most this fraction of it is retained. */
-const SPARSE = 0.75;
+const MAX_RETAINED_FRACTION = 0.75;
 /** Above this fraction of the limit, space is reclaimed even if little is wasted. */
-const TIGHT = 0.6;
+const PRESSURE_FRACTION = 0.6;
 
 /**
  * Reclaims disk space by removing segments without retained records. A mark must be durable first, so that recovery
@@ -49,13 +49,13 @@ const TIGHT = 0.6;
  * log with their sequence numbers, and the segment is removed.
  */
 export class SegmentGc {
-  readonly #options: ReclaimerOptions;
+  readonly #options: SegmentGcOptions;
   /** Segments with unreadable records. Readers that need those records will get an error. */
   readonly #unreadable = new Set<number>();
   #busy = false;
   #stopped: (() => void) | undefined;
 
-  constructor(options: ReclaimerOptions) {
+  constructor(options: SegmentGcOptions) {
     this.#options = options;
   }
 
@@ -67,9 +67,10 @@ export class SegmentGc {
     const current = writer.end.segment;
     const dead = space.dead(current);
     if (dead.length > 0) return this.#remove(dead);
-    if (space.used <= 2 * space.retained + 4 * segmentBytes() && space.used <= TIGHT * limit()) return;
+    if (space.used <= 2 * space.retained + 4 * segmentBytes() && space.used <= PRESSURE_FRACTION * limit())
+      return;
     // Ignores the limit: copying may exceed it, but removing the segment right afterwards frees more than that.
-    const sparsest = space.sparsest(current, this.#unreadable, SPARSE, free());
+    const sparsest = space.sparsest(current, this.#unreadable, MAX_RETAINED_FRACTION, free());
     if (sparsest === undefined) return;
     this.#busy = true;
     this.#copy(sparsest, 0, 1);
@@ -85,20 +86,20 @@ export class SegmentGc {
     const { storage, logger, writer, space, mark } = this.#options;
     this.#busy = true;
     mark((failure) => {
-      if (failure !== undefined) return this.#rest();
+      if (failure !== undefined) return this.#becomeIdle();
       writer.sync((failure) => {
-        if (failure !== undefined) return this.#rest();
+        if (failure !== undefined) return this.#becomeIdle();
         storage.remove(dead.map(segmentName), (error) => {
           if (error === undefined) {
             for (const segment of dead) space.remove(segment);
-            this.#rest();
+            this.#becomeIdle();
             this.check();
           } else {
             logger.warn(
               { folder: storage.folder, error: error.message },
               'a log segment could not be removed',
             );
-            this.#rest();
+            this.#becomeIdle();
           }
         });
       });
@@ -108,34 +109,34 @@ export class SegmentGc {
   /** Copies the retained records of `segment`, beginning with the record `from` of `shard`. */
   #copy(segment: number, shard: number, from: number): void {
     const { catalogs, clock } = this.#options;
-    const catalog = catalogs[shard];
-    if (catalog === undefined || this.#stopped !== undefined || this.#unreadable.has(segment)) {
-      this.#rest();
+    const index = catalogs[shard];
+    if (index === undefined || this.#stopped !== undefined || this.#unreadable.has(segment)) {
+      this.#becomeIdle();
       this.check();
       return;
     }
     const found: number[] = [];
     let bytes = 0;
-    let sequence = Math.max(from, catalog.first);
-    const end = Math.min(catalog.next, sequence + LOOK);
+    let sequence = Math.max(from, index.first);
+    const end = Math.min(index.next, sequence + SCAN_RECORDS);
     for (; sequence < end && bytes < BATCH_BYTES && found.length < BATCH_RECORDS; sequence++) {
-      if (catalog.segment(sequence) !== segment) continue;
+      if (index.segment(sequence) !== segment) continue;
       found.push(sequence);
-      bytes += catalog.length(sequence);
+      bytes += index.length(sequence);
     }
-    const goOn = (): void => {
-      if (sequence < catalog.next) this.#copy(segment, shard, sequence);
+    const proceed = (): void => {
+      if (sequence < index.next) this.#copy(segment, shard, sequence);
       else this.#copy(segment, shard + 1, 1);
     };
     let left = found.length;
-    if (left === 0) return clock.soon(goOn);
+    if (left === 0) return clock.soon(proceed);
     let failed = false;
     for (const sequence of found) {
-      this.#copyOne(segment, shard, catalog, sequence, (ok) => {
+      this.#copyOne(segment, shard, index, sequence, (ok) => {
         failed ||= !ok;
         if (--left > 0) return;
-        if (failed) this.#rest();
-        else goOn();
+        if (failed) this.#becomeIdle();
+        else proceed();
       });
     }
   }
@@ -143,13 +144,13 @@ export class SegmentGc {
   #copyOne(
     segment: number,
     shard: number,
-    catalog: RecordIndex,
+    index: RecordIndex,
     sequence: number,
     done: (ok: boolean) => void,
   ): void {
     const { storage, logger, space, generation, enqueue } = this.#options;
-    const from = catalog.offset(sequence);
-    const size = OVERHEAD + catalog.length(sequence);
+    const from = index.offset(sequence);
+    const size = OVERHEAD + index.length(sequence);
     storage.read(segmentName(segment), from, size, (error, bytes) => {
       const record = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
       const cursor = new RecordCursor(segmentSalt(generation, segment));
@@ -161,17 +162,17 @@ export class SegmentGc {
       }
       const entry = { kind: cursor.kind, shard, sequence, bytes: record.subarray(OVERHEAD) };
       enqueue(entry, (failure, to, offset) => {
-        if (failure === undefined && catalog.segment(sequence) === segment) {
-          catalog.put(sequence, to, offset, entry.bytes.length);
+        if (failure === undefined && index.segment(sequence) === segment) {
+          index.put(sequence, to, offset, entry.bytes.length);
           space.release(segment, size);
-          space.hold(to, size);
+          space.retain(to, size);
         }
         done(failure === undefined);
       });
     });
   }
 
-  #rest(): void {
+  #becomeIdle(): void {
     this.#busy = false;
     this.#stopped?.();
   }

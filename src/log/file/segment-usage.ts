@@ -31,7 +31,7 @@ export class SegmentUsage {
   }
 
   /** Counts records with a total size of `bytes` as retained in `segment`. */
-  hold(segment: number, bytes: number, records = 1): void {
+  retain(segment: number, bytes: number, records = 1): void {
     this.#count(segment, records, bytes);
   }
 
@@ -56,14 +56,19 @@ export class SegmentUsage {
    * The segment with the smallest retained fraction, among those that retain at most `maxFraction` of their size and at
    * most `maxBytes`. `current` and the segments in `except` are ignored.
    */
-  sparsest(current: number, except: ReadonlySet<number>, share: number, room: number): number | undefined {
+  sparsest(
+    current: number,
+    except: ReadonlySet<number>,
+    maxFraction: number,
+    maxBytes: number,
+  ): number | undefined {
     let found: number | undefined;
-    let least = share;
+    let minFraction = maxFraction;
     for (const [number, { records, bytes, end }] of this.#segments) {
       if (number === current || records === 0 || except.has(number)) continue;
-      if (bytes / end > least || bytes > room) continue;
+      if (bytes / end > minFraction || bytes > maxBytes) continue;
       found = number;
-      least = bytes / end;
+      minFraction = bytes / end;
     }
     return found;
   }

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { full } from '../append-errors.ts';
+import { logFullError } from '../append-errors.ts';
 import {
   encodeEnd,
   encodeHeader,
@@ -9,9 +9,9 @@ import {
   END_FILE,
   type Entry,
   HEADER_BYTES,
-  type Identity,
+  type StoreIdentity,
   OVERHEAD,
-  type Place,
+  type Position,
   segmentName,
   segmentSalt,
 } from './segment.ts';
@@ -27,7 +27,7 @@ import type { Done, Storage, StorageError, WritableFile } from './storage.ts';
 export type Sync = 'always' | 'interval' | 'none';
 
 /** Where the log ended when the previous process stopped. */
-export interface Left extends Place {
+export interface LogTail extends Position {
   /** The offset up to which the segment is certainly on the device. */
   readonly synced: number;
 }
@@ -40,7 +40,7 @@ export interface SegmentWriterOptions {
   readonly storage: Storage;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly identity: Identity;
+  readonly identity: StoreIdentity;
   readonly sync: Sync;
   readonly syncIntervalMs: number;
   /** The size for a new segment, in bytes. */
@@ -77,7 +77,7 @@ export class SegmentWriter {
   #file: WritableFile | undefined;
   #timer: Timer | undefined;
   /** Queued writes of {@link END_FILE}. The first one is in progress. */
-  readonly #notes: (() => void)[] = [];
+  readonly #endFileWrites: (() => void)[] = [];
   readonly #options: SegmentWriterOptions;
   readonly #durable: boolean;
 
@@ -86,7 +86,7 @@ export class SegmentWriter {
     this.#durable = options.sync === 'always';
   }
 
-  get end(): Place {
+  get end(): Position {
     return { segment: this.#segment, offset: this.#offset };
   }
 
@@ -96,24 +96,24 @@ export class SegmentWriter {
   }
 
   /** Continues at `tail`, and truncates what follows it. Without a tail, creates the first segment. */
-  start(left: Left | undefined, done: (failure: HubError | undefined) => void): void {
-    if (left === undefined) {
+  start(tail: LogTail | undefined, done: (failure: HubError | undefined) => void): void {
+    if (tail === undefined) {
       this.#create(1, done);
       return;
     }
     const { storage, segmentBytes } = this.#options;
-    const name = segmentName(left.segment);
+    const name = segmentName(tail.segment);
     const failed = (error: StorageError): void => done(this.#fail(`${name} can't be opened`, error));
     storage.open(name, this.#durable, (error, file) => {
       if (file === undefined) return failed(error ?? new Error('no file'));
-      this.#rewrite(name, file, left.synced, left.offset, (error) => {
+      this.#rewrite(name, file, tail.synced, tail.offset, (error) => {
         if (error !== undefined) return failed(error);
-        file.resize(left.offset, (error) => {
+        file.resize(tail.offset, (error) => {
           if (error !== undefined) return failed(error);
-          const size = Math.max(left.offset, segmentBytes());
+          const size = Math.max(tail.offset, segmentBytes());
           file.resize(size, (error) => {
             if (error !== undefined) return failed(error);
-            this.#enter(left.segment, left.offset, size, file);
+            this.#useSegment(tail.segment, tail.offset, size, file);
             done(undefined);
           });
         });
@@ -127,7 +127,7 @@ export class SegmentWriter {
    *
    * Errors: `exhausted` (the disk is full, and nothing was stored), `unavailable` (the writer has failed permanently).
    */
-  commit(entries: readonly Entry[], done: (failure: HubError | undefined, at: Place) => void): void {
+  commit(entries: readonly Entry[], done: (failure: HubError | undefined, at: Position) => void): void {
     let size = 0;
     for (const { bytes } of entries) size += OVERHEAD + bytes.length;
     if (this.#failure !== undefined) {
@@ -169,7 +169,7 @@ export class SegmentWriter {
       if (file === undefined) return done(failure);
       file.close(() => {
         if (failure !== undefined) done(failure);
-        else this.#note(() => done(undefined));
+        else this.#writeEndFile(() => done(undefined));
       });
     });
   }
@@ -178,20 +178,20 @@ export class SegmentWriter {
    * Writes the end of the log, which must be durable, to {@link END_FILE}, so that recovery detects a backup without
    * its last segments. If the write fails, the previous value remains a valid lower bound.
    */
-  #note(done: () => void): void {
+  #writeEndFile(done: () => void): void {
     const text = encodeEnd(this.end);
     const note = (): void => {
       this.#options.storage.create(END_FILE, text, text.length, false, (_error, file) => {
         const finish = (): void => {
           done();
-          this.#notes.shift();
-          this.#notes[0]?.();
+          this.#endFileWrites.shift();
+          this.#endFileWrites[0]?.();
         };
         if (file === undefined) finish();
         else file.close(finish);
       });
     };
-    if (this.#notes.push(note) === 1) note();
+    if (this.#endFileWrites.push(note) === 1) note();
   }
 
   /**
@@ -212,7 +212,7 @@ export class SegmentWriter {
   #write(
     entries: readonly Entry[],
     size: number,
-    done: (failure: HubError | undefined, at: Place) => void,
+    done: (failure: HubError | undefined, at: Position) => void,
   ): void {
     const file = this.#file as WritableFile;
     const at = this.end;
@@ -228,7 +228,7 @@ export class SegmentWriter {
     }
     file.write(chunks, at.offset, (error) => {
       if (this.#failure !== undefined) return done(this.#failure, at);
-      if (error !== undefined) return this.#cut(file, error, (failure) => done(failure, at));
+      if (error !== undefined) return this.#rollBack(file, error, (failure) => done(failure, at));
       this.#offset += size;
       if (this.#durable) this.#synced = this.#offset;
       else this.#syncLater();
@@ -237,7 +237,7 @@ export class SegmentWriter {
   }
 
   /** Removes what a failed write may have left behind. */
-  #cut(file: WritableFile, error: StorageError, done: (failure: HubError) => void): void {
+  #rollBack(file: WritableFile, error: StorageError, done: (failure: HubError) => void): void {
     const name = segmentName(this.#segment);
     file.resize(this.#offset, (cutError) => {
       if (cutError !== undefined)
@@ -269,10 +269,10 @@ export class SegmentWriter {
     const start = Buffer.concat([encodeHeader(identity, segment), overhead, first.bytes]);
     storage.create(name, start, size, this.#durable, (error, file) => {
       if (file !== undefined) {
-        this.#enter(segment, start.length, size, file);
+        this.#useSegment(segment, start.length, size, file);
         this.#first = start.length;
         // The commit does not wait for this write.
-        this.#note(() => {});
+        this.#writeEndFile(() => {});
         return done(undefined);
       }
       // If the new file stayed, recovery would treat it as the last segment, and the current one as complete.
@@ -284,7 +284,7 @@ export class SegmentWriter {
     });
   }
 
-  #enter(segment: number, offset: number, size: number, file: WritableFile): void {
+  #useSegment(segment: number, offset: number, size: number, file: WritableFile): void {
     this.#segment = segment;
     this.#offset = offset;
     this.#size = size;
@@ -304,7 +304,7 @@ export class SegmentWriter {
   }
 
   #full(): HubError {
-    return full(
+    return logFullError(
       `the disk of ${this.#options.storage.folder} is full; free some space, or finish tasks so that the log shrinks`,
       'disk',
     );

@@ -23,7 +23,7 @@ export const OVERHEAD = 28;
 /** The kind of a record: a {@link Subject}, or a mark with the bounds of all shards. */
 export const KIND = { tasks: 0, owner: 1, mark: 2 } as const;
 /** A value of {@link KIND}. */
-export type Kind = (typeof KIND)[keyof typeof KIND];
+export type RecordKind = (typeof KIND)[keyof typeof KIND];
 
 const VERSION = 1;
 /** The function that maps mailboxes to shards: 1 is FNV-1a-32 modulo the number of shards. */
@@ -34,7 +34,7 @@ const RECORD_MAGIC_NUMBER = RECORD_MAGIC.readUInt32LE(0);
 const GENERATION = /^[\w-]{1,40}$/;
 
 /** What all segments of a store have in common. */
-export interface Identity {
+export interface StoreIdentity {
   /** The unique id of the store: 1 to 40 letters, digits, _ and -. */
   readonly generation: string;
   readonly shards: number;
@@ -52,18 +52,18 @@ export function segmentName(number: number): string {
 export const END_FILE = '000000000000.end';
 
 /** A position in a log. */
-export interface Place {
+export interface Position {
   readonly segment: number;
   readonly offset: number;
 }
 
 /** The content of {@link END_FILE}. */
-export function encodeEnd({ segment, offset }: Place): Uint8Array {
+export function encodeEnd({ segment, offset }: Position): Uint8Array {
   return Buffer.from(`${segment} ${offset}\n`);
 }
 
 /** Returns undefined if the file was damaged. */
-export function decodeEnd(bytes: Uint8Array): Place | undefined {
+export function decodeEnd(bytes: Uint8Array): Position | undefined {
   const [, segment, offset] = /^(\d+) (\d+)\n$/.exec(Buffer.from(bytes).toString('latin1')) ?? [];
   return segment === undefined ? undefined : { segment: Number(segment), offset: Number(offset) };
 }
@@ -75,7 +75,7 @@ export function segmentNumber(name: string): number | undefined {
 }
 
 /** Returns an error if `generation` is not a valid id for a store. */
-export function badGeneration(generation: string): HubError | undefined {
+export function checkGeneration(generation: string): HubError | undefined {
   if (GENERATION.test(generation)) return undefined;
   const message = `a log can't be named ${JSON.stringify(generation)}: use 1 to 40 letters, digits, _ and -`;
   return new HubError('invalid', message, { field: 'generation' });
@@ -87,7 +87,7 @@ export function segmentSalt(generation: string, number: number): number {
 }
 
 /** Encodes the header of segment `number`. */
-export function encodeHeader({ generation, shards }: Identity, number: number): Uint8Array {
+export function encodeHeader({ generation, shards }: StoreIdentity, number: number): Uint8Array {
   const bytes = Buffer.alloc(HEADER_BYTES);
   MAGIC.copy(bytes, 0);
   bytes.writeUInt32LE(VERSION, 12);
@@ -103,27 +103,32 @@ export function encodeHeader({ generation, shards }: Identity, number: number): 
  * Decodes the header of segment `number`. Returns undefined if it is incomplete or damaged, and an error
  * (`precondition`) if this version can't read the format, or maps mailboxes to shards differently.
  */
-export function decodeHeader(bytes: Buffer, number: number, file: string): Identity | HubError | undefined {
+export function decodeHeader(
+  bytes: Buffer,
+  number: number,
+  file: string,
+): StoreIdentity | HubError | undefined {
   const header = bytes.subarray(0, HEADER_BYTES);
   if (header.length < HEADER_BYTES || !header.subarray(0, MAGIC.length).equals(MAGIC)) return undefined;
   if (header.readUInt32LE(8) !== crc32(header.subarray(12))) return undefined;
   const version = header.readUInt32LE(12);
   if (version !== VERSION)
-    return foreign(`${file} has log format ${version}, this AgentHub writes ${VERSION}`);
+    return incompatibleError(`${file} has log format ${version}, this AgentHub writes ${VERSION}`);
   if (header.readBigUInt64LE(24) !== BigInt(number)) return undefined;
   const hash = header.readUInt32LE(20);
-  if (hash !== SHARD_HASH) return foreign(`${file} uses shard function ${hash}, this AgentHub ${SHARD_HASH}`);
+  if (hash !== SHARD_HASH)
+    return incompatibleError(`${file} uses shard function ${hash}, this AgentHub ${SHARD_HASH}`);
   const generation = header.toString('latin1', 32).replaceAll('\0', '');
   return { generation, shards: header.readUInt32LE(16) };
 }
 
-function foreign(what: string): HubError {
+function incompatibleError(what: string): HubError {
   return new HubError('precondition', `${what}: start the version of AgentHub that wrote it`);
 }
 
 /** A record that is about to be written, or was just read. */
 export interface Entry {
-  readonly kind: Kind;
+  readonly kind: RecordKind;
   readonly shard: number;
   readonly sequence: number;
   readonly bytes: Uint8Array;
@@ -153,7 +158,7 @@ export function encodeOverhead(
  * `whole`, the fields describe that record.
  */
 export class RecordCursor {
-  kind: Kind = KIND.tasks;
+  kind: RecordKind = KIND.tasks;
   shard = 0;
   sequence = 0;
   synced = 0;
@@ -173,15 +178,15 @@ export class RecordCursor {
    * - `none`: there is no record.
    */
   read(bytes: Buffer, at: number, offset: number): 'whole' | 'short' | 'none' {
-    const there = bytes.length - at;
+    const available = bytes.length - at;
     this.size = OVERHEAD;
-    if (there < OVERHEAD) return 'short';
+    if (available < OVERHEAD) return 'short';
     if (bytes.readUInt32LE(at) !== RECORD_MAGIC_NUMBER) return 'none';
     this.size = OVERHEAD + bytes.readUInt32LE(at + 8);
-    if (there < this.size) return 'short';
+    if (available < this.size) return 'short';
     const start = (this.#salt + offset + at) >>> 0;
     if (bytes.readUInt32LE(at + 4) !== crc32(bytes.subarray(at + 8, at + this.size), start)) return 'none';
-    this.kind = bytes.readUInt16LE(at + 14) as Kind;
+    this.kind = bytes.readUInt16LE(at + 14) as RecordKind;
     this.shard = bytes.readUInt16LE(at + 12);
     this.synced = bytes.readUInt32LE(at + 16);
     this.sequence = bytes.readUInt32LE(at + 20) + bytes.readUInt32LE(at + 24) * 2 ** 32;

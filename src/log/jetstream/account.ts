@@ -1,9 +1,9 @@
 import type { JetStreamManager } from 'nats';
 import { fromNatsError } from '../../nats/errors.ts';
-import type { Fill } from '../log.ts';
+import type { StoreUsage } from '../log.ts';
 
 /** The refresh interval for an account without a limit, in milliseconds. */
-const UNLIMITED_MS = 30_000;
+const UNLIMITED_REFRESH_MS = 30_000;
 
 /**
  * Tracks the storage usage of the NATS account that holds the streams.
@@ -11,7 +11,7 @@ const UNLIMITED_MS = 30_000;
  * All streams of an account share its limit. NATS reports the limits of its servers only to the system account, so only
  * the account's limit is known here.
  */
-export class AccountStore {
+export class AccountUsage {
   private readonly jsm: JetStreamManager;
   private readonly storage: 'file' | 'memory';
   private readonly replicas: number;
@@ -19,7 +19,7 @@ export class AccountStore {
   private stored = 0;
   /** The total bytes that this process has appended. */
   private appended = 0;
-  private askedAt = -Infinity;
+  private refreshedAt = -Infinity;
 
   constructor(jsm: JetStreamManager, storage: 'file' | 'memory', replicas: number) {
     this.jsm = jsm;
@@ -31,7 +31,7 @@ export class AccountStore {
    * The usage per replica, although NATS counts all replicas. It is an estimate, because other brokers may have
    * appended since the last refresh. `undefined` if the account has no limit, or the limit is unknown.
    */
-  get fill(): Fill | undefined {
+  get usage(): StoreUsage | undefined {
     const { limit, stored, replicas } = this;
     return limit === Infinity ? undefined : { taken: stored / replicas, limit: limit / replicas };
   }
@@ -44,25 +44,29 @@ export class AccountStore {
 
   /** Whether the NATS user lacks the permission to read the account info. */
   get isForbidden(): boolean {
-    return this.askedAt === Infinity;
+    return this.refreshedAt === Infinity;
   }
 
   /** Fetches the account info if a refresh is due. Without the permission to do so, the limit stays unknown. */
   async refresh(now: number): Promise<void> {
-    if (this.isForbidden || (this.limit === Infinity && Math.abs(now - this.askedAt) < UNLIMITED_MS)) return;
-    this.askedAt = now;
+    if (
+      this.isForbidden ||
+      (this.limit === Infinity && Math.abs(now - this.refreshedAt) < UNLIMITED_REFRESH_MS)
+    )
+      return;
+    this.refreshedAt = now;
     const { appended } = this;
     try {
       const { tiers, ...account } = await this.jsm.getAccountInfo();
       const tier = tiers?.[`R${this.replicas}` as keyof typeof tiers];
       const { limits, storage, memory } = tier ?? account;
-      const most = this.storage === 'file' ? limits.max_storage : limits.max_memory;
+      const maxBytes = this.storage === 'file' ? limits.max_storage : limits.max_memory;
       // Tiered limits (one per replica count) count only one replica.
-      this.limit = most > 0 ? most * (tier ? this.replicas : 1) : Infinity;
+      this.limit = maxBytes > 0 ? maxBytes * (tier ? this.replicas : 1) : Infinity;
       this.stored = (this.storage === 'file' ? storage : memory) + this.appended - appended;
     } catch (error) {
       // Keep the last known values until the next refresh.
-      if (fromNatsError(error, 'reading the account info').code === 'permission') this.askedAt = Infinity;
+      if (fromNatsError(error, 'reading the account info').code === 'permission') this.refreshedAt = Infinity;
     }
   }
 }

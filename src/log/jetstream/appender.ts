@@ -4,14 +4,14 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
-import type { Stream } from './stream-state.ts';
+import type { StreamView } from './stream-state.ts';
 import type { Append } from '../log.ts';
 
 /** Receives the sequence number of an append, or its error. */
 export type Appended = (error: HubError | undefined, sequence: number) => void;
 
 interface Pending {
-  readonly stream: Stream;
+  readonly stream: StreamView;
   readonly append: Append;
   readonly done: Appended;
   readonly sentAt: number;
@@ -28,18 +28,18 @@ export interface AppenderOptions {
   readonly inboxes: string;
 }
 
-interface Answer {
+interface PubAck {
   readonly seq?: number;
   readonly error?: { readonly err_code?: number; readonly description?: string };
 }
 
 /** The timeout for a PubAck, in milliseconds. After it, the outcome of the append is unknown. */
-const ANSWER_MS = 2000;
+const ACK_TIMEOUT_MS = 2000;
 /** Milliseconds until an append that JetStream could not decide is sent again. The wait doubles each time. */
-const UNDECIDED_MS = 1;
+const RESEND_MS = 1;
 /** The upper limit of that wait. It keeps a leader that can't store the append from being flooded with copies. */
-const UNDECIDED_MAX_MS = 128;
-const ID = 'Nats-Msg-Id';
+const MAX_RESEND_MS = 128;
+const ID_HEADER = 'Nats-Msg-Id';
 
 /**
  * Publishes appends to streams, and receives all PubAcks through a single subscription.
@@ -65,28 +65,28 @@ export class Appender {
     this.clock = clock;
     nats.subscribe(`${this.inbox}.*`, {
       callback: (error, message) => {
-        if (error === null) this.answer(message);
+        if (error === null) this.onAck(message);
       },
     });
   }
 
   /** Calls `done` once, asynchronously, within a few seconds. */
-  append(stream: Stream, append: Append, done: Appended): void {
+  append(stream: StreamView, append: Append, done: Appended): void {
     if (!this.connected) {
-      this.clock.soon(() => done(undecided('NATS is not connected'), 0));
+      this.clock.soon(() => done(unknownOutcome('NATS is not connected'), 0));
       return;
     }
     const token = ++this.sent;
-    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS };
+    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: RESEND_MS };
     this.pending.set(token, pending);
     this.send(token, pending);
   }
 
   /** Fails the appends whose PubAck is overdue. */
-  check(now: number): void {
+  expireOverdue(now: number): void {
     for (const [token, pending] of this.pending) {
-      if (Math.abs(now - pending.sentAt) < ANSWER_MS) return;
-      this.settle(token, undecided(`NATS has not responded for ${ANSWER_MS} ms`), 0);
+      if (Math.abs(now - pending.sentAt) < ACK_TIMEOUT_MS) return;
+      this.settle(token, unknownOutcome(`NATS has not responded for ${ACK_TIMEOUT_MS} ms`), 0);
     }
   }
 
@@ -94,7 +94,7 @@ export class Appender {
   lost(): void {
     this.connected = false;
     for (const token of [...this.pending.keys()]) {
-      this.settle(token, undecided('the connection to NATS was lost'), 0);
+      this.settle(token, unknownOutcome('the connection to NATS was lost'), 0);
     }
   }
 
@@ -116,12 +116,12 @@ export class Appender {
    *
    * @throws HubError `permission` if it may not.
    */
-  async probe({ subjects }: Stream): Promise<void> {
+  async probe({ subjects }: StreamView): Promise<void> {
     const head = headers();
     head.set('Nats-Expected-Stream', 'none');
     for (const subject of Object.values(subjects)) {
       try {
-        await this.nats.request(subject, undefined, { headers: head, timeout: ANSWER_MS });
+        await this.nats.request(subject, undefined, { headers: head, timeout: ACK_TIMEOUT_MS });
       } catch (error) {
         const fault = fromNatsError(error, `appending to ${subject}`);
         // Other errors may be temporary, such as a stream without a leader.
@@ -132,7 +132,7 @@ export class Appender {
 
   private send(token: number, { stream, append }: Pending): void {
     const head = headers();
-    head.set(ID, append.id);
+    head.set(ID_HEADER, append.id);
     if (append.expectedOwner !== undefined) {
       head.set('Nats-Expected-Last-Subject-Sequence', String(append.expectedOwner));
     }
@@ -144,20 +144,20 @@ export class Appender {
     }
   }
 
-  private answer(message: Msg): void {
+  private onAck(message: Msg): void {
     const token = Number(message.subject.slice(this.inbox.length + 1));
     const pending = this.pending.get(token);
     // The append has already failed. A retry gets its own PubAck.
     if (pending === undefined) return;
-    if (message.data.length === 0) return this.settle(token, undecided('the stream has no leader'), 0);
-    const { seq = 0, error } = message.json<Answer>();
+    if (message.data.length === 0) return this.settle(token, unknownOutcome('the stream has no leader'), 0);
+    const { seq = 0, error } = message.json<PubAck>();
     if (error === undefined) {
       // NATS 2.10 reports success with sequence 0 for a repeated id whose first copy is not committed, and may never be.
       return seq > 0 ? this.settle(token, undefined, seq) : this.resend(token, pending);
     }
     switch (error.err_code) {
       case API.wrongLastSequence:
-        return void this.confirm(token, pending);
+        return void this.resolveConflict(token, pending);
       case API.conditionalInFlight:
       case API.sameIdInFlight:
         return this.resend(token, pending);
@@ -171,20 +171,20 @@ export class Appender {
     this.clock.after(pending.waitMs, () => {
       if (this.pending.has(token)) this.send(token, pending);
     });
-    pending.waitMs = Math.min(2 * pending.waitMs, UNDECIDED_MAX_MS);
+    pending.waitMs = Math.min(2 * pending.waitMs, MAX_RESEND_MS);
   }
 
   /**
    * Handles a failed sequence comparison. The append may still be stored, if the PubAck of an earlier attempt was lost.
    */
-  private async confirm(token: number, { stream, append }: Pending): Promise<void> {
+  private async resolveConflict(token: number, { stream, append }: Pending): Promise<void> {
     try {
       const last = await this.jsm.streams.getMessage(stream.name, { last_by_subj: stream.subjects.owner });
-      if (last.header.get(ID) === append.id) return this.settle(token, undefined, last.seq);
+      if (last.header.get(ID_HEADER) === append.id) return this.settle(token, undefined, last.seq);
     } catch (error) {
       if (apiCode(error) !== API.noMessage) {
         // Without the last record, the outcome of the append is unknown, whatever this error is.
-        return this.settle(token, undecided(fromNatsError(error, 'reading').message), 0);
+        return this.settle(token, unknownOutcome(fromNatsError(error, 'reading').message), 0);
       }
     }
     const expected = append.expectedOwner ?? 0;
@@ -207,7 +207,7 @@ export class Appender {
   }
 }
 
-function undecided(why: string): HubError {
+function unknownOutcome(why: string): HubError {
   return new HubError('unavailable', `${why}; the outcome of the append is unknown: retry it`, {
     retryAfterMs: 100,
   });

@@ -5,19 +5,28 @@ import type { Pool } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { ByteSemaphore } from '../byte-semaphore.ts';
-import { closed, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
+import { logClosedError, MAX_RECORD_BYTES, checkAppend } from '../append-errors.ts';
 import { type Appended, Appender } from './appender.ts';
 import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
-import { API, apiCode, fromNatsError, openingFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError, fromOpenError } from '../../nats/errors.ts';
 import { ServerVersions } from '../../nats/versions.ts';
-import type { Given, Link } from './reader.ts';
+import type { DeliveredRecord, JetStreamConnection } from './reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
-import { AccountStore } from './account.ts';
-import { OVERHEAD_BYTES, Stream } from './stream-state.ts';
+import { AccountUsage } from './account.ts';
+import { OVERHEAD_BYTES, StreamView } from './stream-state.ts';
 import type { StreamsPlan } from './provision.ts';
-import { generationOf, giveBack, lend, madeAs, openStreams } from './provision.ts';
-import type { Append, Durability, Extent, Fill, Log, LogReader, Reading, Replication } from '../log.ts';
+import { generationOf, restoreLimit, extendLimit, existingSettings, openStreams } from './provision.ts';
+import type {
+  Append,
+  Durability,
+  Extent,
+  StoreUsage,
+  Log,
+  LogReader,
+  ReadHandle,
+  Replication,
+} from '../log.ts';
 
 /** Options of {@link JetStreamLog.open}. */
 export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
@@ -37,7 +46,7 @@ const ATTEMPTS = 4;
 /** NATS counts headers as part of the payload. Ours are much smaller than this. */
 const HEADER_BYTES = 1024;
 /** Milliseconds between checks for overdue PubAcks and silent consumers. */
-const LOOK_MS = 250;
+const CHECK_INTERVAL_MS = 250;
 /** Milliseconds between requests for the state of a stream. Each request is for the next stream. */
 const REFRESH_MS = 1000;
 const PURGE_RETRY_MS = 1000;
@@ -55,7 +64,7 @@ const REPLAYS_BYTES = 1.5 * WINDOW_BYTES;
 const FLUSHED_MS = 2000;
 
 /** A pending truncation. */
-interface Cut {
+interface Truncation {
   readonly from: number;
   readonly before: number;
   /** How many records are removed at a time. */
@@ -64,9 +73,9 @@ interface Cut {
    * The last delivered record when the truncation was requested. Compaction has copied all live entries of the
    * truncated range into this record or earlier ones.
    */
-  readonly reliesOn: Given | undefined;
+  readonly reliesOn: DeliveredRecord | undefined;
   /** The number of server failures so far when that record was delivered. */
-  readonly losses: number;
+  readonly failures: number;
 }
 
 /**
@@ -81,29 +90,29 @@ export class JetStreamLog implements Log {
   readonly durability: Durability;
   readonly copies: number;
   readonly truncateEveryMs: number | undefined;
-  readonly bound = 'nats.maxBytesPerShard';
+  readonly limitKey = 'nats.maxBytesPerShard';
   private readonly options: JetStreamLogOptions;
   private readonly clock: Clock;
   private readonly logger: Logger;
-  private readonly writing: Link;
-  private readonly following: Link;
-  private readonly replaying: Link;
+  private readonly writing: JetStreamConnection;
+  private readonly following: JetStreamConnection;
+  private readonly replaying: JetStreamConnection;
   private readonly replays = new ByteSemaphore(REPLAYS_BYTES);
-  private readonly streams: Stream[];
+  private readonly streams: StreamView[];
   private readonly appender: Appender;
-  private readonly account: AccountStore;
+  private readonly account: AccountUsage;
   private readonly maxBytes: number;
   /** Timers of truncations that wait until the records they rely on have been flushed. */
   private readonly flushing = new Set<Timer>();
   /** The pending truncation of each shard. */
-  private readonly cuts = new Map<number, Cut>();
+  private readonly truncations = new Map<number, Truncation>();
   /** The number of server failures, each of which may have lost unflushed records. */
-  private losses = 0;
-  private cutting: Promise<void> | undefined;
-  private explaining: Promise<void> | undefined;
+  private failures = 0;
+  private purging: Promise<void> | undefined;
+  private diagnosing: Promise<void> | undefined;
   /** The connection errors that have been logged. Each server may fail with a different one. */
-  private readonly complaints = new Set<string>();
-  private turn = 0;
+  private readonly loggedErrors = new Set<string>();
+  private refreshCursor = 0;
   private refreshedAt = 0;
   private timer: Timer | undefined;
   private closing: Promise<void> | undefined;
@@ -115,24 +124,24 @@ export class JetStreamLog implements Log {
    * servers, or incompatible streams), `exhausted` (no space for the streams).
    */
   static async open(options: JetStreamLogOptions): Promise<JetStreamLog> {
-    const links: Link[] = [];
+    const links: JetStreamConnection[] = [];
     try {
       const writing = await link(options, options.name, 'writing');
       links.push(writing);
       checkServer(writing.nats);
       const versions = new ServerVersions(options, writing.nats);
       await versions.warnIfOutdated(options.replicas);
-      const streams = await patiently(() => openStreams(writing.jsm, options, versions.checkReplication));
+      const streams = await withRetry(() => openStreams(writing.jsm, options, versions.checkReplication));
       const following = await link(options, `${options.name} (reading)`, 'reading');
       links.push(following);
       const replaying = await link(options, `${options.name} (replaying)`, 'replaying');
       links.push(replaying);
       const log = new JetStreamLog(options, { writing, following, replaying }, streams);
-      await patiently(() => log.findOwners());
+      await withRetry(() => log.findOwners());
       await log.prepare();
       return log;
     } catch (error) {
-      const fault = openingFault(error, 'opening the log', links[0]?.nats.info);
+      const fault = fromOpenError(error, 'opening the log', links[0]?.nats.info);
       await Promise.all(links.map(({ nats }) => nats.close()));
       throw fault;
     }
@@ -140,7 +149,11 @@ export class JetStreamLog implements Log {
 
   private constructor(
     options: JetStreamLogOptions,
-    { writing, following, replaying }: Readonly<Record<'writing' | 'following' | 'replaying', Link>>,
+    {
+      writing,
+      following,
+      replaying,
+    }: Readonly<Record<'writing' | 'following' | 'replaying', JetStreamConnection>>,
     streams: readonly StreamInfo[],
   ) {
     this.options = options;
@@ -154,8 +167,8 @@ export class JetStreamLog implements Log {
     this.following = following;
     this.replaying = replaying;
     this.maxBytes = options.maxBytesPerShard > 0 ? options.maxBytesPerShard : Infinity;
-    this.account = new AccountStore(writing.jsm, options.storage, options.replicas);
-    this.streams = streams.map((info, shard) => new Stream(options.prefix, shard, info));
+    this.account = new AccountUsage(writing.jsm, options.storage, options.replicas);
+    this.streams = streams.map((info, shard) => new StreamView(options.prefix, shard, info));
     this.appender = new Appender({
       ...writing,
       clock: options.clock,
@@ -167,7 +180,7 @@ export class JetStreamLog implements Log {
     return this.streams.length;
   }
 
-  grow(pool: Pool, done: (error: HubError | undefined) => void): void {
+  addPool(pool: Pool, done: (error: HubError | undefined) => void): void {
     void this.open(pool).then(
       () => done(undefined),
       (error: unknown) => done(fromNatsError(error, `opening the logs of the pool ${pool.name}`)),
@@ -178,7 +191,7 @@ export class JetStreamLog implements Log {
     const { writing, options, generation } = this;
     // No version check: it ran before the pool was registered, and from then on every broker needs the streams.
     const infos = await openStreams(writing.jsm, { ...options, generation, pool, shards: pool.shards });
-    const streams = infos.map((info, index) => new Stream(options.prefix, pool.first + index, info));
+    const streams = infos.map((info, index) => new StreamView(options.prefix, pool.first + index, info));
     await Promise.all(streams.map((stream) => this.findOwner(stream)));
     if (this.shards !== pool.first) throw new RangeError(`the pool ${pool.name} is not the next one`);
     this.streams.push(...streams);
@@ -188,8 +201,8 @@ export class JetStreamLog implements Log {
     const stream = this.stream(shard);
     // JetStream checks `expectedOwner`, so skip the local check.
     const refused = this.closing
-      ? closed()
-      : refusal(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES);
+      ? logClosedError()
+      : checkAppend(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES);
     if (refused !== undefined) {
       this.clock.soon(() => done(refused, 0));
       return;
@@ -203,15 +216,25 @@ export class JetStreamLog implements Log {
     };
     this.appender.append(stream, append, (error, sequence) => {
       if (error?.code === 'exhausted' && append.settles === true && this.maxBytes < Infinity)
-        void this.lend(stream, append, error, stored);
+        void this.extendAndRetry(stream, append, error, stored);
       else stored(error, sequence);
     });
   }
 
   /** Raises the configured limit of a full stream, so that its tasks can be settled and it can shrink. */
-  private async lend(stream: Stream, append: Append, full: HubError, done: Appended): Promise<void> {
+  private async extendAndRetry(
+    stream: StreamView,
+    append: Append,
+    full: HubError,
+    done: Appended,
+  ): Promise<void> {
     try {
-      await lend(this.writing.jsm, stream.name, 2 * (append.bytes.length + HEADER_BYTES), this.maxBytes);
+      await extendLimit(
+        this.writing.jsm,
+        stream.name,
+        2 * (append.bytes.length + HEADER_BYTES),
+        this.maxBytes,
+      );
     } catch (error) {
       const { message } = fromNatsError(error, 'raising its limit');
       this.logger.warn(
@@ -223,7 +246,7 @@ export class JetStreamLog implements Log {
     this.appender.append(stream, append, done);
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
     const stream = this.stream(shard);
     const { following, replaying, replays } = this;
     const reading = new StreamReader({
@@ -237,13 +260,13 @@ export class JetStreamLog implements Log {
       inboxes: inboxOf(this.options.prefix),
       from,
       reader,
-      first: () => stream.catalog.first,
-      given: stream.given,
-      coming: (sequence, subject, length) => {
-        stream.note(sequence, subject, length);
-        stream.lossesBefore = this.losses;
+      first: () => stream.index.first,
+      lastDelivered: stream.lastDelivered,
+      beforeDelivery: (sequence, subject, length) => {
+        stream.indexRecord(sequence, subject, length);
+        stream.failuresAtDelivery = this.failures;
       },
-      moved: () => stream.release(),
+      advanced: () => stream.release(),
       stopped: (ended) => stream.readers.delete(ended),
     });
     stream.readers.add(reading);
@@ -251,26 +274,26 @@ export class JetStreamLog implements Log {
   }
 
   truncate(shard: number, before: number): void {
-    const { catalog, given, lossesBefore: losses } = this.stream(shard);
-    const cut = Math.min(before, catalog.owner > 0 ? catalog.owner : Infinity, catalog.next);
-    const { first, next, bytes } = catalog;
+    const { index, lastDelivered, failuresAtDelivery: failures } = this.stream(shard);
+    const cut = Math.min(before, index.owner > 0 ? index.owner : Infinity, index.next);
+    const { first, next, bytes } = index;
     if (cut <= first) return;
     const step = Math.ceil((PURGE_BYTES * (next - first)) / Math.max(1, bytes));
-    catalog.drop(cut);
+    index.drop(cut);
     // The copies of the removed entries must be safe from a power failure first. If this process exits before that, the
     // next owner of the shard truncates it.
     const flushes = this.durability === 'stored' || this.durability === 'replicated';
-    const reliesOn = given.last;
+    const reliesOn = lastDelivered.last;
     const timer = this.clock.after(flushes ? FLUSHED_MS : 0, () => {
       this.flushing.delete(timer);
-      this.cuts.set(shard, { from: first, before: cut, step, reliesOn, losses });
-      this.cutting ??= this.purge().finally(() => (this.cutting = undefined));
+      this.truncations.set(shard, { from: first, before: cut, step, reliesOn, failures });
+      this.purging ??= this.purge().finally(() => (this.purging = undefined));
     });
     this.flushing.add(timer);
   }
 
   extent(shard: number): Extent {
-    const { first, next, bytes } = this.stream(shard).catalog;
+    const { first, next, bytes } = this.stream(shard).index;
     return { first, last: next - 1, bytes };
   }
 
@@ -294,29 +317,31 @@ export class JetStreamLog implements Log {
    * Estimates how many bytes all streams together can accept before the fullest stream or the account is full, assuming
    * that they keep filling in the same proportions. The limits of the servers are not known here.
    */
-  room(): number {
-    const { fill } = this.account;
-    const room = fill ? Math.max(0, fill.limit - fill.taken) : Infinity;
-    return Math.min(room, this.roomOfStreams());
+  freeBytes(): number {
+    const { usage } = this.account;
+    const room = usage ? Math.max(0, usage.limit - usage.taken) : Infinity;
+    return Math.min(room, this.freeBytesOfStreams());
   }
 
-  private roomOfStreams(): number {
+  private freeBytesOfStreams(): number {
     if (this.maxBytes === Infinity) return Infinity;
     let sum = 0;
-    let most = 0;
-    for (const { taken } of this.streams) {
-      sum += taken;
-      most = Math.max(most, taken);
+    let maxUsed = 0;
+    for (const { usedBytes } of this.streams) {
+      sum += usedBytes;
+      maxUsed = Math.max(maxUsed, usedBytes);
     }
-    const left = Math.max(0, this.maxBytes - most - OVERHEAD_BYTES);
-    return most === 0 ? left : left * (sum / most);
+    const left = Math.max(0, this.maxBytes - maxUsed - OVERHEAD_BYTES);
+    return maxUsed === 0 ? left : left * (sum / maxUsed);
   }
 
   /** The usage of the stream or of its account, whichever is fuller. */
-  fill(shard: number): Fill {
-    const { taken } = this.stream(shard);
-    const { fill } = this.account;
-    return fill && fill.taken / fill.limit >= taken / this.maxBytes ? fill : { taken, limit: this.maxBytes };
+  usage(shard: number): StoreUsage {
+    const { usedBytes } = this.stream(shard);
+    const { usage } = this.account;
+    return usage && usage.taken / usage.limit >= usedBytes / this.maxBytes
+      ? usage
+      : { taken: usedBytes, limit: this.maxBytes };
   }
 
   /** Whether only the account limits the streams. */
@@ -331,7 +356,7 @@ export class JetStreamLog implements Log {
   private async finish(): Promise<void> {
     await this.appender.idle();
     for (const timer of this.flushing) timer.cancel();
-    await this.cutting;
+    await this.purging;
     this.timer?.cancel();
     const readers = this.readers();
     for (const reader of readers) reader.stop();
@@ -350,32 +375,32 @@ export class JetStreamLog implements Log {
     void watchConnection(this.writing.nats, {
       lost: () => {
         this.logger.warn({}, 'the connection to NATS is lost; appends wait for it');
-        this.losses++;
+        this.failures++;
         this.appender.lost();
       },
-      back: () => {
+      restored: () => {
         this.logger.info({}, 'reconnected to NATS');
         this.appender.connected = true;
-        this.complaints.clear();
+        this.loggedErrors.clear();
       },
       denied: (subject) => this.appender.denied(subject),
     });
     for (const link of [this.following, this.replaying]) {
       void watchConnection(link.nats, {
         lost: () => {},
-        back: () => {
+        restored: () => {
           for (const reader of this.readers())
             if (reader.caughtUp === (link === this.following)) reader.renew();
         },
         denied: () => {},
       });
     }
-    this.look();
+    this.scheduleCheck();
   }
 
-  private async findOwner({ name, subjects, catalog }: Stream): Promise<void> {
+  private async findOwner({ name, subjects, index }: StreamView): Promise<void> {
     try {
-      catalog.owner = (await this.writing.jsm.streams.getMessage(name, { last_by_subj: subjects.owner })).seq;
+      index.owner = (await this.writing.jsm.streams.getMessage(name, { last_by_subj: subjects.owner })).seq;
     } catch (error) {
       if (apiCode(error) !== API.noMessage) throw fromNatsError(error, `reading the stream ${name}`);
     }
@@ -384,31 +409,31 @@ export class JetStreamLog implements Log {
   /** Truncates one stream after the other, so that they never all pause at once. */
   private async purge(): Promise<void> {
     for (;;) {
-      const [next] = this.cuts;
+      const [next] = this.truncations;
       if (next === undefined) return;
       const [shard, cut] = next;
       const stream = this.stream(shard);
       try {
-        if (!(await this.isVoid(stream, cut))) await this.remove(stream.name, cut);
-        if (this.cuts.get(shard) === cut) this.cuts.delete(shard);
+        if (!(await this.mustSkip(stream, cut))) await this.purgeInSteps(stream.name, cut);
+        if (this.truncations.get(shard) === cut) this.truncations.delete(shard);
         // The truncation has succeeded even if this refresh fails.
         await this.refresh(stream).catch(() => {});
       } catch (error) {
         const { message } = fromNatsError(error, 'truncating');
         this.logger.warn({ shard, error: message }, 'the log was not truncated yet');
         if (this.closing) return;
-        this.losses++;
+        this.failures++;
         // Try the other shards first: their servers may be fine.
-        const latest = this.cuts.get(shard)!;
-        this.cuts.delete(shard);
-        this.cuts.set(shard, latest);
+        const latest = this.truncations.get(shard)!;
+        this.truncations.delete(shard);
+        this.truncations.set(shard, latest);
         await sleep(this.clock, PURGE_RETRY_MS);
       }
     }
   }
 
   /** Purges in steps, because a purge blocks appends: 100 MB at once would take 30 ms and more. */
-  private async remove(name: string, { from, before, step }: Cut): Promise<void> {
+  private async purgeInSteps(name: string, { from, before, step }: Truncation): Promise<void> {
     const { streams } = this.writing.jsm;
     for (let next = from + step; next < before; next += step) {
       await streams.purge(name, { seq: next });
@@ -421,52 +446,52 @@ export class JetStreamLog implements Log {
    * Whether the truncation must be skipped. After a power failure, the copies that it relies on may be lost, and then
    * the originals must stay.
    */
-  private async isVoid({ name }: Stream, { reliesOn, losses }: Cut): Promise<boolean> {
-    if (losses === this.losses || reliesOn === undefined) return false;
+  private async mustSkip({ name }: StreamView, { reliesOn, failures }: Truncation): Promise<boolean> {
+    if (failures === this.failures || reliesOn === undefined) return false;
     return !(await isStored(this.writing.jsm, name, reliesOn));
   }
 
-  private async refresh(stream: Stream): Promise<void> {
+  private async refresh(stream: StreamView): Promise<void> {
     const { jsm } = this.writing;
     const info = await stream.refresh((name) => jsm.streams.info(name), this.copies);
-    if (this.maxBytes < Infinity) await giveBack(jsm, info, this.maxBytes);
+    if (this.maxBytes < Infinity) await restoreLimit(jsm, info, this.maxBytes);
   }
 
   /** Refreshes the next stream, and continues while availability changes: NATS rarely fails for a single stream. */
-  private async inspect(): Promise<void> {
-    this.turn = (this.turn + 1) % this.shards;
-    const stream = this.stream(this.turn);
+  private async refreshNext(): Promise<void> {
+    this.refreshCursor = (this.refreshCursor + 1) % this.shards;
+    const stream = this.stream(this.refreshCursor);
     const { available } = stream.replication;
     // This only improves an estimate, and the next request follows soon.
     await this.refresh(stream).catch(() => {});
-    if (stream.replication.available !== available && !this.closing) await this.inspect();
+    if (stream.replication.available !== available && !this.closing) await this.refreshNext();
   }
 
-  private look(): void {
-    this.timer = this.clock.after(LOOK_MS, () => {
+  private scheduleCheck(): void {
+    this.timer = this.clock.after(CHECK_INTERVAL_MS, () => {
       const now = this.clock.now();
-      this.appender.check(now);
+      this.appender.expireOverdue(now);
       for (const reader of this.readers()) reader.check(now);
       if (Math.abs(now - this.refreshedAt) >= REFRESH_MS) {
         this.refreshedAt = now;
         if (this.appender.connected) {
-          void this.inspect();
+          void this.refreshNext();
           void this.account.refresh(now);
-        } else this.explaining ??= this.explain().finally(() => (this.explaining = undefined));
+        } else this.diagnosing ??= this.logConnectError().finally(() => (this.diagnosing = undefined));
       }
-      this.look();
+      this.scheduleCheck();
     });
   }
 
   /** Logs why reconnecting fails. The nats package reports the reason only for a new connection. */
-  private async explain(): Promise<void> {
+  private async logConnectError(): Promise<void> {
     try {
-      const nats = await connectNats({ ...this.options, figures: undefined }, this.options.name, 'writing');
+      const nats = await connectNats({ ...this.options, metrics: undefined }, this.options.name, 'writing');
       await nats.close();
     } catch (error) {
       const { message } = fromNatsError(error, 'connecting to NATS');
-      if (this.complaints.has(message) || this.appender.connected) return;
-      this.complaints.add(message);
+      if (this.loggedErrors.has(message) || this.appender.connected) return;
+      this.loggedErrors.add(message);
       this.logger.error({ error: message }, 'NATS is unreachable; retrying');
     }
   }
@@ -475,7 +500,7 @@ export class JetStreamLog implements Log {
     return this.streams.flatMap(({ readers }) => [...readers]);
   }
 
-  private stream(shard: number): Stream {
+  private stream(shard: number): StreamView {
     const stream = this.streams[shard];
     if (stream === undefined) throw new RangeError(`shard ${shard} of ${this.shards}`);
     return stream;
@@ -483,7 +508,7 @@ export class JetStreamLog implements Log {
 }
 
 /** Retries while the servers don't respond. Streams that were just created have no leader yet. */
-async function patiently<T>(run: () => Promise<T>): Promise<T> {
+async function withRetry<T>(run: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await run();
@@ -499,16 +524,16 @@ async function patiently<T>(run: () => Promise<T>): Promise<T> {
  *
  * @throws HubError as {@link JetStreamLog.open} does.
  */
-export async function jetStreamLogAt(access: NatsAccess): ReturnType<typeof madeAs> {
+export async function findJetStreamLog(access: NatsAccess): ReturnType<typeof existingSettings> {
   const { nats, jsm } = await link(access, 'agenthub', 'writing');
   try {
-    return await madeAs(jsm, access.prefix);
+    return await existingSettings(jsm, access.prefix);
   } finally {
     await nats.close();
   }
 }
 
-async function link(access: NatsAccess, name: string, role: NatsRole): Promise<Link> {
+async function link(access: NatsAccess, name: string, role: NatsRole): Promise<JetStreamConnection> {
   const nats = await connectNats(access, name, role);
   return { nats, jsm: await nats.jetstreamManager({ checkAPI: false }) };
 }

@@ -29,14 +29,14 @@ const DUPLICATE_WINDOW_MS = 30_000;
  * A per-subject message limit that is never reached. With any such limit, and no byte limit, NATS stores a stream in
  * blocks of 4 MB instead of 8. A truncation rewrites up to half a block, and appends wait for that.
  */
-const UNREACHED = Number.MAX_SAFE_INTEGER;
+const MAX_MSGS_PER_SUBJECT = Number.MAX_SAFE_INTEGER;
 /** The fraction of its limit by which a full stream is extended at a time. */
-const LENT_SHARE = 0.25;
+const EXTENSION_FRACTION = 0.25;
 /** How many streams are looked up or created at a time. */
-const AT_ONCE = 16;
+const CONCURRENCY = 16;
 /** Milliseconds between lookups of a stream that another broker is creating, and the maximum number of lookups. */
-const LOOK_AGAIN_MS = 100;
-const LOOKS = 100;
+const LOOKUP_INTERVAL_MS = 100;
+const MAX_LOOKUPS = 100;
 
 /** Metadata of every stream that must match, because the meaning of its records depends on it. */
 const FORMAT = { 'agenthub.format': '1', 'agenthub.hash': 'fnv1a-32' } as const;
@@ -74,9 +74,9 @@ export async function openStreams(
   checkReplication?: ReplicationCheck,
 ): Promise<StreamInfo[]> {
   const first = plan.pool?.first ?? 0;
-  const found = await inTurns(plan.shards, (index) => find(jsm, plan, first + index));
+  const found = await mapInBatches(plan.shards, (index) => find(jsm, plan, first + index));
   const existing = found.filter((info) => info !== undefined);
-  for (const info of existing) checkMeaning(info, plan);
+  for (const info of existing) checkCompatible(info, plan);
   let generation = (!plan.pool && generationOf(existing[0])) || plan.generation;
   if (existing.some((info) => generationOf(info) !== generation)) {
     throw refused(plan, 'its streams belong to different generations; restore all of them from one backup');
@@ -93,25 +93,25 @@ export async function openStreams(
     const action = missing >= 0 ? 'creating the streams' : 'raising the replicas';
     await checkReplication?.(plan.replicas, `${action} of the log ${plan.prefix}`);
   }
-  if (existing.length === 0 && !plan.pool) generation = await claim(jsm, plan);
+  if (existing.length === 0 && !plan.pool) generation = await claimGeneration(jsm, plan);
   // The first stream is also updated last. If only others have more replicas, an upgrade ran out of space.
-  const copies = found[0]?.config.num_replicas ?? 0;
+  const firstReplicas = found[0]?.config.num_replicas ?? 0;
   const open = async (index: number): Promise<StreamInfo> => {
     const info = found[index];
-    const wanted = wish(plan, first + index, generation);
-    if (info !== undefined && copies <= plan.replicas)
+    const wanted = streamConfig(plan, first + index, generation);
+    if (info !== undefined && firstReplicas <= plan.replicas)
       wanted.num_replicas = Math.max(plan.replicas, info.config.num_replicas);
-    return info === undefined ? await make(jsm, wanted) : await strengthen(jsm, info, wanted);
+    return info === undefined ? await createStream(jsm, wanted) : await upgradeStream(jsm, info, wanted);
   };
   // A single server checks and reserves storage in two steps. Concurrent requests may reserve more than it has, and
   // then it refuses even to lower their limits.
-  const atOnce = plan.maxBytesPerShard > 0 && plan.replicas === 1 ? 1 : AT_ONCE;
-  const others = await inTurns(plan.shards - 1, (index) => open(index + 1), atOnce);
+  const concurrency = plan.maxBytesPerShard > 0 && plan.replicas === 1 ? 1 : CONCURRENCY;
+  const others = await mapInBatches(plan.shards - 1, (index) => open(index + 1), concurrency);
   return [await open(0), ...others];
 }
 
 /** The settings of an existing log, or undefined if there is none with that prefix. */
-export async function madeAs(
+export async function existingSettings(
   jsm: JetStreamManager,
   prefix: string,
 ): Promise<Pick<StreamsPlan, 'shards' | 'replicas' | 'storage'> | undefined> {
@@ -127,30 +127,30 @@ export async function madeAs(
  * Decides the generation of a new log. If several brokers start together, the one that first creates the stream of
  * shard 1 wins. Shard 0 can't serve for this, because its stream is created last, to show that the log is complete.
  */
-async function claim(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> {
+async function claimGeneration(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> {
   const shard = plan.shards > 1 ? 1 : 0;
   try {
-    await jsm.streams.add(wish(plan, shard, plan.generation));
+    await jsm.streams.add(streamConfig(plan, shard, plan.generation));
     return plan.generation;
   } catch (error) {
-    const info = apiCode(error) === API.taken ? await appearing(jsm, plan, shard) : undefined;
+    const info = apiCode(error) === API.taken ? await waitForStream(jsm, plan, shard) : undefined;
     if (info === undefined)
       throw fromNatsError(error, `creating the stream ${streamName(plan.prefix, shard)}`);
-    checkMeaning(info, plan);
+    checkCompatible(info, plan);
     return generationOf(info) ?? plan.generation;
   }
 }
 
 /** Waits for a stream that is being created. In a cluster, some servers may not find it yet. */
-async function appearing(
+async function waitForStream(
   jsm: JetStreamManager,
   plan: StreamsPlan,
   shard: number,
 ): Promise<StreamInfo | undefined> {
-  for (let look = 1; look < LOOKS; look++) {
+  for (let attempt = 1; attempt < MAX_LOOKUPS; attempt++) {
     const info = await find(jsm, plan, shard);
     if (info !== undefined) return info;
-    await sleep(plan.clock, LOOK_AGAIN_MS);
+    await sleep(plan.clock, LOOKUP_INTERVAL_MS);
   }
   return find(jsm, plan, shard);
 }
@@ -159,26 +159,31 @@ async function appearing(
  * Raises the limit of a full stream to make space for that many bytes, until {@link restoreLimit} lowers it. The tasks
  * in the stream can then be settled, so that it can shrink.
  */
-export async function lend(jsm: JetStreamManager, name: string, bytes: number, limit: number): Promise<void> {
+export async function extendLimit(
+  jsm: JetStreamManager,
+  name: string,
+  bytes: number,
+  limit: number,
+): Promise<void> {
   const { config, state } = await jsm.streams.info(name);
   if (config.max_bytes < 0 || config.max_bytes >= state.bytes + bytes) return;
   const metadata = { ...config.metadata, [LIMIT]: String(limit) };
-  const more = Math.ceil(state.bytes + bytes + limit * LENT_SHARE);
+  const more = Math.ceil(state.bytes + bytes + limit * EXTENSION_FRACTION);
   await jsm.streams.update(name, { ...config, max_bytes: more, metadata });
 }
 
 /** Restores the limit of a stream that was extended, once the stream has shrunk enough. */
-export async function giveBack(
+export async function restoreLimit(
   jsm: JetStreamManager,
   { config, state }: StreamInfo,
   limit: number,
 ): Promise<void> {
-  if (config.metadata?.[LIMIT] === undefined || !isShort(state.bytes, limit)) return;
+  if (config.metadata?.[LIMIT] === undefined || !hasShrunk(state.bytes, limit)) return;
   const { [LIMIT]: _, ...metadata } = config.metadata;
   await jsm.streams.update(config.name, { ...config, max_bytes: limit, metadata });
 }
 
-function isShort(bytes: number, limit: number): boolean {
+function hasShrunk(bytes: number, limit: number): boolean {
   return bytes <= limit / 2;
 }
 
@@ -187,7 +192,7 @@ export function generationOf(info: StreamInfo | undefined): string | undefined {
   return info?.config.metadata?.[GENERATION];
 }
 
-function wish(
+function streamConfig(
   plan: StreamsPlan,
   shard: number,
   generation: string,
@@ -204,7 +209,7 @@ function wish(
     max_age: 0,
     max_msgs: -1,
     max_msg_size: -1,
-    max_msgs_per_subject: UNREACHED,
+    max_msgs_per_subject: MAX_MSGS_PER_SUBJECT,
     duplicate_window: nanos(DUPLICATE_WINDOW_MS),
     allow_direct: false,
     metadata: {
@@ -230,7 +235,7 @@ async function find(
   }
 }
 
-async function make(
+async function createStream(
   jsm: JetStreamManager,
   wanted: Partial<StreamConfig> & { name: string },
 ): Promise<StreamInfo> {
@@ -242,7 +247,7 @@ async function make(
 }
 
 /** Checks that an existing stream has the planned shard count, pool and record format. */
-function checkMeaning({ config }: StreamInfo, plan: StreamsPlan): void {
+function checkCompatible({ config }: StreamInfo, plan: StreamsPlan): void {
   const { metadata = {} } = config;
   const shards = metadata[SHARDS];
   if (shards === undefined) {
@@ -275,31 +280,31 @@ function checkMeaning({ config }: StreamInfo, plan: StreamsPlan): void {
   }
 }
 
-async function strengthen(
+async function upgradeStream(
   jsm: JetStreamManager,
   info: StreamInfo,
   wanted: Partial<StreamConfig> & { name: string },
 ): Promise<StreamInfo> {
   const { config } = info;
-  const weaker = (key: string, has: unknown, says: unknown, how: string): HubError =>
+  const downgradeError = (key: string, actual: unknown, configured: unknown, remedy: string): HubError =>
     new HubError(
       'precondition',
-      `the stream ${config.name} has ${String(has)}, but ${key} is ${String(says)}: a log is never downgraded ` +
-        `automatically; ${how}`,
+      `the stream ${config.name} has ${String(actual)}, but ${key} is ${String(configured)}: a log is never downgraded ` +
+        `automatically; ${remedy}`,
       { field: key },
     );
   const { num_replicas: replicas = 1, max_bytes: limit = -1 } = wanted;
   if (config.num_replicas > replicas) {
-    throw weaker('nats.replicas', config.num_replicas, replicas, `set it to ${config.num_replicas}`);
+    throw downgradeError('nats.replicas', config.num_replicas, replicas, `set it to ${config.num_replicas}`);
   }
   if (config.storage !== wanted.storage) {
-    throw weaker('nats.storage', config.storage, wanted.storage, `set it to ${config.storage}`);
+    throw downgradeError('nats.storage', config.storage, wanted.storage, `set it to ${config.storage}`);
   }
   const { [LIMIT]: _, ...former } = config.metadata ?? {};
   const metadata = { ...former, ...wanted.metadata };
   // A stream that was extended, or whose limit was lowered, gets that limit once it has shrunk.
   const isLarger = config.max_bytes < 0 || config.max_bytes > limit;
-  if (limit > 0 && isLarger && !isShort(info.state.bytes, limit)) {
+  if (limit > 0 && isLarger && !hasShrunk(info.state.bytes, limit)) {
     wanted.max_bytes = config.max_bytes;
     metadata[LIMIT] = String(limit);
   }
@@ -323,10 +328,14 @@ function refused(plan: StreamsPlan, why: string, field = 'nats.streamPrefix'): H
 }
 
 /** Calls `run` for 0 to `count - 1`, `concurrency` at a time, and returns the results. */
-async function inTurns<T>(count: number, run: (index: number) => Promise<T>, atOnce = AT_ONCE): Promise<T[]> {
+async function mapInBatches<T>(
+  count: number,
+  run: (index: number) => Promise<T>,
+  concurrency = CONCURRENCY,
+): Promise<T[]> {
   const outcomes: T[] = [];
-  for (let start = 0; start < count; start += atOnce) {
-    const length = Math.min(atOnce, count - start);
+  for (let start = 0; start < count; start += concurrency) {
+    const length = Math.min(concurrency, count - start);
     outcomes.push(...(await Promise.all(Array.from({ length }, (_, index) => run(start + index)))));
   }
   return outcomes;

@@ -4,9 +4,9 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import { hedged } from '../../nats/hedged.ts';
-import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../../nats/push-consumer.ts';
+import { handleControl, pushConsumer, pushMetadataOf, SILENCE_MS } from '../../nats/push-consumer.ts';
 import type { ByteSemaphore } from '../byte-semaphore.ts';
-import type { LogReader, Reading, Subject } from '../log.ts';
+import type { LogReader, ReadHandle, Subject } from '../log.ts';
 
 /** Milliseconds between attempts to create a consumer. */
 const RETRY_MS = 200;
@@ -14,13 +14,13 @@ const RETRY_MS = 200;
 export const WINDOW_BYTES = 32 * 2 ** 20;
 
 /** A connection to NATS, with its JetStream API. */
-export interface Link {
+export interface JetStreamConnection {
   readonly nats: NatsConnection;
   readonly jsm: JetStreamManager;
 }
 
 /** Identifies a delivered record by its sequence number and the time at which it was stored. */
-export interface Given {
+export interface DeliveredRecord {
   readonly sequence: number;
   readonly storedAt: string;
 }
@@ -28,9 +28,9 @@ export interface Given {
 /** Options of {@link StreamReader}. */
 export interface StreamReaderOptions {
   /** The connection for readers that have caught up. It carries only new records, because owners wait for them. */
-  readonly following: Link;
+  readonly following: JetStreamConnection;
   /** The connection for readers that are catching up, whose backlog would delay other traffic. */
-  readonly replaying: Link;
+  readonly replaying: JetStreamConnection;
   /** Limits the bytes in flight on the replaying connection. */
   readonly replays: ByteSemaphore;
   /** Whether the NATS user lacks the permission to read the account info. */
@@ -49,11 +49,11 @@ export interface StreamReaderOptions {
    * The last record that any reader of this process has delivered. Truncations by this process may rely on its
    * existence.
    */
-  readonly given: { last: Given | undefined };
+  readonly lastDelivered: { last: DeliveredRecord | undefined };
   /** Called before a record is delivered. */
-  readonly coming: (sequence: number, subject: Subject, length: number) => void;
+  readonly beforeDelivery: (sequence: number, subject: Subject, length: number) => void;
   /** Called after records were delivered, and when reading has ended. */
-  readonly moved: () => void;
+  readonly advanced: () => void;
   readonly stopped: (reader: StreamReader) => void;
 }
 
@@ -65,25 +65,25 @@ export interface StreamReaderOptions {
  * from the last known number would then skip acknowledged records. So before a consumer is created, the last delivered
  * record must still exist, identified by the nanosecond at which the stream stored it.
  */
-export class StreamReader implements Reading {
+export class StreamReader implements ReadHandle {
   /** The sequence number of the next record to deliver. */
   next: number;
   caughtUp = false;
   private readonly options: StreamReaderOptions;
   private readonly ownConsumers = new Set<Promise<unknown>>();
   private attempt = 0;
-  private stoppedAlready = false;
+  private isStopped = false;
   /** The last record that was durable when reading began. */
   private target: number | undefined;
   /** The last record that this reader delivered. */
-  private last: Given | undefined;
+  private last: DeliveredRecord | undefined;
   private subscription: Subscription | undefined;
   private consumer: string | undefined;
   private delivered = 0;
-  private heardAt = 0;
+  private lastMessageAt = 0;
   private retry: Timer | undefined;
   /** Releases this reader's permit of the replay semaphore. */
-  private giveBack: (() => void) | undefined;
+  private releasePermit: (() => void) | undefined;
 
   constructor(options: StreamReaderOptions) {
     this.options = options;
@@ -92,23 +92,23 @@ export class StreamReader implements Reading {
   }
 
   stop(): void {
-    if (this.stoppedAlready) return;
-    this.stoppedAlready = true;
-    this.leave();
+    if (this.isStopped) return;
+    this.isStopped = true;
+    this.dropConsumer();
     this.options.stopped(this);
-    this.options.moved();
+    this.options.advanced();
   }
 
   /** Replaces the consumer. */
   renew(): void {
-    if (this.stoppedAlready) return;
-    this.leave();
+    if (this.isStopped) return;
+    this.dropConsumer();
     void this.open();
   }
 
   /** Replaces the consumer if it has been silent for too long. */
   check(now: number): void {
-    if (this.consumer !== undefined && Math.abs(now - this.heardAt) > SILENCE_MS) this.renew();
+    if (this.consumer !== undefined && Math.abs(now - this.lastMessageAt) > SILENCE_MS) this.renew();
   }
 
   /** Resolves when the server has been asked to remove all consumers of this reader. */
@@ -116,10 +116,10 @@ export class StreamReader implements Reading {
     await Promise.allSettled(this.ownConsumers);
   }
 
-  private leave(): void {
+  private dropConsumer(): void {
     this.attempt++;
     this.retry?.cancel();
-    this.giveBack?.();
+    this.releasePermit?.();
     this.subscription?.unsubscribe();
     this.subscription = undefined;
     if (this.consumer !== undefined) this.remove(this.consumer);
@@ -139,28 +139,29 @@ export class StreamReader implements Reading {
     const attempt = ++this.attempt;
     const stale = (): boolean => attempt !== this.attempt;
     try {
-      const [{ bytes }] = await Promise.all([this.reachStream(), this.reachCluster()]);
+      const [{ bytes }] = await Promise.all([this.waitForStreamLeader(), this.waitForMetaLeader()]);
       if (stale()) return;
       if (!this.caughtUp) {
         // The server starts with a small window and doubles it, so at most half of a stream is ever in flight.
-        const giveBack = await replays.take(Math.min(bytes / 2, WINDOW_BYTES));
-        if (stale()) return giveBack();
-        this.giveBack = giveBack;
+        const releasePermit = await replays.acquire(Math.min(bytes / 2, WINDOW_BYTES));
+        if (stale()) return releasePermit();
+        this.releasePermit = releasePermit;
       }
       // Take this before fetching the stream state, because other readers advance in the meantime.
-      const { last } = this.options.given;
+      const { last } = this.options.lastDelivered;
       // Look for the record before fetching the first sequence, because other brokers may truncate it in between.
       const missing = last && !(await isStored(following.jsm, stream, last)) ? last : undefined;
       const { state } = await following.jsm.streams.info(stream);
       if (stale()) return;
-      if (missing && missing.sequence >= state.first_seq) return this.fail(this.lost(missing, state));
+      if (missing && missing.sequence >= state.first_seq)
+        return this.fail(this.lostRecordError(missing, state));
       if (this.last && state.first_seq > this.last.sequence + 1)
-        return this.fail(this.overtaken(state.first_seq));
+        return this.fail(this.truncatedError(state.first_seq));
       // If the stream has lost its tail since reading began, the original target would never be reached.
       this.target = Math.min(this.target ?? Infinity, state.last_seq);
       // After its first record, a reader must continue without a gap, to detect truncations by other brokers.
       if (!this.last) this.next = Math.max(this.next, state.first_seq, this.options.first());
-      this.settle();
+      this.notifyIfCaughtUp();
       if (stale()) return;
       const { nats, jsm } = this.caughtUp ? following : replaying;
       const inbox = createInbox(this.options.inboxes);
@@ -168,23 +169,23 @@ export class StreamReader implements Reading {
       this.subscription = nats.subscribe(inbox, {
         callback: (error, message) => {
           if (stale()) return;
-          if (error) this.failed(error);
-          else this.take(nats, message);
+          if (error) this.retryOrFail(error);
+          else this.onMessage(nats, message);
         },
       });
       const { name } = await jsm.consumers.add(stream, pushConsumer(inbox, this.next));
       if (stale()) return this.remove(name);
       this.consumer = name;
-      this.heardAt = clock.now();
+      this.lastMessageAt = clock.now();
     } catch (error) {
-      if (!stale()) this.failed(error);
+      if (!stale()) this.retryOrFail(error);
     }
   }
 
   /**
    * Resolves when the stream has a leader. Only this request is {@link hedged}: other responses carry a whole record.
    */
-  private async reachStream(): Promise<StreamState> {
+  private async waitForStreamLeader(): Promise<StreamState> {
     const { following, stream, clock } = this.options;
     return (await hedged(clock, () => following.jsm.streams.info(stream))).state;
   }
@@ -193,7 +194,7 @@ export class StreamReader implements Reading {
    * Resolves when the cluster has a meta leader, which creates consumers. Creating a consumer can't be {@link hedged},
    * but the account info request goes to the same leader. A user without that permission skips the check.
    */
-  private async reachCluster(): Promise<void> {
+  private async waitForMetaLeader(): Promise<void> {
     const { following, clock, account } = this.options;
     if (account.isForbidden) return;
     await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
@@ -202,7 +203,7 @@ export class StreamReader implements Reading {
   }
 
   /** Ends the reading if a retry is pointless, otherwise tries again later. */
-  private failed(cause: unknown): void {
+  private retryOrFail(cause: unknown): void {
     const { stream, clock } = this.options;
     if (apiCode(cause) === API.noStream) {
       return this.fail(
@@ -214,14 +215,14 @@ export class StreamReader implements Reading {
     }
     const error = fromNatsError(cause, `reading the stream ${stream}`);
     if (error.code === 'permission') return this.fail(error);
-    this.leave();
+    this.dropConsumer();
     this.retry = clock.after(RETRY_MS, () => {
-      if (!this.stoppedAlready) void this.open();
+      if (!this.isStopped) void this.open();
     });
   }
 
   /** The error for a delivered record that is neither stored nor truncated. */
-  private lost(last: Given, state: StreamState): HubError {
+  private lostRecordError(last: DeliveredRecord, state: StreamState): HubError {
     return new HubError(
       'corrupt',
       `the stream ${this.options.stream} has lost acknowledged records: it ends at ${state.last_seq}, and record ` +
@@ -230,13 +231,13 @@ export class StreamReader implements Reading {
     );
   }
 
-  private take(nats: NatsConnection, message: Msg): void {
+  private onMessage(nats: NatsConnection, message: Msg): void {
     const { ownerSubject, clock, reader } = this.options;
-    this.heardAt = clock.now();
+    this.lastMessageAt = clock.now();
     const { caughtUp } = this;
-    const pushed = pushedOf(message);
+    const pushed = pushMetadataOf(message);
     if (pushed === undefined) {
-      const delivered = answerControl(nats, message);
+      const delivered = handleControl(nats, message);
       // The consumer is idle. If not everything has arrived, the rest must have been truncated in the meantime.
       if (delivered !== undefined && (delivered !== this.delivered || !this.caughtUp)) this.renew();
       return;
@@ -244,32 +245,32 @@ export class StreamReader implements Reading {
     const { sequence, storedAt } = pushed;
     if (pushed.delivered !== this.delivered + 1) return this.renew();
     this.delivered++;
-    if (this.last && sequence > this.last.sequence + 1) return this.fail(this.overtaken(sequence));
+    if (this.last && sequence > this.last.sequence + 1) return this.fail(this.truncatedError(sequence));
     const isNext = sequence >= this.next;
     if (isNext) this.next = sequence + 1;
     // Truncated records may be skipped only before the first delivery. Later, skipping would leave a gap.
     if (isNext && (this.last !== undefined || sequence >= this.options.first())) {
       this.last = { sequence, storedAt };
-      const { given } = this.options;
-      if (sequence > (given.last?.sequence ?? 0)) given.last = this.last;
+      const { lastDelivered } = this.options;
+      if (sequence > (lastDelivered.last?.sequence ?? 0)) lastDelivered.last = this.last;
       const subject = message.subject === ownerSubject ? 'owner' : 'tasks';
       // Copy, because the original is a slice of a socket buffer, and would keep all of it in memory.
       const bytes = Buffer.from(message.data);
-      this.options.coming(sequence, subject, bytes.length);
-      reader.record(sequence, subject, bytes);
+      this.options.beforeDelivery(sequence, subject, bytes.length);
+      reader.onRecord(sequence, subject, bytes);
     }
-    if (this.stoppedAlready) return;
-    this.settle();
-    this.options.moved();
+    if (this.isStopped) return;
+    this.notifyIfCaughtUp();
+    this.options.advanced();
     // From now on, read through the connection for readers that have caught up.
     if (this.caughtUp && !caughtUp) this.renew();
   }
 
-  private settle(): void {
+  private notifyIfCaughtUp(): void {
     if (this.caughtUp || this.target === undefined) return;
     if (this.next <= this.target) return;
     this.caughtUp = true;
-    this.giveBack?.();
+    this.releasePermit?.();
     this.options.reader.caughtUp();
   }
 
@@ -277,7 +278,7 @@ export class StreamReader implements Reading {
    * The error for records that were truncated before they were read. The reader has missed the transitions in them, so
    * it must start from scratch.
    */
-  private overtaken(sequence: number): HubError {
+  private truncatedError(sequence: number): HubError {
     return new HubError(
       'aborted',
       `the stream ${this.options.stream} was truncated up to ${sequence}, past what was read; ` +
@@ -286,7 +287,7 @@ export class StreamReader implements Reading {
   }
 
   private fail(error: HubError): void {
-    if (this.stoppedAlready) return;
+    if (this.isStopped) return;
     this.stop();
     this.options.reader.failed(error);
   }
@@ -296,7 +297,7 @@ export class StreamReader implements Reading {
 export async function isStored(
   jsm: JetStreamManager,
   stream: string,
-  { sequence, storedAt }: Given,
+  { sequence, storedAt }: DeliveredRecord,
 ): Promise<boolean> {
   try {
     return nanosecondsOf(await jsm.streams.getMessage(stream, { seq: sequence })) === storedAt;

@@ -1,6 +1,6 @@
 import type { StreamInfo } from 'nats';
 import { RecordIndex } from '../file/record-index.ts';
-import type { Given, StreamReader } from './reader.ts';
+import type { DeliveredRecord, StreamReader } from './reader.ts';
 import { ownerSubject, streamName, tasksSubject } from './provision.ts';
 import type { Log, Replication, Subject } from '../log.ts';
 
@@ -10,18 +10,18 @@ type AppendDone = Parameters<Log['append']>[2];
 export const OVERHEAD_BYTES = 160;
 
 /** This process's view of the stream of a shard. */
-export class Stream {
+export class StreamView {
   readonly name: string;
   readonly subjects: Readonly<Record<Subject, string>>;
   /** The lengths of records that this process appended or read. */
-  readonly catalog: RecordIndex;
+  readonly index: RecordIndex;
   /** The size that NATS last reported, plus what this process has appended since. */
   stored: number;
   readonly readers = new Set<StreamReader>();
   /** The last record that any reader has delivered. */
-  readonly given: { last: Given | undefined } = { last: undefined };
+  readonly lastDelivered: { last: DeliveredRecord | undefined } = { last: undefined };
   /** The number of server failures so far when a reader last delivered a record. */
-  lossesBefore = 0;
+  failuresAtDelivery = 0;
   replication: Replication = { available: true, behind: 0, lag: 0 };
   /** The last sequence number that the leader reported. */
   private lastSequence = 0;
@@ -34,24 +34,24 @@ export class Stream {
     this.name = streamName(prefix, shard);
     this.subjects = { tasks: tasksSubject(prefix, shard), owner: ownerSubject(prefix, shard) };
     // A stream that has never held a record reports 0 as its first sequence number.
-    this.catalog = new RecordIndex(Math.max(1, state.first_seq));
-    this.catalog.next = Math.max(this.catalog.first, state.last_seq + 1);
+    this.index = new RecordIndex(Math.max(1, state.first_seq));
+    this.index.next = Math.max(this.index.first, state.last_seq + 1);
     this.stored = state.bytes;
   }
 
   /** The approximate size in NATS. It is computed locally if a reader has caught up, and so has seen every record. */
-  get taken(): number {
-    const { first, next, bytes } = this.catalog;
+  get usedBytes(): number {
+    const { first, next, bytes } = this.index;
     for (const reader of this.readers) if (reader.caughtUp) return bytes + (next - first) * OVERHEAD_BYTES;
     return this.stored;
   }
 
   /** Adds a record to the index. */
-  note(sequence: number, subject: Subject, length: number): void {
-    const { catalog } = this;
-    if (sequence < catalog.first) return;
-    catalog.put(sequence, 1, 0, length);
-    if (subject === 'owner' && sequence > catalog.owner) catalog.owner = sequence;
+  indexRecord(sequence: number, subject: Subject, length: number): void {
+    const { index } = this;
+    if (sequence < index.first) return;
+    index.put(sequence, 1, 0, length);
+    if (subject === 'owner' && sequence > index.owner) index.owner = sequence;
   }
 
   /**
@@ -59,7 +59,7 @@ export class Stream {
    * that have caught up have delivered it.
    */
   appended(sequence: number, subject: Subject, length: number, done: AppendDone): void {
-    this.note(sequence, subject, length);
+    this.indexRecord(sequence, subject, length);
     this.stored += length + OVERHEAD_BYTES;
     this.added += length + OVERHEAD_BYTES;
     if (subject === 'owner' && !this.isRead(sequence)) this.unread.push({ sequence, done });
@@ -78,26 +78,26 @@ export class Stream {
    * Fetches the state of the stream, because other processes append and truncate, too. `replicaCount` is the configured
    * replica count.
    */
-  async refresh(ask: (name: string) => Promise<StreamInfo>, copies: number): Promise<StreamInfo> {
+  async refresh(fetchInfo: (name: string) => Promise<StreamInfo>, replicaCount: number): Promise<StreamInfo> {
     const { added } = this;
-    const info = await ask(this.name).catch((error: unknown) => {
+    const info = await fetchInfo(this.name).catch((error: unknown) => {
       this.replication = { ...this.replication, available: false };
       throw error;
     });
     const { state, cluster } = info;
-    this.replication = replicationOf(cluster, copies);
+    this.replication = replicationOf(cluster, replicaCount);
     this.lastSequence = Math.max(this.lastSequence, state.last_seq);
     this.stored = state.bytes + this.added - added;
-    if (state.first_seq > this.catalog.first) this.catalog.drop(state.first_seq);
+    if (state.first_seq > this.index.first) this.index.drop(state.first_seq);
     return info;
   }
 
   /** The number of known records that the slowest local reader has not delivered yet. */
   get lag(): number {
-    const last = Math.max(this.lastSequence, this.catalog.next - 1);
-    let most = 0;
-    for (const { next } of this.readers) most = Math.max(most, last + 1 - next);
-    return most;
+    const last = Math.max(this.lastSequence, this.index.next - 1);
+    let maxLag = 0;
+    for (const { next } of this.readers) maxLag = Math.max(maxLag, last + 1 - next);
+    return maxLag;
   }
 
   private isRead(sequence: number): boolean {
@@ -107,12 +107,12 @@ export class Stream {
 }
 
 /** NATS reports no replicas for a stream with only one, even if its replica count was lowered by hand. */
-function replicationOf(cluster: StreamInfo['cluster'], copies: number): Replication {
+function replicationOf(cluster: StreamInfo['cluster'], replicaCount: number): Replication {
   const replicas = cluster?.replicas ?? [];
   const current = replicas.filter((one) => one.current && one.offline !== true).length;
   return {
     available: cluster === undefined || (cluster.leader ?? '') !== '',
-    behind: Math.max(replicas.length, copies - 1) - current,
-    lag: replicas.reduce((most, { lag = 0 }) => Math.max(most, lag), 0),
+    behind: Math.max(replicas.length, replicaCount - 1) - current,
+    lag: replicas.reduce((maxLag, { lag = 0 }) => Math.max(maxLag, lag), 0),
   };
 }

@@ -6,7 +6,7 @@ import type { Capacity } from '../../wire/documents/capacity.ts';
 export type ChildReplies<T> = readonly (readonly [index: number, said: T])[];
 
 /** The health of a child process, or why it did not reply. */
-export type WorkerHealth =
+export type ChildHealth =
   | { readonly state: 'ready'; readonly health: Health }
   /** The child is not serving, and is being restarted. */
   | { readonly state: 'away'; readonly message: string }
@@ -17,18 +17,22 @@ export type WorkerHealth =
  * Combines the load of all child processes into that of one broker: sums where they make sense, otherwise the maximum.
  * Each shard names its process in `worker`. There must be at least one reply.
  */
-export function aggregateCapacity(broker: string, workers: number, said: ChildReplies<Capacity>): Capacity {
-  const documents = said.map(([, document]) => document);
+export function aggregateCapacity(
+  broker: string,
+  workers: number,
+  replies: ChildReplies<Capacity>,
+): Capacity {
+  const documents = replies.map(([, document]) => document);
   const sum = (of: (document: Capacity) => number): number =>
     documents.reduce((total, document) => total + of(document), 0);
-  const most = (of: (document: Capacity) => number): number => Math.max(...documents.map(of));
+  const max = (of: (document: Capacity) => number): number => Math.max(...documents.map(of));
   // Only reported if all children have replied, with the same user.
   const users = new Set(documents.map(({ natsUser }) => natsUser));
-  const natsUser = users.size === 1 && said.length === workers ? documents[0]?.natsUser : undefined;
+  const natsUser = users.size === 1 && replies.length === workers ? documents[0]?.natsUser : undefined;
   return {
     broker,
     version: documents[0]?.version ?? '',
-    time: most(({ time }) => time),
+    time: max(({ time }) => time),
     workers,
     activeAgents: sum(({ activeAgents }) => activeAgents),
     activeTasks: sum(({ activeTasks }) => activeTasks),
@@ -39,14 +43,14 @@ export function aggregateCapacity(broker: string, workers: number, said: ChildRe
     cpu: sum(({ cpu }) => cpu),
     memory: sum(({ memory }) => memory),
     memoryHighWater: sum(({ memoryHighWater }) => memoryHighWater),
-    eventLoopUtilization: most(({ eventLoopUtilization }) => eventLoopUtilization),
+    eventLoopUtilization: max(({ eventLoopUtilization }) => eventLoopUtilization),
     openConnections: sum(({ openConnections }) => openConnections),
     backlog: sum(({ backlog }) => backlog),
-    oldestTaskAgeSeconds: most(({ oldestTaskAgeSeconds }) => oldestTaskAgeSeconds),
+    oldestTaskAgeSeconds: max(({ oldestTaskAgeSeconds }) => oldestTaskAgeSeconds),
     draining: documents.some(({ draining }) => draining),
-    loadScore: most(({ loadScore }) => loadScore),
+    loadScore: max(({ loadScore }) => loadScore),
     ...(natsUser === undefined ? {} : { natsUser }),
-    shards: said.flatMap(([worker, { shards }]) => shards.map((shard) => ({ ...shard, worker }))),
+    shards: replies.flatMap(([worker, { shards }]) => shards.map((shard) => ({ ...shard, worker }))),
   };
 }
 
@@ -69,11 +73,11 @@ export function aggregateDrain(draining: boolean, statuses: readonly DrainStatus
  * only readiness, because restarting the others would not help it.
  */
 export function aggregateHealth(
-  whole: { readonly version: string; readonly uptimeMs: number; readonly now: number },
-  said: ChildReplies<WorkerHealth>,
+  primary: { readonly version: string; readonly uptimeMs: number; readonly now: number },
+  replies: ChildReplies<ChildHealth>,
 ): Health {
-  const { now, version, uptimeMs } = whole;
-  const checks = said.flatMap(([index, worker]): HealthCheck[] => {
+  const { now, version, uptimeMs } = primary;
+  const checks = replies.flatMap(([index, worker]): HealthCheck[] => {
     const named = (check: string): string => `${check} of worker ${index}`;
     const bad = { checkedAt: now, durationMs: 0, healthy: false } as const;
     if (worker.state === 'ready') {

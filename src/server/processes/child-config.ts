@@ -10,7 +10,7 @@ export interface ChildConfig {
 }
 
 /** The base name of all children: for `pod-0`, they are `pod-0.w1`, `pod-0.w2` and so on. */
-export function nameOf({ service }: Config): string {
+export function baseName({ service }: Config): string {
   return service.name ?? hostname();
 }
 
@@ -18,7 +18,7 @@ export function nameOf({ service }: Config): string {
  * Derives the configuration of child `index`, from 1: a broker with its own name and address. Memory limits are divided
  * among the children; all other limits apply to each of them.
  */
-export function shareOf(config: Config, index: number): ChildConfig {
+export function childConfig(config: Config, index: number): ChildConfig {
   const { workers, service, limits, grpc, cluster } = config;
   const { address } = cluster;
   const part = (bytes: number): number => Math.floor(bytes / workers);
@@ -26,16 +26,16 @@ export function shareOf(config: Config, index: number): ChildConfig {
     config: {
       ...config,
       workers: 1,
-      service: { ...service, name: `${nameOf(config)}.w${index}` },
+      service: { ...service, name: `${baseName(config)}.w${index}` },
       limits: { ...limits, memoryHighWaterBytes: part(limits.memoryHighWaterBytes) },
       grpc: { ...grpc, maxBufferBytes: part(grpc.maxBufferBytes) },
-      cluster: { ...cluster, ...(address === undefined ? {} : { address: beside(address, index) }) },
+      cluster: { ...cluster, ...(address === undefined ? {} : { address: offsetPort(address, index) }) },
     },
     ownPort: address === undefined ? undefined : grpc.port + index,
   };
 }
 
-function beside(address: string, index: number): string {
+function offsetPort(address: string, index: number): string {
   const port = portOf(address) ?? 0;
   return `${address.slice(0, address.lastIndexOf(':'))}:${port + index}`;
 }

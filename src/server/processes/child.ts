@@ -6,9 +6,9 @@ import { startBroker } from '../server.ts';
 import type { OpsTarget } from '../../api/admin/ops-target.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
-import type { Answers, FromWorker, Question, Start, ToWorker } from './messages.ts';
-import { faultOf } from './messages.ts';
-import { nameOf, shareOf } from './child-config.ts';
+import type { ChildResponses, FromChild, ChildMethod, Start, ToChild } from './messages.ts';
+import { serializeError } from './messages.ts';
+import { baseName, childConfig } from './child-config.ts';
 
 const threshold: LogThreshold = { level: 'info' };
 let logger: Logger | undefined;
@@ -19,12 +19,12 @@ let stopping = false;
 process.on('SIGINT', () => {});
 process.on('SIGHUP', () => {});
 process.on('SIGTERM', () => void stop());
-process.on('message', (message: ToWorker) => {
+process.on('message', (message: ToChild) => {
   switch (message.kind) {
     case 'start':
       return void start(message);
     case 'ask':
-      return void answer(message.id, message.question, message.rules);
+      return void respond(message.id, message.question, message.rules);
     case 'logLevel':
       threshold.level = message.level;
       return;
@@ -37,12 +37,12 @@ async function start({ index, config, level }: Start): Promise<void> {
   process.title = `agenthub worker ${index}`;
   threshold.level = level;
   logger = createLogger(config, process.stderr, threshold).child({ worker: index });
-  const { config: share, ownPort } = shareOf(config, index);
+  const { config: ownConfig, ownPort } = childConfig(config, index);
   try {
-    broker = await startBroker(share, logger, {
+    broker = await startBroker(ownConfig, logger, {
       ownPort,
-      drains: (draining) => tell({ kind: 'drains', draining }),
-      isBeside: (other) => other.startsWith(`${nameOf(config)}.w`),
+      onDrainChange: (draining) => sendToPrimary({ kind: 'drains', draining }),
+      isInPod: (other) => other.startsWith(`${baseName(config)}.w`),
     });
   } catch (error) {
     return fail(toHubError(error));
@@ -53,7 +53,7 @@ async function start({ index, config, level }: Start): Promise<void> {
     { broker: id, pid: process.pid, grpcPort, ownPort, durability: log.durability },
     'the worker is ready',
   );
-  tell({ kind: 'ready', broker: id, grpcPort, durability: log.durability });
+  sendToPrimary({ kind: 'ready', broker: id, grpcPort, durability: log.durability });
   fail(await failed);
 }
 
@@ -63,7 +63,12 @@ function fail(error: HubError): void {
   const end = (): never => process.exit(1);
   if (process.send === undefined) end();
   else
-    process.send({ kind: 'failed', error: faultOf(error) } satisfies FromWorker, undefined, undefined, end);
+    process.send(
+      { kind: 'failed', error: serializeError(error) } satisfies FromChild,
+      undefined,
+      undefined,
+      end,
+    );
 }
 
 async function stop(): Promise<void> {
@@ -74,19 +79,19 @@ async function stop(): Promise<void> {
   process.exit(0);
 }
 
-async function answer(id: number, question: Question, rules: PlacementRules | undefined): Promise<void> {
+async function respond(id: number, question: ChildMethod, rules: PlacementRules | undefined): Promise<void> {
   try {
     if (broker === undefined) throw new HubError('unavailable', 'this worker is not ready yet');
-    tell({ kind: 'answer', id, value: await answersOf(broker.subject, rules)[question]() });
+    sendToPrimary({ kind: 'answer', id, value: await handlersOf(broker.opsTarget, rules)[question]() });
   } catch (error) {
-    tell({ kind: 'refusal', id, error: faultOf(toHubError(error)) });
+    sendToPrimary({ kind: 'refusal', id, error: serializeError(toHubError(error)) });
   }
 }
 
-function answersOf(
+function handlersOf(
   { health, metrics, capacity, drain, placement }: OpsTarget,
   rules: PlacementRules | undefined,
-): { readonly [Q in Question]: () => Answers[Q] | Promise<Answers[Q]> } {
+): { readonly [Q in ChildMethod]: () => ChildResponses[Q] | Promise<ChildResponses[Q]> } {
   return {
     health,
     metrics: () => metrics.text(),
@@ -109,6 +114,6 @@ function answersOf(
 }
 
 /** Sends a message to the primary. If the primary has exited, this process exits, too. */
-function tell(message: FromWorker): void {
+function sendToPrimary(message: FromChild): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }

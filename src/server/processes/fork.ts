@@ -1,6 +1,6 @@
 import cluster from 'node:cluster';
 import { fileURLToPath } from 'node:url';
-import type { FromWorker } from './messages.ts';
+import type { FromChild } from './messages.ts';
 import type { Spawn } from './supervisor.ts';
 
 /** The path of the child's entry point, in the source or in the package. */
@@ -12,22 +12,22 @@ const MAIN = fileURLToPath(
  * Returns a function that forks child processes with shared ports. The primary process listens, and distributes
  * connections round-robin. The children are killed when it exits.
  */
-export function forks(): Spawn {
+export function createSpawner(): Spawn {
   // Configurations contain values that JSON can't represent.
   cluster.setupPrimary({ exec: MAIN, args: [], serialization: 'advanced' });
   cluster.schedulingPolicy = cluster.SCHED_RR;
   process.once('exit', () => {
     for (const worker of Object.values(cluster.workers ?? {})) worker?.process.kill('SIGKILL');
   });
-  return (said, ended) => {
+  return (onMessage, onExit) => {
     const worker = cluster.fork();
-    worker.on('message', (message: FromWorker) => said(message));
+    worker.on('message', (message: FromChild) => onMessage(message));
     worker.on('error', (error) => {
       // If the process exists, `exit` reports its end, and this error only concerns a message that was not sent.
-      if (worker.process.pid === undefined) ended(`could not be started (${error.message})`);
+      if (worker.process.pid === undefined) onExit(`could not be started (${error.message})`);
     });
     worker.once('exit', (code, signal) =>
-      ended(signal ? `was killed by ${signal}` : `exited with code ${String(code)}`),
+      onExit(signal ? `was killed by ${signal}` : `exited with code ${String(code)}`),
     );
     return {
       pid: worker.process.pid,

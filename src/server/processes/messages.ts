@@ -9,7 +9,7 @@ import type { Capacity } from '../../wire/documents/capacity.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 
 /** The response type of each method that the primary process can call on a child. */
-export interface Answers {
+export interface ChildResponses {
   readonly health: Health;
   readonly metrics: string;
   readonly capacity: Capacity;
@@ -21,7 +21,7 @@ export interface Answers {
 }
 
 /** The name of such a method. */
-export type Question = keyof Answers;
+export type ChildMethod = keyof ChildResponses;
 
 /** Starts the broker of a child process. */
 export interface Start {
@@ -34,12 +34,12 @@ export interface Start {
 }
 
 /** Messages from the primary process to a child. */
-export type ToWorker =
+export type ToChild =
   | Start
   | {
       readonly kind: 'ask';
       readonly id: number;
-      readonly question: Question;
+      readonly question: ChildMethod;
       /** Only for `place`. */
       readonly rules?: PlacementRules | undefined;
     }
@@ -55,17 +55,17 @@ export interface Ready {
 }
 
 /** Messages from a child to the primary process. */
-export type FromWorker =
+export type FromChild =
   | Ready
   /** The child has failed, and is exiting. */
-  | { readonly kind: 'failed'; readonly error: Fault }
+  | { readonly kind: 'failed'; readonly error: SerializedError }
   /** A client has started or cancelled a drain at this child; the others must follow. */
   | { readonly kind: 'drains'; readonly draining: boolean }
   | { readonly kind: 'answer'; readonly id: number; readonly value: unknown }
-  | { readonly kind: 'refusal'; readonly id: number; readonly error: Fault };
+  | { readonly kind: 'refusal'; readonly id: number; readonly error: SerializedError };
 
 /** A HubError as it is sent between processes. */
-export interface Fault {
+export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
   readonly field?: string | undefined;
@@ -73,11 +73,11 @@ export interface Fault {
 }
 
 /** Serializes an error for another process. */
-export function faultOf({ code, message, field, retryAfterMs }: HubError): Fault {
+export function serializeError({ code, message, field, retryAfterMs }: HubError): SerializedError {
   return { code, message, field, retryAfterMs };
 }
 
 /** Deserializes an error from another process. */
-export function errorOf(fault: Fault): HubError {
+export function deserializeError(fault: SerializedError): HubError {
   return new HubError(fault.code, fault.message, fault);
 }

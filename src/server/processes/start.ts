@@ -5,21 +5,21 @@ import { createAuth } from '../auth.ts';
 import type { HttpPorts } from '../http.ts';
 import { openHttp, watchCertificates } from '../http.ts';
 import { Exposition } from '../../obs/exposition.ts';
-import { labelled } from '../../obs/merge-expositions.ts';
+import { mergeExpositions } from '../../obs/merge-expositions.ts';
 import { Metrics } from '../../obs/metrics.ts';
 import { NodeProcess } from '../../obs/process.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger, LogLevel, LogThreshold } from '../../std/logger.ts';
 import { systemClock as clock, systemRandom as random } from '../../std/system.ts';
-import { forks } from './fork.ts';
+import { createSpawner } from './fork.ts';
 import type { Ready } from './messages.ts';
-import { nameOf } from './child-config.ts';
+import { baseName } from './child-config.ts';
 import { Supervisor } from './supervisor.ts';
 import { aggregateCapacity, aggregateDrain, aggregateHealth } from './aggregate.ts';
-import type { WorkerHealth } from './aggregate.ts';
+import type { ChildHealth } from './aggregate.ts';
 
 /** Several broker processes that look like one broker from outside. */
-export interface Workers {
+export interface RunningProcesses {
   /** Their common id. */
   readonly id: string;
   readonly grpcPort: number;
@@ -38,20 +38,20 @@ const PRIMARY = '0';
  *
  * @throws HubError of the first child that can't start.
  */
-export async function startWorkers(
+export async function startProcesses(
   config: Config,
   logger: Logger,
   threshold: LogThreshold,
   version: string,
-): Promise<Workers> {
-  const id = `${nameOf(config)}-${random.token(3)}`;
+): Promise<RunningProcesses> {
+  const id = `${baseName(config)}-${random.token(3)}`;
   const metrics = new Metrics({ clock, taskTypes: config.metrics.taskTypes });
-  const entrance = createAuth(config, { clock, logger, metrics });
+  const auth = createAuth(config, { clock, logger, metrics });
   const tls = watchCertificates(config, logger, metrics);
   const probe = new NodeProcess(clock);
   const supervisor = new Supervisor({
     config,
-    spawn: forks(),
+    spawn: createSpawner(),
     clock,
     random,
     logger,
@@ -59,7 +59,7 @@ export async function startWorkers(
     restarted: () => metrics.workerRestarts.add(),
   });
   const since = clock.now();
-  const subject = subjectOf(supervisor, {
+  const opsTarget = subjectOf(supervisor, {
     id,
     since,
     version: config.service.version ?? version,
@@ -77,14 +77,14 @@ export async function startWorkers(
   };
   const close = (): void => {
     tls?.stop();
-    entrance.close();
+    auth.close();
     probe.close();
   };
   const open = async (): Promise<readonly [Ready, HttpPorts]> => {
     const [first] = await supervisor.start();
     return [
       first!,
-      await openHttp(config, { subject, logger, access: entrance.access, tls, threshold: shared }),
+      await openHttp(config, { opsTarget, logger, access: auth.access, tls, threshold: shared }),
     ];
   };
   const [{ grpcPort, durability }, http] = await open().catch(async (error: unknown) => {
@@ -105,7 +105,7 @@ export async function startWorkers(
   return { id, ...ports, durability, stop };
 }
 
-interface Whole {
+interface PrimaryInfo {
   readonly id: string;
   readonly since: number;
   readonly version: string;
@@ -114,52 +114,52 @@ interface Whole {
   readonly own: Exposition;
 }
 
-function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }: Whole): OpsTarget {
+function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }: PrimaryInfo): OpsTarget {
   return {
     health: async () => {
-      const said = await Promise.all(
+      const replies = await Promise.all(
         supervisor.states.map(
           async ([index, state]) => [index, await healthOf(supervisor, index, state)] as const,
         ),
       );
       const now = clock.now();
-      return aggregateHealth({ version, uptimeMs: now - since, now }, said);
+      return aggregateHealth({ version, uptimeMs: now - since, now }, replies);
     },
     metrics: {
       contentType: own.contentType,
       text: async () => {
-        const said = await supervisor.askThose('metrics');
-        const parts = said.map(([index, text]) => [String(index), text] as const);
-        return labelled('worker', [...parts, [PRIMARY, await own.text()]]);
+        const replies = await supervisor.requestAvailable('metrics');
+        const parts = replies.map(([index, text]) => [String(index), text] as const);
+        return mergeExpositions('worker', [...parts, [PRIMARY, await own.text()]]);
       },
     },
     capacity: async () => {
-      const said = await supervisor.askAll('capacity');
-      if (said.length === 0) throw new HubError('unavailable', 'no worker is ready; try again');
-      return aggregateCapacity(id, workers, said);
+      const replies = await supervisor.requestAll('capacity');
+      if (replies.length === 0) throw new HubError('unavailable', 'no worker is ready; try again');
+      return aggregateCapacity(id, workers, replies);
     },
     drain: {
       status: async () => {
-        const said = await supervisor.askAll('drainStatus');
+        const replies = await supervisor.requestAll('drainStatus');
         return aggregateDrain(
           supervisor.draining,
-          said.map(([, status]) => status),
+          replies.map(([, status]) => status),
         );
       },
       start: () => supervisor.drain(true),
       cancel: () => supervisor.drain(false),
     },
     placement: {
-      read: () => supervisor.ask(supervisor.any(), 'placement'),
-      change: (rules) => supervisor.ask(supervisor.any(), 'place', rules),
+      read: () => supervisor.request(supervisor.anyReady(), 'placement'),
+      change: (rules) => supervisor.request(supervisor.anyReady(), 'place', rules),
     },
   };
 }
 
-async function healthOf(supervisor: Supervisor, index: number, state: string): Promise<WorkerHealth> {
+async function healthOf(supervisor: Supervisor, index: number, state: string): Promise<ChildHealth> {
   if (state !== 'ready') return { state: 'away', message: state };
   try {
-    return { state: 'ready', health: await supervisor.ask(index, 'health') };
+    return { state: 'ready', health: await supervisor.request(index, 'health') };
   } catch {
     const [, now] = supervisor.states[index - 1]!;
     return now === 'ready' ? { state: 'mute' } : { state: 'away', message: now };

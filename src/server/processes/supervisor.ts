@@ -4,19 +4,19 @@ import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
-import type { Answers, FromWorker, Question, Ready, ToWorker } from './messages.ts';
-import { errorOf } from './messages.ts';
+import type { ChildResponses, FromChild, ChildMethod, Ready, ToChild } from './messages.ts';
+import { deserializeError } from './messages.ts';
 
 /** A handle to a child process. */
-export interface WorkerProcess {
+export interface ChildHandle {
   readonly pid: number | undefined;
   /** Does nothing if the process has exited. */
-  send(message: ToWorker): void;
+  send(message: ToChild): void;
   kill(): void;
 }
 
 /** Starts a process. `onMessage` gets its messages; `onExit` gets a description such as `exited with code 1`. */
-export type Spawn = (said: (message: FromWorker) => void, ended: (how: string) => void) => WorkerProcess;
+export type Spawn = (onMessage: (message: FromChild) => void, onExit: (how: string) => void) => ChildHandle;
 
 /** Options of a {@link Supervisor}. */
 export interface SupervisorOptions {
@@ -40,17 +40,17 @@ export interface SupervisorOptions {
  * | `down` | has exited | `starting`, after a back-off |
  * | `gone` | has exited, or was never started | `starting`, if a drain is cancelled |
  */
-export type WorkerState = 'starting' | 'ready' | 'down' | 'gone';
+export type ChildState = 'starting' | 'ready' | 'down' | 'gone';
 
 /** Back-off between the exit of a child and its restart. */
 const RESTART = { initialMs: 200, maxMs: 30_000 } as const;
 /** Uptime after which the back-off is reset, in milliseconds. */
-const CALM_MS = 60_000;
+const BACKOFF_RESET_MS = 60_000;
 /** The timeout of a request to a child, in milliseconds: below that of probes, but longer for changes. */
-const ANSWER_MS = 4000;
-const CHANGE_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 4000;
+const CHANGE_TIMEOUT_MS = 10_000;
 /** Time after the stop deadline before a child is killed, in milliseconds. */
-const SPARE_MS = 5000;
+const KILL_GRACE_MS = 5000;
 
 interface Pending {
   readonly resolve: (value: never) => void;
@@ -58,10 +58,10 @@ interface Pending {
   readonly timer: Timer;
 }
 
-interface Seat {
+interface Child {
   readonly index: number;
-  state: WorkerState;
-  process: WorkerProcess | undefined;
+  state: ChildState;
+  process: ChildHandle | undefined;
   failures: number;
   readyAt: number;
   /** The error that the child reported before it exited. */
@@ -76,9 +76,9 @@ interface Seat {
  */
 export class Supervisor {
   private readonly options: SupervisorOptions;
-  private readonly seats: readonly Seat[];
+  private readonly children: readonly Child[];
   private phase: 'new' | 'starting' | 'running' | 'stopping' = 'new';
-  private asked = 0;
+  private lastRequestId = 0;
   private drains = false;
   /** Settles the promise of `start`. */
   private started: { resolve(ready: readonly Ready[]): void; reject(error: HubError): void } | undefined;
@@ -88,7 +88,7 @@ export class Supervisor {
 
   constructor(options: SupervisorOptions) {
     this.options = options;
-    this.seats = Array.from({ length: options.config.workers }, (_, at) => ({
+    this.children = Array.from({ length: options.config.workers }, (_, at) => ({
       index: at + 1,
       state: 'gone',
       process: undefined,
@@ -101,8 +101,8 @@ export class Supervisor {
   }
 
   /** The state of each child, with its index. */
-  get states(): readonly (readonly [index: number, state: WorkerState])[] {
-    return this.seats.map(({ index, state }) => [index, state] as const);
+  get states(): readonly (readonly [index: number, state: ChildState])[] {
+    return this.children.map(({ index, state }) => [index, state] as const);
   }
 
   /** Whether the children have been told to drain. */
@@ -119,7 +119,7 @@ export class Supervisor {
     this.phase = 'starting';
     return new Promise((resolve, reject) => {
       this.started = { resolve, reject };
-      for (const seat of this.seats) this.launch(seat);
+      for (const child of this.children) this.launch(child);
     });
   }
 
@@ -128,62 +128,70 @@ export class Supervisor {
    *
    * @throws HubError `unavailable` if the child is not ready or does not reply in time; otherwise the child's error.
    */
-  ask<Q extends Question>(index: number, question: Q, rules?: PlacementRules): Promise<Answers[Q]> {
-    const seat = this.seats[index - 1];
-    if (seat?.state !== 'ready') {
+  request<Q extends ChildMethod>(
+    index: number,
+    question: Q,
+    rules?: PlacementRules,
+  ): Promise<ChildResponses[Q]> {
+    const child = this.children[index - 1];
+    if (child?.state !== 'ready') {
       return Promise.reject(new HubError('unavailable', `worker ${index} is not ready; try again`));
     }
-    const id = ++this.asked;
-    const ms = question === 'place' ? CHANGE_MS : ANSWER_MS;
+    const id = ++this.lastRequestId;
+    const ms = question === 'place' ? CHANGE_TIMEOUT_MS : REQUEST_TIMEOUT_MS;
     return new Promise((resolve, reject) => {
       const timer = this.options.clock.after(ms, () => {
-        seat.pending.delete(id);
+        child.pending.delete(id);
         reject(new HubError('unavailable', `worker ${index} has not responded within ${ms / 1000} s`));
       });
-      seat.pending.set(id, { resolve, reject, timer });
-      seat.process?.send({ kind: 'ask', id, question, rules });
+      child.pending.set(id, { resolve, reject, timer });
+      child.process?.send({ kind: 'ask', id, question, rules });
     });
   }
 
   /** Calls a method on all ready children, and fails if one of the calls fails. */
-  askAll<Q extends Question>(question: Q): Promise<(readonly [index: number, answer: Answers[Q]])[]> {
+  requestAll<Q extends ChildMethod>(
+    question: Q,
+  ): Promise<(readonly [index: number, answer: ChildResponses[Q]])[]> {
     return Promise.all(
-      this.serving().map(async ({ index }) => [index, await this.ask(index, question)] as const),
+      this.serving().map(async ({ index }) => [index, await this.request(index, question)] as const),
     );
   }
 
   /** Calls a method on all ready children, and leaves out the calls that fail. */
-  async askThose<Q extends Question>(question: Q): Promise<(readonly [index: number, answer: Answers[Q]])[]> {
-    const said = await Promise.allSettled(
-      this.serving().map(async ({ index }) => [index, await this.ask(index, question)] as const),
+  async requestAvailable<Q extends ChildMethod>(
+    question: Q,
+  ): Promise<(readonly [index: number, answer: ChildResponses[Q]])[]> {
+    const onMessage = await Promise.allSettled(
+      this.serving().map(async ({ index }) => [index, await this.request(index, question)] as const),
     );
-    return said.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
+    return onMessage.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
   }
 
   /** The index of a ready child. @throws HubError `unavailable` if there is none. */
-  any(): number {
-    const seat = this.serving()[0];
-    if (seat === undefined) throw new HubError('unavailable', 'no worker is ready; try again');
-    return seat.index;
+  anyReady(): number {
+    const child = this.serving()[0];
+    if (child === undefined) throw new HubError('unavailable', 'no worker is ready; try again');
+    return child.index;
   }
 
   /** Starts or cancels the drain of all children. Resolves when the ready ones have confirmed it. */
   async drain(draining: boolean): Promise<void> {
     this.drains = draining;
-    for (const seat of this.seats) {
-      if (draining && seat.state === 'down') {
-        seat.restart?.cancel();
-        seat.state = 'gone';
-      } else if (!draining && seat.state === 'gone' && this.phase === 'running') {
-        this.launch(seat);
+    for (const child of this.children) {
+      if (draining && child.state === 'down') {
+        child.restart?.cancel();
+        child.state = 'gone';
+      } else if (!draining && child.state === 'gone' && this.phase === 'running') {
+        this.launch(child);
       }
     }
-    await this.askAll(draining ? 'drain' : 'undrain');
+    await this.requestAll(draining ? 'drain' : 'undrain');
   }
 
   /** Sets the log level of all children. */
   setLevel(level: LogThreshold['level']): void {
-    for (const { process } of this.seats) process?.send({ kind: 'logLevel', level });
+    for (const { process } of this.children) process?.send({ kind: 'logLevel', level });
   }
 
   /** Stops all children gracefully, and kills those that take too long. Resolves when all have exited. */
@@ -194,8 +202,8 @@ export class Supervisor {
 
   private end(): Promise<void> {
     this.phase = 'stopping';
-    const late = this.options.clock.after(this.options.config.stop.deadlineMs + SPARE_MS, () => {
-      for (const { index, process } of this.seats) {
+    const killTimer = this.options.clock.after(this.options.config.stop.deadlineMs + KILL_GRACE_MS, () => {
+      for (const { index, process } of this.children) {
         if (process === undefined) continue;
         this.options.logger.error({ worker: index }, 'a worker did not stop in time; killing it');
         process.kill();
@@ -203,39 +211,39 @@ export class Supervisor {
     });
     return new Promise((resolve) => {
       this.stopped = () => {
-        late.cancel();
+        killTimer.cancel();
         resolve();
       };
-      for (const seat of this.seats) {
-        seat.restart?.cancel();
-        seat.process?.send({ kind: 'stop' });
+      for (const child of this.children) {
+        child.restart?.cancel();
+        child.process?.send({ kind: 'stop' });
       }
       this.checkStopped();
     });
   }
 
-  private serving(): readonly Seat[] {
-    return this.seats.filter(({ state }) => state === 'ready');
+  private serving(): readonly Child[] {
+    return this.children.filter(({ state }) => state === 'ready');
   }
 
-  private launch(seat: Seat): void {
+  private launch(child: Child): void {
     const { spawn, config, threshold } = this.options;
-    seat.state = 'starting';
-    seat.fault = undefined;
+    child.state = 'starting';
+    child.fault = undefined;
     const process = spawn(
-      (message) => this.hear(seat, message),
-      (how) => this.ended(seat, how),
+      (message) => this.onMessage(child, message),
+      (how) => this.onExit(child, how),
     );
-    seat.process = process;
-    process.send({ kind: 'start', index: seat.index, config, level: threshold.level });
+    child.process = process;
+    process.send({ kind: 'start', index: child.index, config, level: threshold.level });
   }
 
-  private hear(seat: Seat, message: FromWorker): void {
+  private onMessage(child: Child, message: FromChild): void {
     switch (message.kind) {
       case 'ready':
-        return this.becomes(seat, message);
+        return this.onReady(child, message);
       case 'failed':
-        seat.fault = errorOf(message.error);
+        child.fault = deserializeError(message.error);
         return;
       case 'drains':
         this.drain(message.draining).catch((error: unknown) => {
@@ -246,41 +254,41 @@ export class Supervisor {
         });
         return;
       case 'answer':
-        return this.settle(seat, message.id, ({ resolve }) => resolve(message.value as never));
+        return this.settle(child, message.id, ({ resolve }) => resolve(message.value as never));
       case 'refusal':
-        return this.settle(seat, message.id, ({ reject }) => reject(errorOf(message.error)));
+        return this.settle(child, message.id, ({ reject }) => reject(deserializeError(message.error)));
     }
   }
 
-  private settle(seat: Seat, id: number, how: (pending: Pending) => void): void {
-    const pending = seat.pending.get(id);
+  private settle(child: Child, id: number, how: (pending: Pending) => void): void {
+    const pending = child.pending.get(id);
     if (pending === undefined) return;
-    seat.pending.delete(id);
+    child.pending.delete(id);
     pending.timer.cancel();
     how(pending);
   }
 
-  private becomes(seat: Seat, ready: Ready): void {
-    seat.state = 'ready';
-    seat.readyAt = this.options.clock.now();
+  private onReady(child: Child, ready: Ready): void {
+    child.state = 'ready';
+    child.readyAt = this.options.clock.now();
     // The drain began while this child was starting.
-    if (this.drains) this.ask(seat.index, 'drain').catch(() => {});
+    if (this.drains) this.request(child.index, 'drain').catch(() => {});
     if (this.phase !== 'starting') return;
     this.ready.push(ready);
-    if (this.ready.length < this.seats.length) return;
+    if (this.ready.length < this.children.length) return;
     this.phase = 'running';
     this.started?.resolve(this.ready);
   }
 
-  private ended(seat: Seat, how: string): void {
+  private onExit(child: Child, how: string): void {
     const { clock, random, logger, restarted } = this.options;
-    const { fault, process, index } = seat;
-    const calm = seat.state === 'ready' && clock.now() - seat.readyAt >= CALM_MS;
-    seat.process = undefined;
-    seat.state = 'gone';
-    for (const id of [...seat.pending.keys()]) {
+    const { fault, process, index } = child;
+    const wasStable = child.state === 'ready' && clock.now() - child.readyAt >= BACKOFF_RESET_MS;
+    child.process = undefined;
+    child.state = 'gone';
+    for (const id of [...child.pending.keys()]) {
       const gone = new HubError('unavailable', `worker ${index} has exited; try again`);
-      this.settle(seat, id, ({ reject }) => reject(gone));
+      this.settle(child, id, ({ reject }) => reject(gone));
     }
     const about = { worker: index, pid: process?.pid, ...(fault ? { error: fault.message } : {}) };
     switch (this.phase) {
@@ -288,7 +296,9 @@ export class Supervisor {
         return this.checkStopped();
       case 'new':
       case 'starting':
-        return this.refuse(fault ?? new HubError('internal', `worker ${index} ${how} before it was ready`));
+        return this.failStart(
+          fault ?? new HubError('internal', `worker ${index} ${how} before it was ready`),
+        );
       case 'running':
         break;
     }
@@ -296,22 +306,22 @@ export class Supervisor {
       logger.warn(about, `a worker ${how} while draining; it is not restarted`);
       return;
     }
-    seat.failures = calm ? 1 : seat.failures + 1;
-    const ms = Math.round(backoff(seat.failures, RESTART, random.float()));
+    child.failures = wasStable ? 1 : child.failures + 1;
+    const ms = Math.round(backoff(child.failures, RESTART, random.float()));
     logger.error({ ...about, againMs: ms }, `a worker ${how}; restarting it`);
     restarted();
-    seat.state = 'down';
-    seat.restart = clock.after(ms, () => this.launch(seat));
+    child.state = 'down';
+    child.restart = clock.after(ms, () => this.launch(child));
   }
 
-  private refuse(error: HubError): void {
+  private failStart(error: HubError): void {
     this.phase = 'stopping';
     this.stopped = () => this.started?.reject(error);
-    for (const { process } of this.seats) process?.kill();
+    for (const { process } of this.children) process?.kill();
     this.checkStopped();
   }
 
   private checkStopped(): void {
-    if (this.seats.every(({ process }) => process === undefined)) this.stopped?.();
+    if (this.children.every(({ process }) => process === undefined)) this.stopped?.();
   }
 }

@@ -6,15 +6,15 @@
  * since it last grew, which can be thousands each time.
  */
 export class BoundedCache<Value> {
-  private readonly least: number;
+  private readonly capacity: number;
   private readonly weigh: (value: Value) => number;
   /** The total weight of the newer generation. */
   private weight = 0;
   private newer = new Map<string | number, Value>();
   private older = new Map<string | number, Value>();
 
-  constructor(least: number, weigh: (value: Value) => number = () => 1) {
-    this.least = least;
+  constructor(capacity: number, weigh: (value: Value) => number = () => 1) {
+    this.capacity = capacity;
     this.weigh = weigh;
   }
 
@@ -26,7 +26,7 @@ export class BoundedCache<Value> {
     this.drop(key);
     this.newer.set(key, value);
     this.weight += this.weigh(value);
-    if (this.weight < this.least) return;
+    if (this.weight < this.capacity) return;
     this.older = this.newer;
     this.newer = new Map();
     this.weight = 0;

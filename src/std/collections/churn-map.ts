@@ -1,8 +1,8 @@
 /** The entries move to a new Map after `MIN_DELETIONS` deletions plus this many per entry. */
-const PER_ENTRY = 8;
-const LEAST = 64;
+const DELETIONS_PER_ENTRY = 8;
+const MIN_DELETIONS = 64;
 /** Larger maps are not moved: it would take over a millisecond, and their entries get promoted anyway. */
-const MOST = 10_000;
+const MAX_MOVED_ENTRIES = 10_000;
 
 /**
  * A long-lived Map for short-lived entries, such as calls that wait for their responses.
@@ -16,7 +16,7 @@ export class ChurnMap<Key, Value> {
   private map = new Map<Key, Value>();
   private deleted = 0;
   /** The number of iterations in progress. The entries don't move during one. */
-  private visitors = 0;
+  private iterators = 0;
 
   get size(): number {
     return this.map.size;
@@ -37,12 +37,12 @@ export class ChurnMap<Key, Value> {
   /** Returns whether the key was there. */
   delete(key: Key): boolean {
     if (!this.map.delete(key)) return false;
-    if (++this.deleted >= LEAST + PER_ENTRY * this.map.size) this.move();
+    if (++this.deleted >= MIN_DELETIONS + DELETIONS_PER_ENTRY * this.map.size) this.move();
     return true;
   }
 
   clear(): void {
-    if (this.visitors > 0) this.map.clear();
+    if (this.iterators > 0) this.map.clear();
     else if (this.map.size > 0) this.map = new Map();
   }
 
@@ -60,16 +60,16 @@ export class ChurnMap<Key, Value> {
   }
 
   private *visit<Item>(items: (map: Map<Key, Value>) => Iterable<Item>): Generator<Item, undefined> {
-    this.visitors++;
+    this.iterators++;
     try {
       yield* items(this.map);
     } finally {
-      this.visitors--;
+      this.iterators--;
     }
   }
 
   private move(): void {
-    if (this.visitors > 0 || this.map.size > MOST) return;
+    if (this.iterators > 0 || this.map.size > MAX_MOVED_ENTRIES) return;
     this.map = new Map(this.map);
     this.deleted = 0;
   }

@@ -16,36 +16,36 @@ export class SlotHeap {
   private slots = new Uint32Array(16);
   private count = 0;
   /** Indexed by slot: its position + 1, or ABSENT. */
-  private places = new Uint32Array(16);
+  private positions = new Uint32Array(16);
 
   get size(): number {
     return this.count;
   }
 
   has(slot: number): boolean {
-    return slot < this.places.length && this.places[slot] !== ABSENT;
+    return slot < this.positions.length && this.positions[slot] !== ABSENT;
   }
 
   /** Adds `slot`, or moves it if it is already there. `key` may be Infinity, but not NaN. */
   push(slot: number, key: number, tie = 0): void {
     if (Number.isNaN(key)) throw new RangeError(`the key of slot ${slot} is not a number`);
     if (this.has(slot)) {
-      this.settle(this.places[slot]! - 1, slot, key, tie);
+      this.sift(this.positions[slot]! - 1, slot, key, tie);
       return;
     }
     if (this.count === this.slots.length) this.grow();
-    if (slot >= this.places.length) this.growPlaces(slot);
-    this.settle(this.count++, slot, key, tie);
+    if (slot >= this.positions.length) this.growPositions(slot);
+    this.sift(this.count++, slot, key, tie);
   }
 
   /** Removes `slot`. Returns whether it was in the heap. */
   remove(slot: number): boolean {
     if (!this.has(slot)) return false;
-    const place = this.places[slot]! - 1;
-    this.places[slot] = ABSENT;
+    const position = this.positions[slot]! - 1;
+    this.positions[slot] = ABSENT;
     const last = --this.count;
-    if (place !== last) {
-      this.settle(place, this.slots[last]!, this.keys[last]!, this.ties[last]!);
+    if (position !== last) {
+      this.sift(position, this.slots[last]!, this.keys[last]!, this.ties[last]!);
     }
     return true;
   }
@@ -68,26 +68,26 @@ export class SlotHeap {
   }
 
   /** Sifts an entry up or down from `start`, whose former entry may be overwritten. */
-  private settle(start: number, slot: number, key: number, tie: number): void {
-    let place = start;
-    while (place > 0) {
-      const parent = Math.floor((place - 1) / ARITY);
+  private sift(start: number, slot: number, key: number, tie: number): void {
+    let position = start;
+    while (position > 0) {
+      const parent = Math.floor((position - 1) / ARITY);
       if (!this.precedes(key, tie, parent)) break;
-      this.put(place, this.slots[parent]!, this.keys[parent]!, this.ties[parent]!);
-      place = parent;
+      this.put(position, this.slots[parent]!, this.keys[parent]!, this.ties[parent]!);
+      position = parent;
     }
     for (;;) {
-      const child = this.firstChild(place);
+      const child = this.smallestChild(position);
       if (child < 0 || this.precedes(key, tie, child)) break;
-      this.put(place, this.slots[child]!, this.keys[child]!, this.ties[child]!);
-      place = child;
+      this.put(position, this.slots[child]!, this.keys[child]!, this.ties[child]!);
+      position = child;
     }
-    this.put(place, slot, key, tie);
+    this.put(position, slot, key, tie);
   }
 
   /** The smallest child of `position`, or -1. */
-  private firstChild(place: number): number {
-    const start = place * ARITY + 1;
+  private smallestChild(position: number): number {
+    const start = position * ARITY + 1;
     if (start >= this.count) return -1;
     const end = Math.min(start + ARITY, this.count);
     let first = start;
@@ -97,16 +97,16 @@ export class SlotHeap {
     return first;
   }
 
-  private precedes(key: number, tie: number, place: number): boolean {
-    const other = this.keys[place]!;
-    return key < other || (key === other && tie < this.ties[place]!);
+  private precedes(key: number, tie: number, position: number): boolean {
+    const other = this.keys[position]!;
+    return key < other || (key === other && tie < this.ties[position]!);
   }
 
-  private put(place: number, slot: number, key: number, tie: number): void {
-    this.keys[place] = key;
-    this.ties[place] = tie;
-    this.slots[place] = slot;
-    this.places[slot] = place + 1;
+  private put(position: number, slot: number, key: number, tie: number): void {
+    this.keys[position] = key;
+    this.ties[position] = tie;
+    this.slots[position] = slot;
+    this.positions[slot] = position + 1;
   }
 
   private grow(): void {
@@ -122,9 +122,9 @@ export class SlotHeap {
     this.slots = slots;
   }
 
-  private growPlaces(slot: number): void {
-    const places = new Uint32Array(Math.max(2 * this.places.length, slot + 1));
-    places.set(this.places);
-    this.places = places;
+  private growPositions(slot: number): void {
+    const positions = new Uint32Array(Math.max(2 * this.positions.length, slot + 1));
+    positions.set(this.positions);
+    this.positions = positions;
   }
 }

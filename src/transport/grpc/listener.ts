@@ -3,7 +3,7 @@ import type { Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import type { Server as TlsServer, TLSSocket } from 'node:tls';
 import { createServer as createTlsServer } from 'node:tls';
-import { cantListen } from '../listen.ts';
+import { listenError } from '../listen.ts';
 import { secureContext } from '../tls/certificates.ts';
 import { closeUntrusted } from '../tls/close-untrusted.ts';
 import type { TlsSource } from '../tls/reloader.ts';
@@ -58,7 +58,7 @@ export class Listener {
       return bound;
     } catch (error) {
       const address = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
-      throw cantListen(address, 'grpc.port', error as Error);
+      throw listenError(address, 'grpc.port', error as Error);
     }
   }
 

@@ -23,7 +23,7 @@ export function reflection(services: readonly DescService[]): Service[] {
   const added: Service[] = [];
   new ReflectionService(loaded).addToServer({
     addService: (definition, { ServerReflectionInfo: handle }) => {
-      const ServerReflectionInfo = oneByOne(handle as unknown as Handler<unknown, unknown>);
+      const ServerReflectionInfo = withBackpressure(handle as unknown as Handler<unknown, unknown>);
       added.push({ definition, implementation: { ServerReflectionInfo } });
     },
   });
@@ -33,12 +33,12 @@ export function reflection(services: readonly DescService[]): Service[] {
 /**
  * Adds backpressure: reads the next request only when the last response was sent. The package would buffer them all.
  */
-function oneByOne(handle: Handler<unknown, unknown>): Handler<unknown, unknown> {
+function withBackpressure(handle: Handler<unknown, unknown>): Handler<unknown, unknown> {
   return (call, respond) => {
     const write = call.write.bind(call);
-    call.write = (answer) => {
+    call.write = (response) => {
       call.pause();
-      return write(answer, () => call.resume());
+      return write(response, () => call.resume());
     };
     handle(call, respond);
   };

@@ -7,7 +7,7 @@ import type { ErrorCode } from '../../std/errors.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { CallInfo } from '../call-info.ts';
-import { cantListen } from '../listen.ts';
+import { listenError } from '../listen.ts';
 import { isProxied } from '../local-caller.ts';
 import { secureContext } from '../tls/certificates.ts';
 import { closeUntrusted } from '../tls/close-untrusted.ts';
@@ -87,7 +87,7 @@ export class HttpServer {
     return new Promise((resolve, reject) => {
       // The listener is never removed, because an unhandled error event would end the process.
       this.#server.on('error', (error) => {
-        reject(cantListen(`${host}:${port}`, key, error));
+        reject(listenError(`${host}:${port}`, key, error));
       });
       this.#server.listen(port, host, () => {
         const address = this.#server.address();
@@ -112,29 +112,29 @@ export class HttpServer {
     const { clock, logger, newId } = this.#parts;
     const began = clock.now();
     const { method, headers } = request;
-    const shown = headers['x-request-id'];
-    const id = typeof shown === 'string' && REQUEST_ID.test(shown) ? shown : newId();
-    const about = logger.child({ request: id, method, path: request.url?.split('?', 1)[0] });
-    let answer: HttpResponse;
+    const requestedId = headers['x-request-id'];
+    const id = typeof requestedId === 'string' && REQUEST_ID.test(requestedId) ? requestedId : newId();
+    const requestLogger = logger.child({ request: id, method, path: request.url?.split('?', 1)[0] });
+    let result: HttpResponse;
     try {
-      answer = await this.#answer(request);
+      result = await this.#route(request);
     } catch (error) {
-      answer = failure(about, error);
+      result = failure(requestLogger, error);
     }
-    about.debug({ status: answer.status, ms: Math.round(clock.now() - began) }, 'an HTTP request');
-    response.writeHead(answer.status, {
+    requestLogger.debug({ status: result.status, ms: Math.round(clock.now() - began) }, 'an HTTP request');
+    response.writeHead(result.status, {
       'content-type': 'application/json; charset=utf-8',
-      'content-length': Buffer.byteLength(answer.body),
+      'content-length': Buffer.byteLength(result.body),
       'cache-control': 'no-store',
       'x-content-type-options': 'nosniff',
       'x-request-id': id,
       ...(this.#closing ? { connection: 'close' } : {}),
-      ...answer.headers,
+      ...result.headers,
     });
-    response.end(answer.body);
+    response.end(result.body);
   }
 
-  async #answer(request: IncomingMessage): Promise<HttpResponse> {
+  async #route(request: IncomingMessage): Promise<HttpResponse> {
     const { routes } = this.#parts;
     const path = request.url?.split('?', 1)[0] ?? '';
     const route = routes.get(path);

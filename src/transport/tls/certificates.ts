@@ -71,9 +71,9 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
   const cert = readable('tls.certFile', files.certFile, contents.cert);
   const key = readable('tls.keyFile', files.keyFile, contents.key);
   const chain = certificatesIn('tls.certFile', files.certFile, cert);
-  for (const each of chain) checkTimes('tls.certFile', files.certFile, each, now);
+  for (const each of chain) checkValidity('tls.certFile', files.certFile, each, now);
   if (!chain[0]!.checkPrivateKey(privateKeyIn(files.keyFile, key))) {
-    throw wrong(
+    throw invalidFile(
       'tls.keyFile',
       files.keyFile,
       `is not the key of the certificate in ${files.certFile}; renew both`,
@@ -86,7 +86,7 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
     const authorities = certificatesIn('tls.clientCaFile', path, clientCa);
     // Bundles often contain expired CAs. One valid CA is enough.
     if (authorities.every((each) => each.validToDate.getTime() <= now))
-      checkTimes('tls.clientCaFile', path, authorities[0]!, now);
+      checkValidity('tls.clientCaFile', path, authorities[0]!, now);
   }
   const material = {
     cert,
@@ -97,7 +97,7 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
   try {
     createSecureContext(secureContext(material));
   } catch (cause) {
-    throw wrong('tls.certFile', files.certFile, `can't be used: ${toHubError(cause).message}`, cause);
+    throw invalidFile('tls.certFile', files.certFile, `can't be used: ${toHubError(cause).message}`, cause);
   }
   return material;
 }
@@ -120,7 +120,12 @@ function read(path: string): Buffer | Error {
 
 function readable(field: string, path: string, content: Buffer | Error): Buffer {
   if (!(content instanceof Error)) return content;
-  throw wrong(field, path, `can't be read (${content.message}); check the path and its permissions`, content);
+  throw invalidFile(
+    field,
+    path,
+    `can't be read (${content.message}); check the path and its permissions`,
+    content,
+  );
 }
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
@@ -128,35 +133,39 @@ const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g
 function certificatesIn(field: string, path: string, pem: Buffer): readonly X509Certificate[] {
   const blocks = pem.toString('latin1').match(CERTIFICATE);
   if (blocks === null) {
-    throw wrong(field, path, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
+    throw invalidFile(field, path, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
   }
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
-    throw wrong(field, path, `contains a malformed certificate: ${toHubError(cause).message}`, cause);
+    throw invalidFile(field, path, `contains a malformed certificate: ${toHubError(cause).message}`, cause);
   }
 }
 
 function privateKeyIn(path: string, pem: Buffer): KeyObject {
   const text = pem.toString('latin1');
   if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(text)) {
-    throw wrong('tls.keyFile', path, 'contains no PEM private key (-----BEGIN PRIVATE KEY-----)');
+    throw invalidFile('tls.keyFile', path, 'contains no PEM private key (-----BEGIN PRIVATE KEY-----)');
   }
   if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text)) {
-    throw wrong('tls.keyFile', path, 'needs a passphrase, which is not supported; store the key unencrypted');
+    throw invalidFile(
+      'tls.keyFile',
+      path,
+      'needs a passphrase, which is not supported; store the key unencrypted',
+    );
   }
   try {
     return createPrivateKey(pem);
   } catch (cause) {
-    throw wrong('tls.keyFile', path, `contains a malformed key: ${toHubError(cause).message}`, cause);
+    throw invalidFile('tls.keyFile', path, `contains a malformed key: ${toHubError(cause).message}`, cause);
   }
 }
 
-function checkTimes(field: string, path: string, certificate: X509Certificate, now: number): void {
+function checkValidity(field: string, path: string, certificate: X509Certificate, now: number): void {
   const { validFromDate, validToDate } = certificate;
   const subject = certificate.subject?.replaceAll('\n', ', ') ?? 'without a subject';
   if (validToDate.getTime() <= now) {
-    throw wrong(
+    throw invalidFile(
       field,
       path,
       `has expired: the certificate ${subject} was valid until ${validToDate.toISOString()}; renew it`,
@@ -164,7 +173,7 @@ function checkTimes(field: string, path: string, certificate: X509Certificate, n
   }
   if (validFromDate.getTime() > now) {
     const from = validFromDate.toISOString();
-    throw wrong(
+    throw invalidFile(
       field,
       path,
       `is not valid yet: the certificate ${subject} is valid from ${from}; check the clocks`,
@@ -172,6 +181,6 @@ function checkTimes(field: string, path: string, certificate: X509Certificate, n
   }
 }
 
-function wrong(field: string, path: string, what: string, cause?: unknown): HubError {
+function invalidFile(field: string, path: string, what: string, cause?: unknown): HubError {
   return new HubError('invalid', `${field}: ${path} ${what}`, { field, cause });
 }

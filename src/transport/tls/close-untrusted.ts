@@ -17,17 +17,17 @@ export function closeUntrusted(server: Server, tls: TlsSource): void {
   tls.watch(({ clientCa }) => {
     if (clientCa === null) return;
     const authorities = authoritiesIn(clientCa);
-    for (const socket of open) if (!isVouchedFor(socket, authorities)) socket.destroy();
+    for (const socket of open) if (!isTrusted(socket, authorities)) socket.destroy();
   });
 }
 
 /** Whether one of the CAs has signed the client's certificate, or another certificate in its chain. */
-function isVouchedFor(socket: TLSSocket, authorities: readonly X509Certificate[]): boolean {
+function isTrusted(socket: TLSSocket, authorities: readonly X509Certificate[]): boolean {
   for (let each = socket.getPeerX509Certificate(); each; each = each.issuerCertificate) {
     const certificate = each;
-    const isOf = (authority: X509Certificate): boolean =>
+    const isSignedBy = (authority: X509Certificate): boolean =>
       certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
-    if (authorities.some(isOf)) return true;
+    if (authorities.some(isSignedBy)) return true;
   }
   return false;
 }

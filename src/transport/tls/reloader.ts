@@ -17,7 +17,7 @@ export interface TlsSource {
 }
 
 /** The dependencies of a {@link CertificateReloader}. */
-export interface CertificateWatchOptions {
+export interface CertificateReloaderOptions {
   readonly files: TlsFiles;
   readonly clientCertificates: ClientCertificates;
   /** How often to check the files, in milliseconds. */
@@ -38,16 +38,16 @@ export interface CertificateWatchOptions {
  */
 export class CertificateReloader implements TlsSource {
   readonly clientCertificates: ClientCertificates;
-  private readonly options: CertificateWatchOptions;
+  private readonly options: CertificateReloaderOptions;
   private readonly listeners: ((material: TlsMaterial) => void)[] = [];
   private material: TlsMaterial;
   /** The contents at the last check, and the outcome of that check. */
   private seen: TlsContents;
-  private verdict: 'used' | 'unconfirmed' | 'refused' = 'used';
+  private outcome: 'used' | 'unconfirmed' | 'refused' = 'used';
   private timer: Timer | undefined;
 
   /** @throws HubError `invalid` as {@link checkTls} does. */
-  constructor(options: CertificateWatchOptions) {
+  constructor(options: CertificateReloaderOptions) {
     const { files, clock, clientCertificates } = options;
     this.options = options;
     this.clientCertificates = clientCertificates;
@@ -70,7 +70,7 @@ export class CertificateReloader implements TlsSource {
 
   /** Starts checking the files. */
   start(): void {
-    this.lookAgain();
+    this.scheduleCheck();
   }
 
   /** Stops checking the files. */
@@ -79,26 +79,26 @@ export class CertificateReloader implements TlsSource {
     this.timer = undefined;
   }
 
-  private lookAgain(): void {
+  private scheduleCheck(): void {
     this.timer = this.options.clock.after(this.options.reloadMs, () => {
-      this.look();
-      this.lookAgain();
+      this.check();
+      this.scheduleCheck();
     });
   }
 
-  private look(): void {
+  private check(): void {
     const { files, clock, logger, counted } = this.options;
     const contents = readTlsFiles(files);
     const same = sameContents(contents, this.seen);
-    if (same && this.verdict === 'used') return;
+    if (same && this.outcome === 'used') return;
     this.seen = contents;
     try {
       this.use(checkTls(files, contents, clock.now()));
-      this.verdict = 'used';
+      this.outcome = 'used';
     } catch (error) {
-      const former = this.verdict;
-      this.verdict = same ? 'refused' : 'unconfirmed';
-      if (!same || former === 'refused') return;
+      const previous = this.outcome;
+      this.outcome = same ? 'refused' : 'unconfirmed';
+      if (!same || previous === 'refused') return;
       const { message, field } = toHubError(error);
       logger.error({ field }, `rejected the new certificates; the previous ones stay in use: ${message}`);
       counted('refused');

@@ -1,14 +1,14 @@
 import { HubError } from '../../std/errors.ts';
 import { asBuffer } from './bytes.ts';
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 
 /**
  * Reads what another broker wrote with `ByteWriter`, from `bytes[at, end)`. An object can be reused. Nothing outside
  * that range is ever read; an attempt throws HubError `corrupt`.
  */
 export class BoundedReader {
-  bytes: Buffer = NOTHING;
+  bytes: Buffer = EMPTY;
   at = 0;
   end = 0;
   /** Describes the data in error messages. */

@@ -4,13 +4,13 @@ import { Buffer } from 'node:buffer';
 const text = new TextDecoder();
 /** The bytes reserved for the length of a message, as a varint. They are enough for 2^28 bytes. */
 const LENGTH_BYTES = 4;
-const POOLED = 1024;
+const MAX_POOLED_BYTES = 1024;
 /** The size of a new buffer, in bytes. */
-const INITIAL = 4096;
+const INITIAL_BYTES = 4096;
 /** A buffer that has grown beyond this for a large message is not kept for the next ones. */
-const KEPT = 1024 * 1024;
+const MAX_RETAINED_BYTES = 1024 * 1024;
 /** Up to this length, encoding text here is faster than calling the runtime: 20 instead of 80 ns. */
-const SHORT = 64;
+const MAX_INLINE_CHARS = 64;
 
 /** A growable little-endian buffer, which can be reused after {@link take} or {@link clear}. */
 export class ByteWriter {
@@ -19,7 +19,7 @@ export class ByteWriter {
   /** The number of bytes written so far. */
   length = 0;
 
-  constructor(size = INITIAL) {
+  constructor(size = INITIAL_BYTES) {
     this.buffer = Buffer.allocUnsafeSlow(size);
     this.data = new DataView(this.buffer.buffer, this.buffer.byteOffset, size);
   }
@@ -30,7 +30,7 @@ export class ByteWriter {
   }
 
   /** Ensures capacity for `bytes` more bytes. */
-  private room(bytes: number): void {
+  private ensureCapacity(bytes: number): void {
     const needed = this.length + bytes;
     if (needed > this.buffer.length) this.resize(Math.max(needed, this.buffer.length * 2));
   }
@@ -44,7 +44,7 @@ export class ByteWriter {
 
   /** Reserves `bytes`, which the caller then writes directly into {@link target}. Returns their position. */
   claim(bytes: number): number {
-    this.room(bytes);
+    this.ensureCapacity(bytes);
     const at = this.length;
     this.length += bytes;
     return at;
@@ -61,31 +61,31 @@ export class ByteWriter {
   }
 
   u8(value: number): void {
-    this.room(1);
+    this.ensureCapacity(1);
     this.buffer[this.length++] = value;
   }
 
   u16(value: number): void {
-    this.room(2);
+    this.ensureCapacity(2);
     this.data.setUint16(this.length, value, true);
     this.length += 2;
   }
 
   u32(value: number): void {
-    this.room(4);
+    this.ensureCapacity(4);
     this.data.setUint32(this.length, value, true);
     this.length += 4;
   }
 
   f64(value: number): void {
-    this.room(8);
+    this.ensureCapacity(8);
     this.data.setFloat64(this.length, value, true);
     this.length += 8;
   }
 
   /** A number below 2^48. */
   u48(value: number): void {
-    this.room(6);
+    this.ensureCapacity(6);
     this.data.setUint32(this.length, value >>> 0, true);
     this.data.setUint16(this.length + 4, Math.floor(value / 0x1_0000_0000), true);
     this.length += 6;
@@ -94,7 +94,7 @@ export class ByteWriter {
   /** A non-negative number up to 2^53 as a protobuf varint. @throws RangeError if it is larger. */
   varint(value: number): void {
     if (value > Number.MAX_SAFE_INTEGER) throw new RangeError(`${value} is too large for a varint`);
-    this.room(10);
+    this.ensureCapacity(10);
     let rest = value;
     while (rest > 0x7fff_ffff) {
       this.buffer[this.length++] = (rest % 128) | 0x80;
@@ -109,7 +109,7 @@ export class ByteWriter {
 
   bytes(source: Uint8Array, start = 0, end = source.length): void {
     const count = end - start;
-    this.room(count);
+    this.ensureCapacity(count);
     if (count <= 32) {
       const { buffer } = this;
       for (let at = 0; at < count; at++) buffer[this.length + at] = source[start + at]!;
@@ -123,7 +123,7 @@ export class ByteWriter {
 
   /** UTF-8 text, preceded by its length in 16 bits. */
   text(value: string): void {
-    this.room(2 + value.length * 3);
+    this.ensureCapacity(2 + value.length * 3);
     const count = this.put(value, this.length + 2);
     this.data.setUint16(this.length, count, true);
     this.length += 2 + count;
@@ -137,7 +137,7 @@ export class ByteWriter {
 
   /** UTF-8 text without its length. Returns the number of bytes. */
   utf8(value: string): number {
-    this.room(value.length * 3);
+    this.ensureCapacity(value.length * 3);
     const count = this.put(value, this.length);
     this.length += count;
     return count;
@@ -146,7 +146,7 @@ export class ByteWriter {
   /** Writes text at a position with enough capacity. Returns the number of bytes. */
   private put(value: string, at: number): number {
     const { buffer } = this;
-    if (value.length > SHORT) return buffer.write(value, at);
+    if (value.length > MAX_INLINE_CHARS) return buffer.write(value, at);
     for (let index = 0; index < value.length; index++) {
       const code = value.charCodeAt(index);
       if (code > 127) return buffer.write(value, at);
@@ -158,9 +158,9 @@ export class ByteWriter {
   /** UTF-8 text, preceded by its length as a protobuf varint. */
   string(value: string): void {
     // A UTF-16 unit takes at most three bytes. The length is padded to the size that this could need.
-    const most = value.length * 3;
-    const size = most < 0x80 ? 1 : most < 0x4000 ? 2 : LENGTH_BYTES;
-    this.room(size + most);
+    const maxBytes = value.length * 3;
+    const size = maxBytes < 0x80 ? 1 : maxBytes < 0x4000 ? 2 : LENGTH_BYTES;
+    this.ensureCapacity(size + maxBytes);
     const at = this.length;
     const count = this.put(value, at + size);
     this.length += size + count;
@@ -168,8 +168,8 @@ export class ByteWriter {
   }
 
   /** Reserves space for the length of the message that follows, to be filled in with {@link setLength}. */
-  lengthLater(): number {
-    this.room(LENGTH_BYTES);
+  reserveLength(): number {
+    this.ensureCapacity(LENGTH_BYTES);
     const at = this.length;
     this.length += LENGTH_BYTES;
     return at;
@@ -217,21 +217,23 @@ export class ByteWriter {
   /** Returns a copy of what was written, and empties the writer. */
   take(): Buffer {
     // Small buffers come from a pool, which is faster. Large ones must not keep a pool in memory.
-    const copy = this.length < POOLED ? Buffer.allocUnsafe(this.length) : Buffer.allocUnsafeSlow(this.length);
+    const copy =
+      this.length < MAX_POOLED_BYTES ? Buffer.allocUnsafe(this.length) : Buffer.allocUnsafeSlow(this.length);
     this.buffer.copy(copy, 0, 0, this.length);
     this.clear();
     return copy;
   }
 
   /** Empties the writer. A buffer larger than `maxBytes` is released. */
-  clear(most = KEPT): void {
+  clear(maxBytes = MAX_RETAINED_BYTES): void {
     this.length = 0;
-    if (this.buffer.length > most) this.resize(INITIAL);
+    if (this.buffer.length > maxBytes) this.resize(INITIAL_BYTES);
   }
 
   /** Shrinks the buffer if it is less than a quarter full. */
   trim(): void {
-    if (this.buffer.length > Math.max(INITIAL, 4 * this.length)) this.resize(Math.max(INITIAL, this.length));
+    if (this.buffer.length > Math.max(INITIAL_BYTES, 4 * this.length))
+      this.resize(Math.max(INITIAL_BYTES, this.length));
   }
 }
 

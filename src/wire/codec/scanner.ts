@@ -4,10 +4,10 @@ import { HubError } from '../../std/errors.ts';
 /** The highest number that a field can have. */
 const MAX_FIELD = 2 ** 29 - 1;
 /** Keys and lengths have 32 bits, and other decoders refuse longer varints. */
-const SHORT_BYTES = 5;
+const MAX_VARINT32_BYTES = 5;
 
 /** Shared, because allocating even an empty array would cost more than the rest of a scanner. */
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 /**
  * Iterates over the fields of a protobuf message without decoding it
@@ -16,7 +16,7 @@ const NOTHING = new Uint8Array(0);
  * Malformed input throws HubError `invalid`. Nothing outside `[at, end)` is ever read.
  */
 export class Scanner {
-  bytes: Uint8Array = NOTHING;
+  bytes: Uint8Array = EMPTY;
   at = 0;
   end = 0;
   /** The number of the current field, as found by {@link next}. */
@@ -37,13 +37,13 @@ export class Scanner {
 
   /** Releases the message, so that it can be garbage-collected before the next {@link open}. */
   close(): void {
-    this.open(NOTHING, 0, 0);
+    this.open(EMPTY, 0, 0);
   }
 
   /** Moves to the next field. Returns false at the end of the message. */
   next(): boolean {
     if (this.at >= this.end) return false;
-    const key = this.varint(SHORT_BYTES);
+    const key = this.varint(MAX_VARINT32_BYTES);
     this.field = Math.floor(key / 8);
     this.wireType = key & 7;
     if (this.field === 0 || this.field > MAX_FIELD) throw malformed(`a field has the number ${this.field}`);
@@ -56,7 +56,7 @@ export class Scanner {
         this.skip(8);
         break;
       case 2: {
-        const length = this.varint(SHORT_BYTES);
+        const length = this.varint(MAX_VARINT32_BYTES);
         this.start = this.at;
         this.skip(length);
         this.stop = this.at;
@@ -96,7 +96,7 @@ export class Scanner {
     if (this.at > this.end) throw malformed('the message ends in the middle of a field');
   }
 
-  private varint(most = 10): number {
+  private varint(maxBytes = 10): number {
     const { bytes } = this;
     let low = 0;
     for (let shift = 0; shift < 28; shift += 7) {
@@ -107,7 +107,7 @@ export class Scanner {
     }
     let value = low;
     let scale = 0x1000_0000;
-    for (let count = 4; count < most; count++) {
+    for (let count = 4; count < maxBytes; count++) {
       if (this.at >= this.end) throw malformed('the message ends in the middle of a number');
       const byte = bytes[this.at++]!;
       value += (byte & 127) * scale;

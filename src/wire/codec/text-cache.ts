@@ -2,7 +2,7 @@ import { fnv1a, fnv1aText } from '../../std/hash/fnv1a.ts';
 import { textOf } from './bytes.ts';
 
 /** The initial number of slots. */
-const FIRST = 1024;
+const INITIAL_SLOTS = 1024;
 /** The associativity: the number of slots that a string may occupy. With only two, evictions would be frequent. */
 const WAYS = 8;
 
@@ -21,19 +21,19 @@ export class TextCache {
   /** The bits that {@link mark} has set, by slot. */
   private marks: Uint8Array;
   private mask: number;
-  private readonly places: number;
+  private readonly maxSlots: number;
   /** The number of occupied slots. */
-  private taken = 0;
+  private occupied = 0;
   private usedMarks = 0;
   /** The slot of the string that was last found or added. */
-  private place = 0;
+  private slot = 0;
   /** FNV-1a-32 of the bytes that were last looked up. */
   hash = 0;
 
   /** @param maxSlots a power of two, at least 2. Each slot takes 13 bytes, plus its string. */
-  constructor(places = 1_048_576) {
-    const first = Math.min(places, FIRST);
-    this.places = places;
+  constructor(maxSlots = 1_048_576) {
+    const first = Math.min(maxSlots, INITIAL_SLOTS);
+    this.maxSlots = maxSlots;
     this.texts = new Array<string | undefined>(first);
     this.hashes = new Uint32Array(first);
     this.marks = new Uint8Array(first);
@@ -45,10 +45,10 @@ export class TextCache {
     const { hashes } = this;
     const hash = (this.hash = fnv1a(bytes, start, end));
     for (let way = 0; way < WAYS; way++) {
-      const place = (hash ^ way) & this.mask;
-      if (hashes[place] !== hash) continue;
-      const text = this.texts[place];
-      this.place = place;
+      const slot = (hash ^ way) & this.mask;
+      if (hashes[slot] !== hash) continue;
+      const text = this.texts[slot];
+      this.slot = slot;
       if (text !== undefined && isAscii(text, bytes, start, end)) return text;
     }
     return undefined;
@@ -56,31 +56,31 @@ export class TextCache {
 
   /** Adds the string that the last {@link find} has missed. */
   private add(text: string): void {
-    if (2 * this.taken > this.mask) this.grow();
+    if (2 * this.occupied > this.mask) this.grow();
     const { texts, hash } = this;
     // `find` never matches a non-ASCII string, so it may already be in the cache.
-    const isFor = (place: number): boolean => texts[place] === undefined || texts[place] === text;
+    const isUsable = (slot: number): boolean => texts[slot] === undefined || texts[slot] === text;
     let way = 0;
-    while (way < WAYS && !isFor((hash ^ way) & this.mask)) way++;
-    const place = (this.place = (hash ^ (way % WAYS)) & this.mask);
-    if (texts[place] === text) return;
-    if (way < WAYS) this.taken++;
-    texts[place] = text;
-    this.hashes[place] = hash;
-    this.marks[place] = 0;
+    while (way < WAYS && !isUsable((hash ^ way) & this.mask)) way++;
+    const slot = (this.slot = (hash ^ (way % WAYS)) & this.mask);
+    if (texts[slot] === text) return;
+    if (way < WAYS) this.occupied++;
+    texts[slot] = text;
+    this.hashes[slot] = hash;
+    this.marks[slot] = 0;
   }
 
   /** The text in `bytes[start, end)`, which is added if it is not in the cache. */
   get(bytes: Uint8Array, start: number, end: number): string {
-    const known = this.find(bytes, start, end);
-    if (known !== undefined) return known;
+    const cached = this.find(bytes, start, end);
+    if (cached !== undefined) return cached;
     const text = textOf(bytes, start, end);
     this.add(text);
-    return this.texts[this.place]!;
+    return this.texts[this.slot]!;
   }
 
   /** The interned instance of a string. */
-  same(text: string): string {
+  intern(text: string): string {
     const bytes = Buffer.from(text);
     return this.get(bytes, 0, bytes.length);
   }
@@ -92,29 +92,29 @@ export class TextCache {
 
   /** Marks the text that was last found or added. */
   mark(mark: number): void {
-    this.marks[this.place]! |= mark;
+    this.marks[this.slot]! |= mark;
   }
 
   /** Whether the text that was last found has this mark. */
   isMarked(mark: number): boolean {
-    return (this.marks[this.place]! & mark) !== 0;
+    return (this.marks[this.slot]! & mark) !== 0;
   }
 
   /** Doubles the number of slots, up to the maximum. */
   private grow(): void {
     const { texts, marks, hash } = this;
-    const places = Math.min(this.places, 2 * texts.length);
-    if (places === texts.length) return;
-    this.texts = new Array<string | undefined>(places);
-    this.hashes = new Uint32Array(places);
-    this.marks = new Uint8Array(places);
-    this.mask = places - 1;
-    this.taken = 0;
-    for (const [place, text] of texts.entries()) {
+    const maxSlots = Math.min(this.maxSlots, 2 * texts.length);
+    if (maxSlots === texts.length) return;
+    this.texts = new Array<string | undefined>(maxSlots);
+    this.hashes = new Uint32Array(maxSlots);
+    this.marks = new Uint8Array(maxSlots);
+    this.mask = maxSlots - 1;
+    this.occupied = 0;
+    for (const [slot, text] of texts.entries()) {
       if (text === undefined) continue;
       this.hash = fnv1aText(text);
       this.add(text);
-      this.marks[this.place] = marks[place]!;
+      this.marks[this.slot] = marks[slot]!;
     }
     this.hash = hash;
   }

@@ -52,32 +52,32 @@ export class MessageValidator {
   }
 }
 
-function rulesOf(schema: DescMessage, known: Map<DescMessage, Rules>): Rules {
-  const made = known.get(schema);
-  if (made) return made;
+function rulesOf(schema: DescMessage, cache: Map<DescMessage, Rules>): Rules {
+  const cached = cache.get(schema);
+  if (cached) return cached;
   const rules: Rules = [];
-  known.set(schema, rules);
-  for (const field of schema.fields) rules[field.number] = ruleOf(field, known);
+  cache.set(schema, rules);
+  for (const field of schema.fields) rules[field.number] = ruleOf(field, cache);
   return rules;
 }
 
-function ruleOf(field: DescField, known: Map<DescMessage, Rules>): Rule | undefined {
+function ruleOf(field: DescField, cache: Map<DescMessage, Rules>): Rule | undefined {
   const { name } = field;
   if (field.fieldKind === 'map') {
     const key = scalarRule(`${name} key`, field.mapKey);
     const value = field.message
-      ? messageRule(name, field.message, known)
+      ? messageRule(name, field.message, cache)
       : scalarRule(name, field.scalar ?? ScalarType.INT32);
     return { name, wireType: 2, isText: false, inner: [undefined, key, value] };
   }
-  if (field.message) return messageRule(name, field.message, known);
+  if (field.message) return messageRule(name, field.message, cache);
   const rule = scalarRule(name, field.scalar ?? ScalarType.INT32);
   // Numbers in a list may be packed or not. Both are skipped without a check.
   return field.fieldKind === 'list' && rule.wireType !== 2 ? undefined : rule;
 }
 
-function messageRule(name: string, schema: DescMessage, known: Map<DescMessage, Rules>): Rule {
-  return { name, wireType: 2, isText: false, inner: rulesOf(schema, known) };
+function messageRule(name: string, schema: DescMessage, cache: Map<DescMessage, Rules>): Rule {
+  return { name, wireType: 2, isText: false, inner: rulesOf(schema, cache) };
 }
 
 function scalarRule(name: string, type: ScalarType): Rule {

@@ -2,10 +2,10 @@ import { z } from 'zod';
 import { HubError } from '../../std/errors.ts';
 
 /** More than any broker can handle. Larger values must be wrong, and their sums would not be exact integers. */
-const MOST = 1e12;
+const MAX_AMOUNT = 1e12;
 
 const count = z.int().nonnegative();
-const amount = z.number().nonnegative().max(MOST);
+const amount = z.number().nonnegative().max(MAX_AMOUNT);
 const share = z.number().min(0).max(1);
 
 const shard = {
@@ -36,7 +36,7 @@ const broker = {
     .int()
     .positive()
     .describe('Time of the measurement, by the wall clock of the broker: ms since the Unix epoch.'),
-  activeAgents: count.max(MOST).describe('Agents that are connected.'),
+  activeAgents: count.max(MAX_AMOUNT).describe('Agents that are connected.'),
   activeTasks: count.describe('Tasks that workers hold now.'),
   tasksPerSecond: amount.describe('Tasks accepted per second, averaged over about 10 s, like all rates.'),
   resultsPerSecond: amount.describe('Results accepted per second.'),
@@ -74,14 +74,17 @@ export type Capacity = Readonly<z.output<typeof Strict>>;
 export function writeCapacity(capacity: Capacity): string {
   const result = Strict.safeParse(capacity);
   if (result.success) return JSON.stringify(result.data);
-  throw new HubError('internal', `cannot write an invalid capacity document: ${faults(result.error)}`);
+  throw new HubError(
+    'internal',
+    `cannot write an invalid capacity document: ${describeIssues(result.error)}`,
+  );
 }
 
 /** The document for callers who may not list mailboxes. */
 export function withoutMailboxNames(capacity: Capacity): Capacity {
   return {
     ...capacity,
-    shards: capacity.shards.map((figures) => ({ ...figures, busiestMailbox: undefined })),
+    shards: capacity.shards.map((entry) => ({ ...entry, busiestMailbox: undefined })),
   };
 }
 
@@ -93,7 +96,7 @@ export function withoutMailboxNames(capacity: Capacity): Capacity {
 export function readCapacity(text: string): Capacity {
   const result = Tolerant.safeParse(parse(text));
   if (result.success) return result.data;
-  throw new HubError('invalid', `invalid capacity document: ${faults(result.error)}`, {
+  throw new HubError('invalid', `invalid capacity document: ${describeIssues(result.error)}`, {
     field: result.error.issues[0]?.path.join('.') ?? '',
   });
 }
@@ -106,6 +109,6 @@ function parse(text: string): unknown {
   }
 }
 
-function faults({ issues }: z.ZodError): string {
+function describeIssues({ issues }: z.ZodError): string {
   return issues.map(({ path, message }) => `${path.join('.') || 'document'}: ${message}`).join('; ');
 }

@@ -52,7 +52,7 @@ const AssignmentSchema = z.object({
   pins: z.record(z.string().regex(/^\d+$/), name).readonly().default({}),
 });
 
-const VitalsSchema = z
+const LoadReportSchema = z
   .object({
     loadScore: z.number().min(0).max(1),
     agents: count,
@@ -78,11 +78,11 @@ const HeartbeatSchema = z
     n: count,
     leaving: z.boolean().default(false),
     claims: z.array(z.tuple([count, count, count]).readonly()).readonly(),
-    vitals: VitalsSchema,
+    vitals: LoadReportSchema,
   })
   .readonly();
 
-const WantSchema = z.object({ shard: count, by: name, revision: count }).readonly();
+const HandoverRequestSchema = z.object({ shard: count, by: name, revision: count }).readonly();
 
 /** A broker's membership entry in the cluster store. */
 export type MemberDocument = z.output<typeof MemberSchema>;
@@ -98,7 +98,7 @@ export interface Heartbeat extends z.output<typeof HeartbeatSchema> {
 }
 
 /** A broker's request to the current owner of a shard to hand the shard over. */
-export interface Want extends z.output<typeof WantSchema> {
+export interface HandoverRequest extends z.output<typeof HandoverRequestSchema> {
   /** The id of the broker that should own the shard. */
   readonly by: string;
   /** The revision of the assignment that names the new owner. */
@@ -148,23 +148,23 @@ export function readPlacement(text: string): PlacementRules {
 }
 
 /** Writes a heartbeat for the bus, as JSON. */
-export function writePulse(pulse: Heartbeat): Buffer {
-  return Buffer.from(JSON.stringify(pulse));
+export function writeHeartbeat(heartbeat: Heartbeat): Buffer {
+  return Buffer.from(JSON.stringify(heartbeat));
 }
 
 /** @throws HubError `invalid` if the bytes are not a heartbeat. */
-export function readPulse(bytes: Buffer): Heartbeat {
+export function readHeartbeat(bytes: Buffer): Heartbeat {
   return read('heartbeat', HeartbeatSchema, bytes.toString('utf8'));
 }
 
 /** Writes a handover request for the bus, as JSON. */
-export function writeWant(want: Want): Buffer {
-  return Buffer.from(JSON.stringify(want));
+export function writeHandoverRequest(request: HandoverRequest): Buffer {
+  return Buffer.from(JSON.stringify(request));
 }
 
 /** @throws HubError `invalid` if the bytes are not a handover request. */
-export function readWant(bytes: Buffer): Want {
-  return read('handover request', WantSchema, bytes.toString('utf8'));
+export function readHandoverRequest(bytes: Buffer): HandoverRequest {
+  return read('handover request', HandoverRequestSchema, bytes.toString('utf8'));
 }
 
 function end({ first, shards }: { readonly first: number; readonly shards: number }): number {

@@ -2,13 +2,13 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { fromBinary } from '@bufbuild/protobuf';
 import type { Timestamp } from '@bufbuild/protobuf/wkt';
 import { timestampMs } from '@bufbuild/protobuf/wkt';
-import { clipped } from '../../std/errors.ts';
+import { truncateMessage } from '../../std/errors.ts';
 import { milliseconds } from '../codec/milliseconds.ts';
 import type { ProgressSchema } from '../gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../gen/agenthub/v1/task_pb.ts';
 import type { TaskProgress, TaskResult } from '../gen/eventbus/eventbus_pb.ts';
 import { TaskProgressSchema, TaskResultSchema, TaskStatus } from '../gen/eventbus/eventbus_pb.ts';
-import type { ResultFacts } from '../native/result.ts';
+import type { ResultFields } from '../native/result.ts';
 import { encodeResult } from '../native/result.ts';
 import { PROGRESS_TYPE, PROGRESS_VALIDATOR, RESULT_TYPE_BYTES, RESULT_VALIDATOR } from './payloads.ts';
 import { empty, LAST_SECOND, partOf } from './request.ts';
@@ -39,8 +39,8 @@ export function readResult(request: Buffer): ResultReport {
   const message = fromBinary(TaskResultSchema, part);
   if (message.taskId === '') throw empty('task_id');
   // The native message repeats these fields beside the original message, and must still fit into a log record.
-  message.errorMessage = clipped(message.errorMessage);
-  message.executorAgentId = clipped(message.executorAgentId);
+  message.errorMessage = truncateMessage(message.errorMessage);
+  message.executorAgentId = truncateMessage(message.executorAgentId);
   return { message, bytes: part, request };
 }
 
@@ -50,8 +50,8 @@ export function readProgress(request: Buffer): ProgressReport {
   PROGRESS_VALIDATOR.check(part, 0, part.length);
   const message = fromBinary(TaskProgressSchema, part);
   if (message.taskId === '') throw empty('task_id');
-  message.progressMessage = clipped(message.progressMessage);
-  message.executorAgentId = clipped(message.executorAgentId);
+  message.progressMessage = truncateMessage(message.progressMessage);
+  message.executorAgentId = truncateMessage(message.executorAgentId);
   return { message, bytes: part, request };
 }
 
@@ -67,7 +67,7 @@ export function nativeResult(
   { message, bytes }: ResultReport,
   { to, type, requester, now }: { to: string; type: string; requester: string; now: number },
 ): Buffer {
-  const facts: ResultFacts = {
+  const fields: ResultFields = {
     taskId: message.taskId,
     to,
     type,
@@ -79,11 +79,11 @@ export function nativeResult(
     finishedAtMs: timeOf(message.completedAt, now),
     contextId: '',
   };
-  return encodeResult(facts, answerOf(bytes));
+  return encodeResult(fields, resultPayloadOf(bytes));
 }
 
 /** Wraps a serialized `eventbus.TaskResult` as the payload of a native result. */
-export function answerOf(result: Buffer): NonNullable<Parameters<typeof encodeResult>[1]> {
+export function resultPayloadOf(result: Buffer): NonNullable<Parameters<typeof encodeResult>[1]> {
   return {
     bytes: Buffer.concat([result, RESULT_TYPE_BYTES]),
     payloadStart: 0,

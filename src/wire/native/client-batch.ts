@@ -4,7 +4,7 @@ import type { TaskFields } from './task.ts';
 import { writeHeaders, writeTask } from './task.ts';
 
 /** The result of a task, as its worker sends it. */
-export interface Answer {
+export interface TaskOutput {
   readonly payload: Uint8Array;
   readonly contentType: string;
   readonly headers: Readonly<Record<string, string>> | undefined;
@@ -38,7 +38,7 @@ class BatchWriter {
     const { writer } = this;
     writer.length = 0;
     writer.u8(this.key);
-    this.length = writer.lengthLater();
+    this.length = writer.reserveLength();
     writer.u8(0x08);
     writer.varint(batch);
     if (durability > 0) {
@@ -76,13 +76,13 @@ export class PublishWriter extends BatchWriter {
   }
 
   /** Adds a task. Returns false, without adding it, if it is larger than `maxBytes`. */
-  add(task: TaskFields, most = Infinity): boolean {
+  add(task: TaskFields, maxBytes = Infinity): boolean {
     const { writer } = this;
     this.next();
-    const length = writer.lengthLater();
+    const length = writer.reserveLength();
     const start = writer.length;
     writeTask(writer, task);
-    if (writer.length - start > most) return false;
+    if (writer.length - start > maxBytes) return false;
     writer.setLength(length);
     this.added();
     return true;
@@ -96,11 +96,11 @@ export class PublishWriter extends BatchWriter {
 export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): Buffer {
   const writer = new ByteWriter(batch.length + 3 * indexes.length + 16);
   writer.u8(batch[0]!);
-  const length = writer.lengthLater();
+  const length = writer.reserveLength();
   // Both batches have a key and a length of the same size.
   writer.bytes(batch, writer.length, batch.length);
   writer.u8(0x22);
-  const listLength = writer.lengthLater();
+  const listLength = writer.reserveLength();
   for (const index of indexes) writer.varint(index);
   writer.setLength(listLength);
   writer.setLength(length);
@@ -113,14 +113,14 @@ export class SettleWriter extends BatchWriter {
     super((5 << 3) | 2);
   }
 
-  completed(bytes: Uint8Array, lease: number, answer: Answer | undefined): void {
+  completed(bytes: Uint8Array, lease: number, output: TaskOutput | undefined): void {
     const { writer } = this;
-    if (answer === undefined) {
+    if (output === undefined) {
       // A settlement without a verdict means completed, with an empty result.
       this.lease(bytes, lease, 0);
       return this.added();
     }
-    const { payload, contentType, headers } = answer;
+    const { payload, contentType, headers } = output;
     const start = this.item(bytes, lease, 0x12);
     if (payload.length > 0) {
       writer.u8(0x0a);
@@ -177,7 +177,7 @@ export class SettleWriter extends BatchWriter {
   }
 
   /** Adds a settlement that is already serialized. */
-  again(bytes: Uint8Array, start: number, end: number): void {
+  addSerialized(bytes: Uint8Array, start: number, end: number): void {
     this.next();
     this.writer.varint(end - start);
     this.writer.bytes(bytes, start, end);
@@ -188,17 +188,17 @@ export class SettleWriter extends BatchWriter {
   private lease(bytes: Uint8Array, lease: number, more: number): void {
     this.next();
     this.writer.varint(2 + LEASE_BYTES + more);
-    this.name(bytes, lease);
+    this.writeLeaseField(bytes, lease);
   }
 
   /** Begins a settlement whose verdict is a message that follows. */
   private item(bytes: Uint8Array, lease: number, verdict: number): { outer: number; inner: number } {
     const { writer } = this;
     this.next();
-    const outer = writer.lengthLater();
-    this.name(bytes, lease);
+    const outer = writer.reserveLength();
+    this.writeLeaseField(bytes, lease);
     writer.u8(verdict);
-    return { outer, inner: writer.lengthLater() };
+    return { outer, inner: writer.reserveLength() };
   }
 
   private done({ outer, inner }: { outer: number; inner: number }): void {
@@ -207,7 +207,7 @@ export class SettleWriter extends BatchWriter {
     this.added();
   }
 
-  private name(bytes: Uint8Array, lease: number): void {
+  private writeLeaseField(bytes: Uint8Array, lease: number): void {
     const { writer } = this;
     writer.u8(0x0a);
     writer.u8(LEASE_BYTES);

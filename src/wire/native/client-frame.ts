@@ -48,27 +48,27 @@ const Field = {
  * The hard limit on items in a batch, and on parts in a frame. Millions of empty items fit into a frame, and each would
  * get its own refusal.
  */
-const MOST_ITEMS = 2 ** 17;
+const MAX_ITEMS = 2 ** 17;
 
 /** The initial capacity of {@link Ranges}, at two numbers per item. */
-const FEW = 256;
+const INITIAL_CAPACITY = 256;
 
 /** The positions of a batch's items in its frame. */
 export class Ranges {
-  private list = new Uint32Array(FEW);
+  private list = new Uint32Array(INITIAL_CAPACITY);
   /** The number of items. */
   count = 0;
 
   /** Removes all items, and shrinks the array to its initial capacity. */
   clear(): void {
     this.count = 0;
-    if (this.list.length > FEW) this.list = new Uint32Array(FEW);
+    if (this.list.length > INITIAL_CAPACITY) this.list = new Uint32Array(INITIAL_CAPACITY);
   }
 
   /** @throws HubError `invalid` if there are too many. */
   add(start: number, end: number): void {
     if (this.count * 2 === this.list.length) {
-      if (this.count >= MOST_ITEMS) throw malformed(`there are more than ${MOST_ITEMS} items in a batch`);
+      if (this.count >= MAX_ITEMS) throw malformed(`there are more than ${MAX_ITEMS} items in a batch`);
       const longer = new Uint32Array(this.list.length * 2);
       longer.set(this.list);
       this.list = longer;
@@ -128,7 +128,7 @@ export class ClientFrameReader {
     frame.open(bytes, 0, bytes.length);
     let parts = 0;
     while (frame.next()) {
-      if (++parts > MOST_ITEMS) throw malformed(`there are more than ${MOST_ITEMS} parts in a frame`);
+      if (++parts > MAX_ITEMS) throw malformed(`there are more than ${MAX_ITEMS} parts in a frame`);
       if (frame.field === Field.goodbye) {
         if (frame.wireType === 0 && frame.value !== 0) visitor.goodbye();
         continue;
@@ -195,7 +195,7 @@ export class ClientFrameReader {
  */
 export function addIndexes(scanner: Scanner, indexes = new Set<number>()): Set<number> {
   scanner.forEachVarint('check_duplicates', (index) => {
-    if (index >= MOST_ITEMS) throw malformed(`check_duplicates has the index ${index}`, 'check_duplicates');
+    if (index >= MAX_ITEMS) throw malformed(`check_duplicates has the index ${index}`, 'check_duplicates');
     indexes.add(index);
   });
   return indexes;

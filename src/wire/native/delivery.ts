@@ -1,4 +1,4 @@
-import type { LeaseName } from './lease.ts';
+import type { LeaseId } from './lease.ts';
 
 /** The value of {@link Delivery.bytes} when there is nothing to deliver. */
 export const NO_BYTES: Uint8Array = new Uint8Array(0);
@@ -11,7 +11,7 @@ export class Delivery {
   /** The client's number for the attachment that receives the delivery. */
   attachment = 0;
   /** Absent for copies to listeners. */
-  lease: LeaseName | undefined;
+  lease: LeaseId | undefined;
   attempt = 0;
   /** Unix milliseconds. */
   acceptedMs = 0;

@@ -30,18 +30,18 @@ export class Lease {
         field: 'lease',
       });
     }
-    this.shard = half(bytes, start);
-    this.tag = word(bytes, start + 4);
-    const sequence = word(bytes, start + 8) + half(bytes, start + 12) * 0x1_0000_0000;
-    this.order = orderOf(sequence, half(bytes, start + 2));
-    this.delivery = half(bytes, start + 14);
-    this.epoch = word(bytes, start + 16);
-    this.slot = word(bytes, start + 20);
+    this.shard = readU16(bytes, start);
+    this.tag = readU32(bytes, start + 4);
+    const sequence = readU32(bytes, start + 8) + readU16(bytes, start + 12) * 0x1_0000_0000;
+    this.order = orderOf(sequence, readU16(bytes, start + 2));
+    this.delivery = readU16(bytes, start + 14);
+    this.epoch = readU32(bytes, start + 16);
+    this.slot = readU32(bytes, start + 20);
   }
 }
 
 /** The fields that identify a lease. */
-export interface LeaseName {
+export interface LeaseId {
   readonly shard: number;
   readonly order: number;
   readonly tag: number;
@@ -51,25 +51,25 @@ export interface LeaseName {
 }
 
 /** A copy that won't change when the original object is reused. */
-export function nameOf({ shard, order, tag, delivery, epoch, slot }: LeaseName): LeaseName {
+export function copyLeaseId({ shard, order, tag, delivery, epoch, slot }: LeaseId): LeaseId {
   return { shard, order, tag, delivery, epoch, slot };
 }
 
 /** Writes a lease into `bytes` at `at`. */
-export function writeLease(bytes: Uint8Array, at: number, lease: LeaseName): void {
+export function writeLease(bytes: Uint8Array, at: number, lease: LeaseId): void {
   const sequence = sequenceOf(lease.order);
-  setHalf(bytes, at, lease.shard);
-  setHalf(bytes, at + 2, indexOf(lease.order));
-  setWord(bytes, at + 4, lease.tag);
-  setWord(bytes, at + 8, sequence);
-  setHalf(bytes, at + 12, sequence / 0x1_0000_0000);
-  setHalf(bytes, at + 14, lease.delivery);
-  setWord(bytes, at + 16, lease.epoch);
-  setWord(bytes, at + 20, lease.slot);
+  writeU16(bytes, at, lease.shard);
+  writeU16(bytes, at + 2, indexOf(lease.order));
+  writeU32(bytes, at + 4, lease.tag);
+  writeU32(bytes, at + 8, sequence);
+  writeU16(bytes, at + 12, sequence / 0x1_0000_0000);
+  writeU16(bytes, at + 14, lease.delivery);
+  writeU32(bytes, at + 16, lease.epoch);
+  writeU32(bytes, at + 20, lease.slot);
 }
 
 /** The serialized lease. */
-export function leaseBytes(lease: LeaseName): Buffer {
+export function leaseBytes(lease: LeaseId): Buffer {
   const bytes = Buffer.alloc(LEASE_BYTES);
   writeLease(bytes, 0, lease);
   return bytes;
@@ -86,24 +86,24 @@ export function leaseHash(shard: number, order: number, tag: number, delivery: n
 /** {@link leaseHash} for a serialized lease at `start`. */
 export function leaseHashOf(bytes: Uint8Array, start: number): number {
   let hash = 0;
-  for (let at = start; at < start + 16; at += 4) hash ^= word(bytes, at);
+  for (let at = start; at < start + 16; at += 4) hash ^= readU32(bytes, at);
   return hash >>> 0;
 }
 
-function half(bytes: Uint8Array, at: number): number {
+function readU16(bytes: Uint8Array, at: number): number {
   return bytes[at]! | (bytes[at + 1]! << 8);
 }
 
-function word(bytes: Uint8Array, at: number): number {
+function readU32(bytes: Uint8Array, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0;
 }
 
-function setHalf(bytes: Uint8Array, at: number, value: number): void {
+function writeU16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
 }
 
-function setWord(bytes: Uint8Array, at: number, value: number): void {
+function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
   bytes[at + 2] = value >>> 16;

@@ -84,7 +84,7 @@ const ERROR = 9;
  * unqualified. Names in the default namespace don't change.
  */
 export class NamespaceMapper {
-  private static readonly plain = new NamespaceMapper(DEFAULT_NAMESPACE);
+  private static readonly defaultMapper = new NamespaceMapper(DEFAULT_NAMESPACE);
   // Shared by all namespaces, of which there may be thousands.
   private static readonly scanner = new Scanner();
   private static readonly writer = new ByteWriter(1024);
@@ -93,20 +93,20 @@ export class NamespaceMapper {
   private static readonly requesters = new CheckedText('task.requester', checkAgentId, NamespaceMapper.known);
   /** '' is the default namespace. */
   readonly namespace: string;
-  private readonly mark: string;
+  private readonly prefix: string;
 
   private constructor(namespace: string) {
     this.namespace = namespace;
-    this.mark = namespace + NAMESPACE_MARK;
+    this.prefix = namespace + NAMESPACE_MARK;
   }
 
   /** The mapper for a namespace. */
   static of(namespace: string): NamespaceMapper {
-    return namespace === DEFAULT_NAMESPACE ? NamespaceMapper.plain : new NamespaceMapper(namespace);
+    return namespace === DEFAULT_NAMESPACE ? NamespaceMapper.defaultMapper : new NamespaceMapper(namespace);
   }
 
   get isDefault(): boolean {
-    return this === NamespaceMapper.plain;
+    return this === NamespaceMapper.defaultMapper;
   }
 
   /**
@@ -127,15 +127,15 @@ export class NamespaceMapper {
   }
 
   /** Removes this namespace from all names in a message of the broker. */
-  words(text: string): string {
-    return this.isDefault ? text : text.replaceAll(this.mark, '');
+  unqualifyText(text: string): string {
+    return this.isDefault ? text : text.replaceAll(this.prefix, '');
   }
 
   /** Converts `thrown` to a HubError whose message has no qualified names. */
   error(thrown: unknown): HubError {
     const error = toHubError(thrown);
-    if (this.isDefault || !error.message.includes(this.mark)) return error;
-    return new HubError(error.code, this.words(error.message), error);
+    if (this.isDefault || !error.message.includes(this.prefix)) return error;
+    return new HubError(error.code, this.unqualifyText(error.message), error);
   }
 
   /** Calls `handle` with a qualified request, and unqualifies its response or error. */
@@ -144,7 +144,7 @@ export class NamespaceMapper {
     handle: (qualified: Request) => Response | Promise<Response>,
   ): Promise<Response> {
     try {
-      return this.leaving(await handle(this.entering(request)));
+      return this.unqualifyMessage(await handle(this.qualifyMessage(request)));
     } catch (error) {
       throw this.error(error);
     }
@@ -155,7 +155,7 @@ export class NamespaceMapper {
    *
    * @throws HubError like {@link qualify}, or `internal` for an unknown message type.
    */
-  entering<T extends Message>(message: T): T {
+  qualifyMessage<T extends Message>(message: T): T {
     change(message, 'name', (name, field) => this.qualify(name, field));
     return message;
   }
@@ -165,11 +165,11 @@ export class NamespaceMapper {
    *
    * @throws HubError `internal` for an unknown message type, or if the message has a name of another namespace.
    */
-  leaving<T extends Message>(message: T): T {
+  unqualifyMessage<T extends Message>(message: T): T {
     // Copied, because parts of the message may be stored elsewhere.
     const copy = this.isDefault ? message : (clone(schemaOf(message), message) as T);
-    change(copy, 'name', (name) => this.own(this.unqualify(name)));
-    if (!this.isDefault) change(copy, 'words', (text) => this.words(text));
+    change(copy, 'name', (name) => this.checkUnqualified(this.unqualify(name)));
+    if (!this.isDefault) change(copy, 'words', (text) => this.unqualifyText(text));
     return copy;
   }
 
@@ -178,7 +178,7 @@ export class NamespaceMapper {
    *
    * @throws HubError `invalid`, naming the field, if a name is invalid or the message is malformed.
    */
-  enterTask(bytes: Uint8Array, start: number, end: number, writer: ByteWriter): void {
+  qualifyTask(bytes: Uint8Array, start: number, end: number, writer: ByteWriter): void {
     const { scanner, addresses, requesters } = NamespaceMapper;
     let to: string | undefined;
     let requester: string | undefined;
@@ -205,7 +205,7 @@ export class NamespaceMapper {
    * Returns the serialized `Task` or `Result` in `bytes[start, end)` with unqualified names. The bytes are valid until
    * the next call on any mapper.
    */
-  leaveBody(bytes: Uint8Array, start: number, end: number, isResult: boolean): Buffer {
+  unqualifyBody(bytes: Uint8Array, start: number, end: number, isResult: boolean): Buffer {
     const { scanner, writer, known } = NamespaceMapper;
     const names = isResult ? RESULT_NAMES : TASK_NAMES;
     writer.clear();
@@ -219,13 +219,13 @@ export class NamespaceMapper {
       const text = isName
         ? known.get(bytes, scanner.start, scanner.stop)
         : textOf(asBuffer(bytes), scanner.start, scanner.stop);
-      field(writer, scanner.field, isName ? this.unqualify(text) : this.words(text));
+      field(writer, scanner.field, isName ? this.unqualify(text) : this.unqualifyText(text));
     }
     writer.bytes(bytes, rest, end);
     return writer.written();
   }
 
-  private own(name: string): string {
+  private checkUnqualified(name: string): string {
     if (!name.includes(NAMESPACE_MARK)) return name;
     throw new HubError('internal', 'the response contains a name of another namespace; please report this');
   }

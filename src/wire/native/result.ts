@@ -5,7 +5,7 @@ import { varintSize } from './client-frame.ts';
 import type { ResultFieldsScan } from './task-scan.ts';
 
 /** The fields of a result that describe its outcome: all except the payload and the fields copied from the task. */
-export interface ResultEnding {
+export interface ResultOutcome {
   readonly to: string;
   /** An `agenthub.v1.Outcome`. */
   readonly outcome: number;
@@ -17,7 +17,7 @@ export interface ResultEnding {
 }
 
 /** All fields of a result except the payload. */
-export interface ResultFacts extends ResultEnding {
+export interface ResultFields extends ResultOutcome {
   readonly taskId: string;
   readonly type: string;
   readonly requester: string;
@@ -42,8 +42,8 @@ const TEXT = /^(text\/|$)|json/i;
  * The size of a worker's output in bytes: payload, content type and headers. Each header counts with its tag and
  * length, because there can be millions of tiny headers, and the log refuses oversized records.
  */
-export function answerBytes(answer: Omit<ResultPayload, 'bytes'>): number {
-  const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = answer;
+export function outputBytes(output: Omit<ResultPayload, 'bytes'>): number {
+  const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = output;
   let bytes = payloadEnd - payloadStart + contentTypeEnd - contentTypeStart;
   for (let index = 0; index < (headers?.count ?? 0); index++) {
     const length = headers!.end(index) - headers!.start(index);
@@ -53,21 +53,21 @@ export function answerBytes(answer: Omit<ResultPayload, 'bytes'>): number {
 }
 
 /** The payload if it is text, otherwise ''. */
-export function answerText(answer: ResultPayload): string {
-  const { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd } = answer;
+export function outputText(output: ResultPayload): string {
+  const { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd } = output;
   if (!TEXT.test(textOf(bytes, contentTypeStart, contentTypeEnd))) return '';
   const payload = asBuffer(bytes).subarray(payloadStart, payloadEnd);
   return isUtf8(payload) ? payload.toString() : '';
 }
 
 /** Encodes an `agenthub.v1.Result`. */
-export function encodeResult(facts: ResultFacts, answer: ResultPayload | undefined): Buffer {
+export function encodeResult(fields: ResultFields, output: ResultPayload | undefined): Buffer {
   const writer = new ByteWriter(256);
-  text(writer, 1, facts.taskId);
-  text(writer, 3, facts.type);
-  text(writer, 4, facts.requester);
-  text(writer, 13, facts.contextId);
-  writeEnding(writer, facts, answer);
+  text(writer, 1, fields.taskId);
+  text(writer, 3, fields.type);
+  text(writer, 4, fields.requester);
+  text(writer, 13, fields.contextId);
+  writeOutcome(writer, fields, output);
   return writer.take();
 }
 
@@ -75,30 +75,30 @@ export function encodeResult(facts: ResultFacts, answer: ResultPayload | undefin
 export function writeResult(
   writer: ByteWriter,
   task: Uint8Array,
-  echo: ResultFieldsScan,
-  ending: ResultEnding,
-  answer: ResultPayload | undefined,
+  scan: ResultFieldsScan,
+  outcome: ResultOutcome,
+  output: ResultPayload | undefined,
 ): void {
-  range(writer, 1, task, echo.idStart, echo.idEnd);
-  range(writer, 3, task, echo.typeStart, echo.typeEnd);
-  range(writer, 4, task, echo.requesterStart, echo.requesterEnd);
-  range(writer, 13, task, echo.contextStart, echo.contextEnd);
-  writeEnding(writer, ending, answer);
+  range(writer, 1, task, scan.idStart, scan.idEnd);
+  range(writer, 3, task, scan.typeStart, scan.typeEnd);
+  range(writer, 4, task, scan.requesterStart, scan.requesterEnd);
+  range(writer, 13, task, scan.contextStart, scan.contextEnd);
+  writeOutcome(writer, outcome, output);
 }
 
-function writeEnding(writer: ByteWriter, ending: ResultEnding, answer: ResultPayload | undefined): void {
-  text(writer, 2, ending.to);
-  number(writer, 5, ending.outcome);
-  text(writer, 6, ending.executor);
-  text(writer, 9, ending.error);
-  number(writer, 10, ending.attempts);
-  number(writer, 11, Math.floor(ending.finishedAtMs));
-  if (!answer) return;
-  range(writer, 7, answer.bytes, answer.payloadStart, answer.payloadEnd);
-  range(writer, 8, answer.bytes, answer.contentTypeStart, answer.contentTypeEnd);
-  if (!answer.headers) return;
-  for (let index = 0; index < answer.headers.count; index++) {
-    range(writer, 12, answer.bytes, answer.headers.start(index), answer.headers.end(index));
+function writeOutcome(writer: ByteWriter, outcome: ResultOutcome, output: ResultPayload | undefined): void {
+  text(writer, 2, outcome.to);
+  number(writer, 5, outcome.outcome);
+  text(writer, 6, outcome.executor);
+  text(writer, 9, outcome.error);
+  number(writer, 10, outcome.attempts);
+  number(writer, 11, Math.floor(outcome.finishedAtMs));
+  if (!output) return;
+  range(writer, 7, output.bytes, output.payloadStart, output.payloadEnd);
+  range(writer, 8, output.bytes, output.contentTypeStart, output.contentTypeEnd);
+  if (!output.headers) return;
+  for (let index = 0; index < output.headers.count; index++) {
+    range(writer, 12, output.bytes, output.headers.start(index), output.headers.end(index));
   }
 }
 

@@ -32,7 +32,7 @@ export class ServerFrameWriter {
   }
 
   /** The part of {@link length} that is not deliveries. */
-  get answers(): number {
+  get controlBytes(): number {
     return this.writer.length - this.delivered;
   }
 

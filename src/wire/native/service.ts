@@ -89,12 +89,12 @@ export function received<T>(request: T): T {
 
 function decodedMethod(method: DescMethod): MethodDefinition<unknown, unknown> {
   const { input, output } = method;
-  const form = new MessageValidator(input);
+  const validator = new MessageValidator(input);
   return {
     path: pathOf(method),
     ...streams(method),
     requestSerialize: encoder(input),
-    requestDeserialize: (bytes) => decodeRequest(input, form, bytes),
+    requestDeserialize: (bytes) => decodeRequest(input, validator, bytes),
     responseSerialize: encoder(output),
     responseDeserialize: (bytes) => fromBinary(output, bytes),
   };
@@ -112,11 +112,11 @@ function encoder<Desc extends DescMessage>(schema: Desc): (message: unknown) => 
   return (message) => asBuffer(toBinary(schema, message as MessageShape<Desc>));
 }
 
-function decodeRequest(schema: DescMessage, form: MessageValidator, bytes: Uint8Array): unknown {
+function decodeRequest(schema: DescMessage, validator: MessageValidator, bytes: Uint8Array): unknown {
   try {
     const message = decode(schema, bytes);
     // The decoder ignores wrong wire types, and would misread the bytes.
-    form.check(bytes, 0, bytes.length);
+    validator.check(bytes, 0, bytes.length);
     return message;
   } catch (error) {
     return error;

@@ -61,7 +61,7 @@ export class TaskScan {
   /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
   ttl = 0;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
-  repeat: Repeat = NEVER;
+  repeat: Repeat = NO_REPEAT;
   /** FNV-1a-32 of the mailbox, which determines its shard. */
   mailboxHash = 0;
   /** The position of the id. Empty if there is none. */
@@ -80,14 +80,14 @@ export class TaskScan {
    * @param cache interns names, and may be shared with other readers.
    * @param qualified whether names include their namespace, as inside the cluster. Otherwise they must not.
    */
-  constructor(key: IdKey, known: TextCache, qualified = false) {
+  constructor(key: IdKey, cache: TextCache, qualified = false) {
     this.key = key;
     this.qualified = qualified;
     const inside = (check: typeof checkAddress) =>
       qualified ? (text: string, field: string) => check(bareName(text), field) : check;
-    this.mailboxes = new CheckedText('task.to', inside(checkAddress), known);
-    this.types = new CheckedText('task.type', checkName, known);
-    this.requesters = new CheckedText('task.requester', inside(checkAgentId), known);
+    this.mailboxes = new CheckedText('task.to', inside(checkAddress), cache);
+    this.types = new CheckedText('task.type', checkName, cache);
+    this.requesters = new CheckedText('task.requester', inside(checkAgentId), cache);
   }
 
   /**
@@ -139,7 +139,7 @@ export class TaskScan {
         case TaskField.priority: {
           scanner.expectVarint('task.priority');
           const level = LEVEL[scanner.value];
-          if (level === undefined) throw bad('task.priority', 'is not a known priority; use 0 to 5');
+          if (level === undefined) throw invalidField('task.priority', 'is not a known priority; use 0 to 5');
           head.priority = level;
           break;
         }
@@ -161,7 +161,7 @@ export class TaskScan {
           break;
         case TaskField.maxAttempts:
           scanner.expectVarint('task.max_attempts');
-          if (scanner.value > 255) throw bad('task.max_attempts', 'must be at most 255');
+          if (scanner.value > 255) throw invalidField('task.max_attempts', 'must be at most 255');
           head.maxAttempts = scanner.value;
           break;
         case TaskField.maxRun:
@@ -181,7 +181,7 @@ export class TaskScan {
             bytes,
             scanner.start,
             scanner.stop,
-            repeats ? this.repeat : NEVER,
+            repeats ? this.repeat : NO_REPEAT,
           );
           repeats = true;
           break;
@@ -198,7 +198,7 @@ export class TaskScan {
           scanner.expectBytes('task.context_id');
           checkUtf8(bytes, scanner.start, scanner.stop, 'task.context_id');
           if (scanner.stop - scanner.start > MAX_CONTEXT_BYTES)
-            throw bad('task.context_id', `must have at most ${MAX_CONTEXT_BYTES} bytes`);
+            throw invalidField('task.context_id', `must have at most ${MAX_CONTEXT_BYTES} bytes`);
           break;
         case TaskField.payload:
           scanner.expectBytes('task.payload');
@@ -207,14 +207,14 @@ export class TaskScan {
       }
     }
     if (toEnd === toStart)
-      throw bad('task.to', 'must not be empty; name an agent, a capability (type:…), or *');
+      throw invalidField('task.to', 'must not be empty; name an agent, a capability (type:…), or *');
     if (this.idEnd - this.idStart > MAX_ID_BYTES)
-      throw bad('task.id', `must have at most ${MAX_ID_BYTES} bytes`);
+      throw invalidField('task.id', `must have at most ${MAX_ID_BYTES} bytes`);
     checkUtf8(bytes, this.idStart, this.idEnd, 'task.id');
     this.mailboxes.set(bytes, toStart, toEnd);
     this.mailbox = this.mailboxes.text;
-    const forAll = this.qualified ? isBroadcast(this.mailbox) : this.mailbox === BROADCAST;
-    head.kind = forAll ? Kind.broadcast : Kind.task;
+    const toAll = this.qualified ? isBroadcast(this.mailbox) : this.mailbox === BROADCAST;
+    head.kind = toAll ? Kind.broadcast : Kind.task;
     if (repeats) this.checkSchedule();
     this.type = '';
     if (typeEnd > typeStart) {
@@ -223,7 +223,7 @@ export class TaskScan {
     }
     this.requester = '';
     if (requesterEnd > requesterStart) {
-      head.flags |= Flag.answers;
+      head.flags |= Flag.wantsResult;
       this.requesters.set(bytes, requesterStart, requesterEnd);
       this.requester = this.requesters.text;
     }
@@ -235,18 +235,21 @@ export class TaskScan {
   /** Marks the task as a schedule. Throws if its other fields are incompatible with that. */
   private checkSchedule(): void {
     const { head } = this;
-    if (head.kind === Kind.broadcast) throw bad('task.repeat', 'is not possible for a broadcast');
+    if (head.kind === Kind.broadcast) throw invalidField('task.repeat', 'is not possible for a broadcast');
     if (head.deadline > 0)
-      throw bad('task.deadline_ms', 'is not possible with repeat; use ttl_ms, which applies to each run');
-    if (head.notBefore > 0) throw bad('task.not_before_ms', 'is not possible with repeat');
-    if (this.delay > 0) throw bad('task.delay_ms', 'is not possible with repeat');
+      throw invalidField(
+        'task.deadline_ms',
+        'is not possible with repeat; use ttl_ms, which applies to each run',
+      );
+    if (head.notBefore > 0) throw invalidField('task.not_before_ms', 'is not possible with repeat');
+    if (this.delay > 0) throw invalidField('task.delay_ms', 'is not possible with repeat');
     if (this.idEnd - this.idStart > MAX_SCHEDULE_ID_BYTES)
-      throw bad('task.id', `must have at most ${MAX_SCHEDULE_ID_BYTES} bytes if the task repeats`);
+      throw invalidField('task.id', `must have at most ${MAX_SCHEDULE_ID_BYTES} bytes if the task repeats`);
     head.kind = Kind.schedule;
   }
 }
 
-const NEVER: Repeat = { cron: '', timeZone: '' };
+const NO_REPEAT: Repeat = { cron: '', timeZone: '' };
 
 /** Reads an `agenthub.v1.Repeat`. Absent fields come from `before`, because protobuf merges repeated occurrences. */
 function readRepeat(
@@ -254,7 +257,7 @@ function readRepeat(
   bytes: Uint8Array,
   start: number,
   end: number,
-  before: Repeat = NEVER,
+  before: Repeat = NO_REPEAT,
 ): Repeat {
   let { cron, timeZone } = before;
   scanner.open(bytes, start, end);
@@ -338,9 +341,9 @@ export interface TaskFields {
 }
 
 /** Reads {@link TaskFields} from a serialized task, which was checked when it was accepted. */
-export function taskFacts(bytes: Uint8Array): TaskFields {
+export function readTaskFields(bytes: Uint8Array): TaskFields {
   const scanner = new Scanner();
-  const facts = {
+  const fields = {
     id: '',
     to: '',
     type: '',
@@ -356,20 +359,20 @@ export function taskFacts(bytes: Uint8Array): TaskFields {
   scanner.open(bytes, 0, bytes.length);
   while (scanner.next()) {
     const { field, start, stop } = scanner;
-    if (field === TaskField.id) facts.id = textOf(bytes, start, stop);
-    else if (field === TaskField.to) facts.to = textOf(bytes, start, stop);
-    else if (field === TaskField.type) facts.type = textOf(bytes, start, stop);
-    else if (field === TaskField.requester) facts.requester = textOf(bytes, start, stop);
-    else if (field === TaskField.backoff) facts.backoffMs = scanner.value;
-    else if (field === TaskField.delay) facts.delayMs = scanner.value;
-    else if (field === TaskField.maxRun) facts.maxRunMs = scanner.value;
-    else if (field === TaskField.context) facts.contextId = textOf(bytes, start, stop);
-    else if (field === TaskField.contentType) facts.contentType = textOf(bytes, start, stop);
-    else if (field === TaskField.ttl) facts.ttlMs = scanner.value;
+    if (field === TaskField.id) fields.id = textOf(bytes, start, stop);
+    else if (field === TaskField.to) fields.to = textOf(bytes, start, stop);
+    else if (field === TaskField.type) fields.type = textOf(bytes, start, stop);
+    else if (field === TaskField.requester) fields.requester = textOf(bytes, start, stop);
+    else if (field === TaskField.backoff) fields.backoffMs = scanner.value;
+    else if (field === TaskField.delay) fields.delayMs = scanner.value;
+    else if (field === TaskField.maxRun) fields.maxRunMs = scanner.value;
+    else if (field === TaskField.context) fields.contextId = textOf(bytes, start, stop);
+    else if (field === TaskField.contentType) fields.contentType = textOf(bytes, start, stop);
+    else if (field === TaskField.ttl) fields.ttlMs = scanner.value;
     else if (field === TaskField.repeat)
-      facts.repeat = readRepeat(new Scanner(), bytes, start, stop, facts.repeat);
+      fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);
   }
-  return facts;
+  return fields;
 }
 
 /** Finds the fields of a serialized task that matter for its result. A single object is reused for all tasks. */
@@ -383,7 +386,7 @@ export class ResultFieldsScan {
   contextStart = 0;
   contextEnd = 0;
   /** Whether the result is to be kept. */
-  keeps = false;
+  keepResult = false;
   private readonly scanner = new Scanner();
 
   /** Reads the task in `bytes[start, end)`, which was checked when it was accepted. */
@@ -393,7 +396,7 @@ export class ResultFieldsScan {
     this.typeStart = this.typeEnd = 0;
     this.requesterStart = this.requesterEnd = 0;
     this.contextStart = this.contextEnd = 0;
-    this.keeps = false;
+    this.keepResult = false;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       switch (scanner.field) {
@@ -414,7 +417,7 @@ export class ResultFieldsScan {
           this.contextEnd = scanner.stop;
           break;
         case TaskField.keepResult:
-          this.keeps = scanner.value !== 0;
+          this.keepResult = scanner.value !== 0;
           break;
         default:
       }
@@ -441,35 +444,35 @@ export class CheckedText {
   text = '';
   /** FNV-1a-32 of the text. */
   hash = 0;
-  private readonly known: TextCache;
+  private readonly cache: TextCache;
   private readonly field: string;
   private readonly check: (text: string, field: string) => void;
   /** Marks the texts that have passed the check. */
   private readonly valid: number;
 
-  constructor(field: string, check: (text: string, field: string) => void, known: TextCache) {
+  constructor(field: string, check: (text: string, field: string) => void, cache: TextCache) {
     this.field = field;
     this.check = check;
-    this.known = known;
-    this.valid = known.newMark();
+    this.cache = cache;
+    this.valid = cache.newMark();
   }
 
   /** Reads the text in `bytes[start, end)`, and checks it unless it is known to be valid. */
   set(bytes: Uint8Array, start: number, end: number): void {
     // Most tasks of a batch go to the same mailbox.
     if (isAscii(this.text, bytes, start, end)) return;
-    const { known } = this;
-    let text = known.find(bytes, start, end);
+    const { cache } = this;
+    let text = cache.find(bytes, start, end);
     if (text === undefined) {
       checkUtf8(bytes, start, end, this.field);
-      text = known.get(bytes, start, end);
+      text = cache.get(bytes, start, end);
     }
-    if (!known.isMarked(this.valid)) {
+    if (!cache.isMarked(this.valid)) {
       this.check(text, this.field);
-      known.mark(this.valid);
+      cache.mark(this.valid);
     }
     this.text = text;
-    this.hash = known.hash;
+    this.hash = cache.hash;
   }
 }
 
@@ -477,15 +480,18 @@ export class CheckedText {
 export function checkAddress(mailbox: string, field: string): void {
   checkMailbox(mailbox, field);
   if (mailbox.startsWith('reply:') || mailbox.startsWith('dead:')) {
-    throw bad(field, `must be an agent, a capability (type:…) or *; only the broker writes to ${mailbox}`);
+    throw invalidField(
+      field,
+      `must be an agent, a capability (type:…) or *; only the broker writes to ${mailbox}`,
+    );
   }
 }
 
 /** The latest time that a Date can hold, in Unix milliseconds. */
-export const LAST_MS = 8.64e15;
+export const MAX_DATE_MS = 8.64e15;
 
 function time(value: number, field: string, advice = 'must be Unix milliseconds'): number {
-  if (value > LAST_MS) throw bad(field, advice);
+  if (value > MAX_DATE_MS) throw invalidField(field, advice);
   return value;
 }
 
@@ -493,6 +499,6 @@ function duration(value: number, field: string): number {
   return time(value, field, 'must be milliseconds, and not negative');
 }
 
-function bad(field: string, what: string): HubError {
+function invalidField(field: string, what: string): HubError {
   return new HubError('invalid', `${field} ${what}`, { field });
 }

@@ -68,7 +68,7 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
   writer.varint(0x92);
-  const length = writer.lengthLater();
+  const length = writer.reserveLength();
   text(writer, 0x0a, cron);
   text(writer, 0x12, timeZone);
   writer.setLength(length);
@@ -82,7 +82,7 @@ export function writeHeaders(
 ): void {
   for (const name in headers) {
     writer.u8(tag);
-    const length = writer.lengthLater();
+    const length = writer.reserveLength();
     text(writer, 0x0a, name);
     text(writer, 0x12, headers[name]!);
     writer.setLength(length);
@@ -123,7 +123,7 @@ export class TaskReader {
     let contentType = '';
     let headers: Record<string, string> | undefined;
     let contextId = '';
-    let payload: Uint8Array = NOTHING;
+    let payload: Uint8Array = EMPTY;
     let delayMs = 0;
     let ttlMs = 0;
     let keepResult = false;
@@ -225,4 +225,4 @@ export class TaskReader {
 }
 
 const NO_HEADERS: Readonly<Record<string, string>> = Object.freeze({});
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);

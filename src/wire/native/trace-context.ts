@@ -21,8 +21,8 @@ export interface TraceContext {
   readonly state: string;
 }
 
-const FORM = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
-const NOTHING = /^0+$/;
+const TRACEPARENT_PATTERN = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
+const ALL_ZEROS = /^0+$/;
 /** The distance from the first dash to the one before the flags. */
 const TO_FLAGS = 50;
 /** A longer `tracestate` may be dropped. */
@@ -30,9 +30,10 @@ const STATE_CHARS = 512;
 
 /** Parses `traceparent` and `tracestate`. Returns `undefined` if they are not valid. */
 export function traceContextOf(parent: string, state = ''): TraceContext | undefined {
-  const [, version, traceId = '', spanId = '', flags = '', more] = FORM.exec(parent.trim()) ?? [];
+  const [, version, traceId = '', spanId = '', flags = '', more] =
+    TRACEPARENT_PATTERN.exec(parent.trim()) ?? [];
   if (version === undefined || version === 'ff' || (version === '00' && more !== undefined)) return undefined;
-  if (NOTHING.test(traceId) || NOTHING.test(spanId)) return undefined;
+  if (ALL_ZEROS.test(traceId) || ALL_ZEROS.test(spanId)) return undefined;
   const sampled = (Number.parseInt(flags, 16) & 1) === 1;
   return { traceId, spanId, sampled, state: state.length <= STATE_CHARS ? state : '' };
 }
@@ -47,12 +48,12 @@ export function traceHeaders({ traceId, spanId, sampled, state }: TraceContext):
  * Whether tasks in `bytes[start, end)` may have a trace context. Most don't, and this check is much cheaper than
  * reading them all.
  */
-export function mayNameSpans(bytes: Uint8Array, start: number, end: number): boolean {
+export function mayHaveTraceContext(bytes: Uint8Array, start: number, end: number): boolean {
   return asBuffer(bytes).subarray(start, end).includes(TRACEPARENT, 0, 'latin1');
 }
 
 /** Whether the task in `bytes[start, end)` may belong to a sampled trace. This is an equally cheap heuristic. */
-export function mayBeKept(bytes: Uint8Array, start: number, end: number): boolean {
+export function mayBeSampled(bytes: Uint8Array, start: number, end: number): boolean {
   const task = asBuffer(bytes).subarray(start, end);
   const at = task.indexOf(TRACEPARENT, 0, 'latin1');
   if (at === -1) return false;
@@ -120,7 +121,7 @@ const HEADERS = 12;
 const HEADERS_KEY = (HEADERS << 3) | 2;
 
 /** How many task types get their own span names. */
-const TYPES = 200;
+const MAX_TYPES = 200;
 
 /**
  * Builds span names such as `publish task:summarize`. Their cardinality must stay low, so that tools can aggregate
@@ -128,10 +129,10 @@ const TYPES = 200;
  */
 export class SpanNames {
   private readonly types = new Set<string>();
-  private readonly most: number;
+  private readonly maxTypes: number;
 
-  constructor(most = TYPES) {
-    this.most = most;
+  constructor(maxTypes = MAX_TYPES) {
+    this.maxTypes = maxTypes;
   }
 
   /** The name for an operation on a task of that type. */
@@ -141,7 +142,7 @@ export class SpanNames {
 
   private bounded(type: string): string {
     if (this.types.has(type)) return type;
-    if (this.types.size >= this.most) return 'other';
+    if (this.types.size >= this.maxTypes) return 'other';
     this.types.add(type);
     return type;
   }

@@ -1,5 +1,5 @@
 import { sessionOf, writeSession } from '../records/entry.ts';
-import type { Lease, LeaseName } from '../native/lease.ts';
+import type { Lease, LeaseId } from '../native/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**
@@ -18,7 +18,7 @@ const Op = {
   extend: 8,
   progress: 9,
   reconcile: 10,
-  gone: 11,
+  endSession: 11,
   taken: 12,
   moved: 13,
 } as const;
@@ -54,7 +54,7 @@ export interface RelayedSession {
  * Receives the operations of a gateway broker. `ref` is the number that the gateway broker assigned to the session when
  * it registered the session on this link. Bytes and leases are valid only during the call.
  */
-export interface EdgeVisitor {
+export interface GatewayVisitor {
   /** Registers a session as `ref`. Sent again when its client has reconnected. */
   session(ref: number, session: RelayedSession): void;
   attach(ref: number, attachment: RelayedAttachment): void;
@@ -75,17 +75,17 @@ export interface EdgeVisitor {
    * Lists all leases that the session holds in that shard. Any other lease that the owner has issued to the session
    * never arrived. The owner responds with `OwnerVisitor.reconciled` and the same `call`.
    */
-  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void;
+  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseId[]): void;
   /** The session has received that many copies through a listener. */
   taken(ref: number, number: number, count: number): void;
   /** The session has ended. `counts`: it was lost; otherwise, it has released all its tasks. */
-  gone(ref: number, counts: boolean): void;
+  endSession(ref: number, counts: boolean): void;
   /** The session has moved to another gateway broker, which will register it. Until then it counts as lost. */
   moved(ref: number): void;
 }
 
 /** Writes the operations of {@link GatewayVisitor} directly into the outgoing bytes. */
-export class EdgeOps extends OpsWriter {
+export class GatewayOps extends OpsWriter {
   session(ref: number, { id, incarnation, client }: RelayedSession): void {
     this.op(Op.session, ref);
     writeSession(this.writer, id);
@@ -144,7 +144,7 @@ export class EdgeOps extends OpsWriter {
     this.end();
   }
 
-  extend(ref: number, lease: LeaseName, runMs: number): void {
+  extend(ref: number, lease: LeaseId, runMs: number): void {
     this.op(Op.extend, ref);
     this.lease(lease);
     this.writer.u32(runMs);
@@ -157,7 +157,7 @@ export class EdgeOps extends OpsWriter {
     this.end();
   }
 
-  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void {
+  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseId[]): void {
     this.op(Op.reconcile, ref);
     this.writer.u16(shard);
     this.writer.u32(call);
@@ -173,8 +173,8 @@ export class EdgeOps extends OpsWriter {
     this.end();
   }
 
-  gone(ref: number, counts: boolean): void {
-    this.op(Op.gone, ref);
+  endSession(ref: number, counts: boolean): void {
+    this.op(Op.endSession, ref);
     this.writer.u8(counts ? 1 : 0);
     this.end();
   }
@@ -191,52 +191,52 @@ export class EdgeOps extends OpsWriter {
 }
 
 /** Reads what {@link GatewayOps} wrote. */
-export class EdgeOpsReader extends OpsReader<EdgeVisitor> {
+export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
   constructor() {
     super('a message from a gateway broker');
   }
 
-  protected next(code: number, to: EdgeVisitor): void {
+  protected next(code: number, visitor: GatewayVisitor): void {
     const { reader } = this;
     switch (code) {
       case Op.settle: {
         const ref = reader.u32();
         const call = reader.u32();
         const from = this.message();
-        return to.settle(ref, call, reader.bytes, from, reader.at);
+        return visitor.settle(ref, call, reader.bytes, from, reader.at);
       }
       case Op.session:
-        return to.session(reader.u32(), {
+        return visitor.session(reader.u32(), {
           id: sessionOf(reader.u32(), reader.u32()),
           incarnation: reader.u32(),
           client: reader.longText(),
         });
       case Op.attach:
-        return to.attach(reader.u32(), this.attachment());
+        return visitor.attach(reader.u32(), this.attachment());
       case Op.detach:
-        return to.detach(reader.u32(), reader.u32());
+        return visitor.detach(reader.u32(), reader.u32());
       case Op.window:
-        return to.window(reader.u32(), reader.u32(), reader.u32());
+        return visitor.window(reader.u32(), reader.u32(), reader.u32());
       case Op.pause:
-        return to.pause(reader.u32(), reader.u8() === 1);
+        return visitor.pause(reader.u32(), reader.u8() === 1);
       case Op.reported:
-        return to.reported(reader.u16(), reader.u48(), reader.u32());
+        return visitor.reported(reader.u16(), reader.u48(), reader.u32());
       case Op.extend:
-        return to.extend(reader.u32(), this.lease(), reader.u32());
+        return visitor.extend(reader.u32(), this.lease(), reader.u32());
       case Op.progress: {
         const ref = reader.u32();
         const from = this.message();
-        return to.progress(ref, reader.bytes, from, reader.at);
+        return visitor.progress(ref, reader.bytes, from, reader.at);
       }
       case Op.reconcile:
-        return to.reconcile(reader.u32(), reader.u16(), reader.u32(), this.leases());
-      case Op.gone:
+        return visitor.reconcile(reader.u32(), reader.u16(), reader.u32(), this.leases());
+      case Op.endSession:
         // An earlier version sends 2 if it blames a task of another broker.
-        return to.gone(reader.u32(), reader.u8() > 0);
+        return visitor.endSession(reader.u32(), reader.u8() > 0);
       case Op.taken:
-        return to.taken(reader.u32(), reader.u32(), reader.u32());
+        return visitor.taken(reader.u32(), reader.u32(), reader.u32());
       case Op.moved:
-        return to.moved(reader.u32());
+        return visitor.moved(reader.u32());
       default:
         throw reader.corrupt(`has the unknown operation ${code}`);
     }

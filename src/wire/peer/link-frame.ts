@@ -18,7 +18,7 @@ export type LinkKind = (typeof LinkKind)[keyof typeof LinkKind];
 export type LinkRole = 'edge' | 'owner';
 
 /** Identifies a link: a random number chosen when the gateway broker started, and its count of opened links. */
-export interface LinkName {
+export interface LinkId {
   readonly start: number;
   readonly number: number;
 }
@@ -28,7 +28,7 @@ export function writeLinkHead(
   writer: ByteWriter,
   kind: LinkKind,
   role: LinkRole,
-  { start, number }: LinkName,
+  { start, number }: LinkId,
   sender: string,
 ): void {
   writer.u8(VERSION);
@@ -52,7 +52,7 @@ export function setLinkCounts(message: Buffer, frame: number, ack: number): void
 }
 
 /** A decoded message header. A single object is reused for all messages. */
-export class LinkHead implements LinkName {
+export class LinkHead implements LinkId {
   kind: LinkKind = LinkKind.close;
   role: LinkRole = 'edge';
   start = 0;

@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../codec/bytes.ts';
-import type { LeaseName } from '../native/lease.ts';
+import type { LeaseId } from '../native/lease.ts';
 import { Lease, LEASE_BYTES, writeLease } from '../native/lease.ts';
 import { BoundedReader } from '../codec/bounded-reader.ts';
 
@@ -26,7 +26,7 @@ export class OpsWriter {
     this.writer.u32(ref);
   }
 
-  protected lease(lease: LeaseName): void {
+  protected lease(lease: LeaseId): void {
     const at = this.writer.claim(LEASE_BYTES);
     writeLease(this.writer.target, at, lease);
   }
@@ -45,7 +45,7 @@ export class OpsWriter {
 /** Reads what an {@link OpsWriter} wrote. An object can be reused. */
 export abstract class OpsReader<Visitor> {
   protected readonly reader: BoundedReader;
-  private readonly known = new Lease();
+  private readonly reusedLease = new Lease();
 
   /** `what` describes the data in error messages. */
   constructor(what: string) {
@@ -57,27 +57,27 @@ export abstract class OpsReader<Visitor> {
    *
    * @throws HubError `corrupt` at the first one that it can't read.
    */
-  read(bytes: Uint8Array, start: number, end: number, to: Visitor): void {
+  read(bytes: Uint8Array, start: number, end: number, visitor: Visitor): void {
     const { reader } = this;
     reader.open(bytes, start, end);
-    while (!reader.done) this.next(reader.u8(), to);
+    while (!reader.done) this.next(reader.u8(), visitor);
   }
 
   /** Reads the fields of an operation, and calls the method of `to` for it. */
-  protected abstract next(code: number, to: Visitor): void;
+  protected abstract next(code: number, visitor: Visitor): void;
 
   /** Reads a lease, which is valid until the next one is read. */
   protected lease(): Lease {
     const at = this.reader.skip(LEASE_BYTES);
-    this.known.read(this.reader.bytes, at, at + LEASE_BYTES);
-    return this.known;
+    this.reusedLease.read(this.reader.bytes, at, at + LEASE_BYTES);
+    return this.reusedLease;
   }
 
   /** Reads a list of leases, which the caller may keep. */
-  protected leases(): LeaseName[] {
+  protected leases(): LeaseId[] {
     const { reader } = this;
     const count = reader.u32();
-    const leases: LeaseName[] = [];
+    const leases: LeaseId[] = [];
     for (let at = reader.skip(count * LEASE_BYTES); at < reader.at; at += LEASE_BYTES) {
       const lease = new Lease();
       lease.read(reader.bytes, at, at + LEASE_BYTES);

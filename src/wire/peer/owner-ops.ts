@@ -1,7 +1,7 @@
 import type { HubError } from '../../std/errors.ts';
 import { Delivery } from '../native/delivery.ts';
 import { readError, writeError } from './error-record.ts';
-import type { Lease, LeaseName } from '../native/lease.ts';
+import type { Lease, LeaseId } from '../native/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**
@@ -14,7 +14,7 @@ const Op = {
   ended: 3,
   kept: 4,
   abort: 5,
-  tell: 6,
+  progress: 6,
   settled: 7,
   refused: 8,
   attached: 9,
@@ -41,7 +41,7 @@ export interface OwnerVisitor {
   /** The session has lost the lease, and its worker must stop. */
   abort(ref: number, lease: Lease, reason: string): void;
   /** A serialized `agenthub.v1.Progress` in `bytes[start, end)`, about a task that the session's agent requested. */
-  tell(ref: number, bytes: Buffer, start: number, end: number): void;
+  progress(ref: number, bytes: Buffer, start: number, end: number): void;
   /** `count` settlements, beginning with the call `first`, are committed to the log. */
   settled(first: number, count: number): void;
   /** The owner refused a settlement. */
@@ -75,27 +75,27 @@ export class OwnerOps extends OpsWriter {
     this.end();
   }
 
-  ended(ref: number, lease: LeaseName): void {
+  ended(ref: number, lease: LeaseId): void {
     this.op(Op.ended, ref);
     this.lease(lease);
     this.end();
   }
 
-  kept(ref: number, lease: LeaseName): void {
+  kept(ref: number, lease: LeaseId): void {
     this.op(Op.kept, ref);
     this.lease(lease);
     this.end();
   }
 
-  abort(ref: number, lease: LeaseName, reason: string): void {
+  abort(ref: number, lease: LeaseId, reason: string): void {
     this.op(Op.abort, ref);
     this.lease(lease);
     this.writer.longText(reason);
     this.end();
   }
 
-  tell(ref: number, bytes: Uint8Array, start: number, end: number): void {
-    this.op(Op.tell, ref);
+  progress(ref: number, bytes: Uint8Array, start: number, end: number): void {
+    this.op(Op.progress, ref);
     this.message(bytes, start, end);
     this.end();
   }
@@ -135,38 +135,38 @@ export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
     super('a message from an owner broker');
   }
 
-  protected next(code: number, to: OwnerVisitor): void {
+  protected next(code: number, visitor: OwnerVisitor): void {
     const { reader } = this;
     switch (code) {
       case Op.deliver:
-        return this.deliver(to);
+        return this.deliver(visitor);
       case Op.reconciled:
-        return to.reconciled(reader.u32(), reader.u16(), reader.u32());
+        return visitor.reconciled(reader.u32(), reader.u16(), reader.u32());
       case Op.ended:
-        return to.ended(reader.u32(), this.lease());
+        return visitor.ended(reader.u32(), this.lease());
       case Op.kept:
-        return to.kept(reader.u32(), this.lease());
+        return visitor.kept(reader.u32(), this.lease());
       case Op.abort:
-        return to.abort(reader.u32(), this.lease(), reader.longText());
-      case Op.tell: {
+        return visitor.abort(reader.u32(), this.lease(), reader.longText());
+      case Op.progress: {
         const ref = reader.u32();
         const from = this.message();
-        return to.tell(ref, reader.bytes, from, reader.at);
+        return visitor.progress(ref, reader.bytes, from, reader.at);
       }
       case Op.settled:
-        return to.settled(reader.u32(), reader.u32());
+        return visitor.settled(reader.u32(), reader.u32());
       case Op.refused:
-        return to.refused(reader.u32(), readError(reader));
+        return visitor.refused(reader.u32(), readError(reader));
       case Op.attached:
-        return to.attached(reader.u32(), reader.u32());
+        return visitor.attached(reader.u32(), reader.u32());
       case Op.replaced:
-        return to.replaced(reader.u32(), reader.u32());
+        return visitor.replaced(reader.u32(), reader.u32());
       default:
         throw reader.corrupt(`has the unknown operation ${code}`);
     }
   }
 
-  private deliver(to: OwnerVisitor): void {
+  private deliver(visitor: OwnerVisitor): void {
     const { reader, delivery } = this;
     const ref = reader.u32();
     delivery.attachment = reader.u32();
@@ -178,6 +178,6 @@ export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
     delivery.bytes = reader.bytes;
     delivery.start = this.message();
     delivery.end = reader.at;
-    to.deliver(ref, delivery);
+    visitor.deliver(ref, delivery);
   }
 }

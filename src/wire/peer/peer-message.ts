@@ -17,35 +17,35 @@ export interface Call {
 }
 
 /** An RPC request from one broker to another. `request` is a view of the message. */
-export interface PeerQuestion extends Call {
-  readonly asker: string;
-  readonly question: string;
+export interface PeerRequest extends Call {
+  readonly caller: string;
+  readonly method: string;
   readonly request: Buffer;
 }
 
 /** An RPC response. `response` is a view of the message, and empty if there is an error. */
-export interface PeerAnswer extends Call {
+export interface PeerResponse extends Call {
   readonly error: HubError | undefined;
   readonly response: Buffer;
 }
 
 /** Encodes an RPC request. */
-export function encodeQuestion(
+export function encodePeerRequest(
   { start, call }: Call,
-  asker: string,
-  question: string,
+  caller: string,
+  method: string,
   request: Uint8Array,
 ): Buffer {
   const writer = new ByteWriter(64 + request.length);
   begin(writer, start, call);
-  writer.longText(asker);
-  writer.longText(question);
+  writer.longText(caller);
+  writer.longText(method);
   writer.bytes(request);
   return writer.take();
 }
 
 /** Encodes an RPC response. If there is an error, the body is omitted. */
-export function encodeAnswer(
+export function encodePeerResponse(
   { start, call }: Call,
   error: HubError | undefined,
   response: Uint8Array,
@@ -59,19 +59,19 @@ export function encodeAnswer(
 }
 
 /** Decodes an RPC request. @throws HubError `corrupt` if the message is malformed, or has another version. */
-export function decodeQuestion(message: Uint8Array): PeerQuestion {
+export function decodePeerRequest(message: Uint8Array): PeerRequest {
   const reader = open(message, 'an RPC request');
   return {
     start: reader.u32(),
     call: reader.u32(),
-    asker: reader.longText(),
-    question: reader.longText(),
+    caller: reader.longText(),
+    method: reader.longText(),
     request: rest(reader),
   };
 }
 
 /** Decodes an RPC response. @throws HubError `corrupt` if the message is malformed, or has another version. */
-export function decodeAnswer(message: Uint8Array): PeerAnswer {
+export function decodePeerResponse(message: Uint8Array): PeerResponse {
   const reader = open(message, 'an RPC response');
   const start = reader.u32();
   const call = reader.u32();

@@ -2,13 +2,13 @@ import { ByteWriter } from '../codec/bytes.ts';
 import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /** The body of an RPC request or response between brokers, with the shards that it concerns. */
-export interface ShardQuestionParts {
+export interface ShardMessage {
   readonly shards: readonly number[];
   readonly body: Buffer;
 }
 
 /** Encodes a message as `u16 count | u16 shard … | body`, little-endian. */
-export function writeShardQuestion(shards: readonly number[], body: Uint8Array): Buffer {
+export function writeShardMessage(shards: readonly number[], body: Uint8Array): Buffer {
   const writer = new ByteWriter(2 + 2 * shards.length + body.length);
   writer.u16(shards.length);
   for (const shard of shards) writer.u16(shard);
@@ -21,7 +21,7 @@ export function writeShardQuestion(shards: readonly number[], body: Uint8Array):
  *
  * @throws HubError `corrupt` if the bytes are truncated.
  */
-export function readShardQuestion(bytes: Buffer): ShardQuestionParts {
+export function readShardMessage(bytes: Buffer): ShardMessage {
   const reader = new BoundedReader('an RPC message from another broker');
   reader.open(bytes, 0, bytes.length);
   const shards: number[] = [];

@@ -1,4 +1,4 @@
-import { clipped } from '../../std/errors.ts';
+import { truncateMessage } from '../../std/errors.ts';
 
 /** The last failure of a dead letter. Unknown parts are empty. */
 export interface Failure {
@@ -20,7 +20,7 @@ const MAX_STACK_CHARS = 8192;
  */
 export function writeFailure({ error, executor, stack }: Failure): string {
   // Otherwise an error message could forge the other parts.
-  const text = clipped(error).replaceAll(EXECUTOR, EXECUTOR.replace(SEPARATOR, ' '));
+  const text = truncateMessage(error).replaceAll(EXECUTOR, EXECUTOR.replace(SEPARATOR, ' '));
   if (executor === '' && stack === '') return text;
   const name = executor.slice(0, MAX_EXECUTOR_CHARS).replaceAll('\n', ' ');
   return `${text}${EXECUTOR}${name}\n${stack.slice(0, MAX_STACK_CHARS)}`;

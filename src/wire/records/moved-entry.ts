@@ -1,5 +1,5 @@
 import type { DeadLetterInfo } from '../../core/shard/state.ts';
-import { DEATHS } from '../../core/shard/state.ts';
+import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { beginEntry, endEntry, entryBodyStart, entryHead, setEntryHash } from './entry.ts';
@@ -37,7 +37,7 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
   writer.f64(task.accepted);
   writer.f64(task.notBefore);
   writer.f64(task.deadline);
-  writer.u8(task.death ? DEATHS.indexOf(task.death.reason) + 1 : 0);
+  writer.u8(task.death ? DEAD_LETTER_REASONS.indexOf(task.death.reason) + 1 : 0);
   if (task.death) {
     writer.text(task.death.error);
     writer.f64(task.death.at);
@@ -63,7 +63,9 @@ export function readMoved(record: Uint8Array, offset: number): { task: MovedTask
   const deadline = reader.f64();
   const reason = reader.u8();
   const death =
-    reason === 0 ? undefined : { reason: DEATHS[reason - 1]!, error: reader.text(), at: reader.f64() };
+    reason === 0
+      ? undefined
+      : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
   const priority = record[offset + 9]!;
   return {
     task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, death },

@@ -1,5 +1,5 @@
-import type { DeathReason } from '../../core/shard/state.ts';
-import { DEATHS } from '../../core/shard/state.ts';
+import type { DeadLetterReason } from '../../core/shard/state.ts';
+import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { indexOf, orderOf, sequenceOf } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { EntryHead } from './entry.ts';
@@ -51,7 +51,8 @@ export interface CopiedTask {
   /** The session that holds the task, or ''. */
   readonly session: string;
   /** Only for dead letters. */
-  readonly death: { readonly reason: DeathReason; readonly error: string; readonly at: number } | undefined;
+  readonly death:
+    { readonly reason: DeadLetterReason; readonly error: string; readonly at: number } | undefined;
 }
 
 /**
@@ -75,22 +76,22 @@ export interface OwnerOperations {
     counts: boolean,
     marks: number,
   ): void;
-  kill(
+  deadLetter(
     order: number,
     tag: number,
     slot: number,
     deliveries: number,
-    reason: DeathReason,
+    reason: DeadLetterReason,
     error: string,
     counts: boolean,
   ): void;
-  revive(order: number, tag: number, slot: number): void;
+  redrive(order: number, tag: number, slot: number): void;
   /** A schedule waits until `next`. Its last run was due at `last`; both are in Unix milliseconds. */
   repeat(order: number, tag: number, slot: number, last: number, next: number): void;
   /** Creates a copy of the entry for each mailbox. The copies are the tasks 0, 1, … of this record. */
   fanout(mailboxes: readonly string[], type: string, entry: Uint8Array): void;
   copy(task: CopiedTask, entry: Uint8Array): void;
-  post(posting: OutboxMessageFields): void;
+  post(message: OutboxMessageFields): void;
   forwarded(destination: number, upTo: number): void;
   /** The task was delivered through a service without acknowledgements. A result may follow. */
   expect(id: string, mailbox: string, type: string, requester: string): void;
@@ -120,8 +121,8 @@ const Op = {
   finish: 2,
   drop: 3,
   release: 4,
-  kill: 5,
-  revive: 6,
+  deadLetter: 5,
+  redrive: 6,
   fanout: 7,
   copy: 8,
   post: 9,
@@ -145,7 +146,7 @@ export class OwnerRecordWriter implements OwnerOperations {
   /** The version that the record needs. */
   private version = 1;
   /** The position of the entry of the outbox message that is being written. */
-  private parcelAt = 0;
+  private outboxEntryAt = 0;
 
   constructor() {
     this.reset();
@@ -215,25 +216,25 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.writer.u8(counts ? 1 : 0);
   }
 
-  kill(
+  deadLetter(
     order: number,
     tag: number,
     slot: number,
     deliveries: number,
-    reason: DeathReason,
+    reason: DeadLetterReason,
     error: string,
     counts: boolean,
   ): void {
-    this.op(Op.kill);
+    this.op(Op.deadLetter);
     this.name(order, tag, slot);
     this.writer.u16(deliveries);
-    this.writer.u8(DEATHS.indexOf(reason));
+    this.writer.u8(DEAD_LETTER_REASONS.indexOf(reason));
     this.writer.text(error);
     this.writer.u8(counts ? 1 : 0);
   }
 
-  revive(order: number, tag: number, slot: number): void {
-    this.op(Op.revive);
+  redrive(order: number, tag: number, slot: number): void {
+    this.op(Op.redrive);
     this.name(order, tag, slot);
   }
 
@@ -266,7 +267,7 @@ export class OwnerRecordWriter implements OwnerOperations {
     writer.f64(task.deadline);
     writer.u8(task.flags);
     writeSession(writer, task.session);
-    writer.u8(task.death ? DEATHS.indexOf(task.death.reason) + 1 : 0);
+    writer.u8(task.death ? DEAD_LETTER_REASONS.indexOf(task.death.reason) + 1 : 0);
     if (task.death) {
       writer.text(task.death.error);
       writer.f64(task.death.at);
@@ -290,12 +291,12 @@ export class OwnerRecordWriter implements OwnerOperations {
    */
   beginPost(destination: number, number: number, mailbox: string, type: string, head: EntryHead): ByteWriter {
     this.postHead(destination, number, mailbox, type);
-    this.parcelAt = beginEntry(this.writer, 0, 0, head);
+    this.outboxEntryAt = beginEntry(this.writer, 0, 0, head);
     return this.writer;
   }
 
   endPost(): void {
-    endEntry(this.writer, this.parcelAt);
+    endEntry(this.writer, this.outboxEntryAt);
   }
 
   private postHead(destination: number, number: number, mailbox: string, type: string): void {
@@ -433,13 +434,13 @@ function readPart(reader: ByteReader, code: number): CheckpointPart {
  *
  * @throws HubError `precondition` at an unknown operation.
  */
-export function readOwner(bytes: Uint8Array, known: TextCache, to: OwnerOperations): void {
+export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOperations): void {
   const reader = new ByteReader(bytes, HEADER);
   const name = (): string => {
     const length = reader.u16();
     const start = reader.at;
     reader.at += length;
-    return known.get(bytes, start, reader.at);
+    return cache.get(bytes, start, reader.at);
   };
   const order = (): number => {
     const sequence = reader.u48();
@@ -452,50 +453,50 @@ export function readOwner(bytes: Uint8Array, known: TextCache, to: OwnerOperatio
       case Op.lease: {
         const session = sessionOf(reader.u32(), reader.u32());
         for (let left = reader.u32(); left > 0; left--) {
-          const place = order();
+          const taskOrder = order();
           const tag = reader.u32();
           const slot = reader.u32();
-          to.lease(session, place, tag, slot & SLOT_MASK, slot >= RESUMES);
+          visitor.lease(session, taskOrder, tag, slot & SLOT_MASK, slot >= RESUMES);
         }
         break;
       }
       case Op.finish: {
         const outcome = reader.u8();
         for (let left = reader.u32(); left > 0; left--)
-          to.finish(order(), reader.u32(), reader.u32(), outcome);
+          visitor.finish(order(), reader.u32(), reader.u32(), outcome);
         break;
       }
       case Op.drop:
-        for (let left = reader.u32(); left > 0; left--) to.drop(order(), reader.u32(), reader.u32());
+        for (let left = reader.u32(); left > 0; left--) visitor.drop(order(), reader.u32(), reader.u32());
         break;
       case Op.release: {
-        const [place, tag, slot] = [order(), reader.u32(), reader.u32()];
+        const [taskOrder, tag, slot] = [order(), reader.u32(), reader.u32()];
         const marks = (slot & ~SLOT_MASK) >>> MARKS_SHIFT;
         const [deliveries, notBefore, counts] = [reader.u16(), reader.f64(), reader.u8() === 1];
-        to.release(place, tag, slot & SLOT_MASK, deliveries, notBefore, counts, marks);
+        visitor.release(taskOrder, tag, slot & SLOT_MASK, deliveries, notBefore, counts, marks);
         break;
       }
-      case Op.kill:
-        to.kill(
+      case Op.deadLetter:
+        visitor.deadLetter(
           order(),
           reader.u32(),
           reader.u32(),
           reader.u16(),
-          DEATHS[reader.u8()]!,
+          DEAD_LETTER_REASONS[reader.u8()]!,
           reader.text(),
           reader.u8() === 1,
         );
         break;
-      case Op.revive:
-        to.revive(order(), reader.u32(), reader.u32());
+      case Op.redrive:
+        visitor.redrive(order(), reader.u32(), reader.u32());
         break;
       case Op.repeat:
-        to.repeat(order(), reader.u32(), reader.u32(), reader.f64(), reader.f64());
+        visitor.repeat(order(), reader.u32(), reader.u32(), reader.f64(), reader.f64());
         break;
       case Op.fanout: {
         const mailboxes: string[] = [];
         for (let left = reader.u32(); left > 0; left--) mailboxes.push(reader.text());
-        to.fanout(mailboxes, reader.text(), entry());
+        visitor.fanout(mailboxes, reader.text(), entry());
         break;
       }
       case Op.copy: {
@@ -515,12 +516,14 @@ export function readOwner(bytes: Uint8Array, known: TextCache, to: OwnerOperatio
         };
         const reason = reader.u8();
         const death =
-          reason === 0 ? undefined : { reason: DEATHS[reason - 1]!, error: reader.text(), at: reader.f64() };
-        to.copy({ ...task, death }, entry());
+          reason === 0
+            ? undefined
+            : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
+        visitor.copy({ ...task, death }, entry());
         break;
       }
       case Op.post:
-        to.post({
+        visitor.post({
           destination: reader.u16(),
           number: reader.f64(),
           mailbox: name(),
@@ -529,17 +532,17 @@ export function readOwner(bytes: Uint8Array, known: TextCache, to: OwnerOperatio
         });
         break;
       case Op.forwarded:
-        to.forwarded(reader.u16(), reader.f64());
+        visitor.forwarded(reader.u16(), reader.f64());
         break;
       case Op.expect:
-        to.expect(reader.text(), reader.text(), reader.text(), reader.text());
+        visitor.expect(reader.text(), reader.text(), reader.text(), reader.text());
         break;
       case Op.resolved:
-        to.resolved(reader.text(), reader.text(), reader.u8());
+        visitor.resolved(reader.text(), reader.text(), reader.u8());
         break;
       case Op.checkpoint:
       case Op.part:
-        to.checkpoint(...readPart(reader, code));
+        visitor.checkpoint(...readPart(reader, code));
         break;
       default:
         throw tooNew();

@@ -1,4 +1,4 @@
-import { Kind, RECORD_TASKS } from '../../core/shard/task-table.ts';
+import { Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
 import { ENTRY_HEADER, isReadable, SCHEDULE_VERSION, unreadable, versionOf, writeEntry } from './entry.ts';
@@ -41,7 +41,7 @@ export class TasksRecordWriter {
   fits(bytes: number): boolean {
     return (
       this.count === 0 ||
-      (this.count < RECORD_TASKS && this.writer.length + bytes + ENTRY_HEADER + 16 <= RECORD_BYTES)
+      (this.count < MAX_RECORD_TASKS && this.writer.length + bytes + ENTRY_HEADER + 16 <= RECORD_BYTES)
     );
   }
 
@@ -57,10 +57,10 @@ export class TasksRecordWriter {
   forward(
     source: number,
     number: number,
-    parcels: readonly { mailbox: string; type: string; entry: Uint8Array }[],
+    messages: readonly { mailbox: string; type: string; entry: Uint8Array }[],
   ): void {
-    this.groups.push({ source, first: this.count, count: parcels.length, number });
-    for (const parcel of parcels) this.put(parcel);
+    this.groups.push({ source, first: this.count, count: messages.length, number });
+    for (const message of messages) this.put(message);
   }
 
   /** Adds an entry that is already encoded, and fills in its names. */
@@ -127,7 +127,7 @@ export interface TasksVisitor {
  *
  * @throws HubError `corrupt` if it is not a record of tasks, `precondition` if a later version wrote it.
  */
-export function readTasks(bytes: Uint8Array, entry: Entry, known: TextCache, visitor: TasksVisitor): void {
+export function readTasks(bytes: Uint8Array, entry: Entry, cache: TextCache, visitor: TasksVisitor): void {
   if (bytes.length < HEADER || !isReadable(bytes, TASKS)) throw unreadable(bytes, TASKS);
   const reader = new ByteReader(bytes);
   const count = reader.u16At(2);
@@ -135,7 +135,7 @@ export function readTasks(bytes: Uint8Array, entry: Entry, known: TextCache, vis
   const names: string[] = [];
   for (let left = reader.u16At(20); left > 0; left--) {
     const length = reader.u16();
-    names.push(known.get(bytes, reader.at, (reader.at += length)));
+    names.push(cache.get(bytes, reader.at, (reader.at += length)));
   }
   const groups: { source: number; first: number; count: number; number: number }[] = [];
   for (let left = reader.u16At(22); left > 0; left--) {

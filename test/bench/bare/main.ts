@@ -1,7 +1,7 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { widenConnections, widenStreams } from '../../../src/transport/grpc/windows.ts';
-import { answer } from '../child.ts';
+import { serveCalls } from '../child.ts';
 import { UsageProbe } from '../usage.ts';
 import { CALL, MOVE, WORKER } from './method.ts';
 
@@ -60,4 +60,4 @@ const calls = {
 /** The functions that this process offers. */
 export type BareCalls = typeof calls;
 
-answer(calls, () => server.forceShutdown());
+serveCalls(calls, () => server.forceShutdown());

@@ -2,7 +2,7 @@ import { loadConfig } from '../../../src/config/load.ts';
 import type { RunningServer } from '../../../src/server/server.ts';
 import { startServer } from '../../../src/server/server.ts';
 import type { Logger } from '../../../src/std/logger.ts';
-import { answer } from '../child.ts';
+import { serveCalls } from '../child.ts';
 import { partOf } from '../sampling.ts';
 import { UsageProbe } from '../usage.ts';
 
@@ -65,4 +65,4 @@ const calls = {
 /** The functions that this process offers. */
 export type BrokerCalls = typeof calls;
 
-answer(calls, () => hub?.stop());
+serveCalls(calls, () => hub?.stop());

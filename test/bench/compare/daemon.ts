@@ -25,7 +25,7 @@ export interface DaemonOptions {
 export class Daemon {
   readonly options: DaemonOptions;
   private child: ChildProcess | undefined;
-  private said = '';
+  private output = '';
   /** The usage of earlier processes of this server. */
   private past = { cpuUs: 0, written: 0 };
 
@@ -45,21 +45,21 @@ export class Daemon {
       detached: true,
     });
     this.child = child;
-    const hear = (chunk: Buffer): void => {
-      this.said = (this.said + chunk.toString()).slice(-2000);
+    const appendOutput = (chunk: Buffer): void => {
+      this.output = (this.output + chunk.toString()).slice(-2000);
     };
-    child.stdout.on('data', hear);
-    child.stderr.on('data', hear);
+    child.stdout.on('data', appendOutput);
+    child.stderr.on('data', appendOutput);
     let failed = false;
     child.once('error', (error) => {
       failed = true;
-      this.said += error.message;
+      this.output += error.message;
     });
     for (const until = Date.now() + START_MS; ; await sleep(20)) {
       if (failed || child.exitCode !== null || child.signalCode !== null)
-        throw new Error(`${name} did not start: ${this.said.trim()}`);
+        throw new Error(`${name} did not start: ${this.output.trim()}`);
       if (await listens(port)) return;
-      if (Date.now() > until) throw new Error(`${name} is not ready after a minute: ${this.said.trim()}`);
+      if (Date.now() > until) throw new Error(`${name} is not ready after a minute: ${this.output.trim()}`);
     }
   }
 

@@ -4,7 +4,7 @@ import { SettleWriter } from '../../../src/wire/native/client-batch.ts';
 import { MOVE, WORKER } from '../bare/method.ts';
 import type { BatchShape } from './bytes.ts';
 import { BatchTemplate, settleFrame } from './bytes.ts';
-import type { Done, Span } from './meter.ts';
+import type { LoadResult, Span } from './meter.ts';
 import { Meter } from './meter.ts';
 import type { Access, SessionEvents } from './stream.ts';
 import { ByteStream, FrameSession } from './stream.ts';
@@ -38,7 +38,7 @@ export interface BatchLoad extends Span {
 }
 
 /** Loads a broker with prepared frames, so that the clients cost little more than gRPC itself. */
-export async function nativeLoad(load: BatchLoad): Promise<Done> {
+export async function nativeLoad(load: BatchLoad): Promise<LoadResult> {
   const { port, publisherPorts = [port], mailboxes, batch, outstanding, results, first = 0 } = load;
   const meter = new Meter(load);
   let sent = 0;
@@ -116,7 +116,7 @@ function settling(port: number, ended: (tasks: number) => void, access?: Access)
 }
 
 /** Like {@link nativeLoad}, with the same number of bytes, against the bare server. */
-export async function bareLoad(load: BatchLoad): Promise<Done> {
+export async function bareLoad(load: BatchLoad): Promise<LoadResult> {
   const { port, batch, outstanding } = load;
   const meter = new Meter(load);
   const template = templatesOf(load)[0]!;
@@ -150,7 +150,7 @@ export async function bareLoad(load: BatchLoad): Promise<Done> {
 }
 
 /** Like {@link nativeLoad}, through the SDK's `publishBatch` and `workBatch`. */
-export async function sdkLoad(load: BatchLoad): Promise<Done> {
+export async function sdkLoad(load: BatchLoad): Promise<LoadResult> {
   const { port, mailboxes, batch, outstanding, taskBytes } = load;
   const address = `127.0.0.1:${port}`;
   const [publisher, worker] = await Promise.all([connect({ address }), connect({ address })]);

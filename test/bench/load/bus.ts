@@ -9,7 +9,7 @@ import {
 } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { serviceDefinition } from '../../../src/wire/native/service.ts';
 import { CALL } from '../bare/method.ts';
-import type { Done, Span } from './meter.ts';
+import type { LoadResult, Span } from './meter.ts';
 import { Meter } from './meter.ts';
 
 export const { publishTask, subscribeToTasks } = serviceDefinition(EventBus, [
@@ -20,7 +20,7 @@ export const { publishTask, subscribeToTasks } = serviceDefinition(EventBus, [
 export const DIGITS = 12;
 /** The offset of the id in a delivered task. */
 export const DELIVERED = 2;
-const PLACE = '#'.repeat(DIGITS);
+const ID_PLACEHOLDER = '#'.repeat(DIGITS);
 const RESPONDER = 'responder';
 /** How long deliveries may take after the last publish, in milliseconds. */
 const DRAIN_MS = 10_000;
@@ -35,7 +35,7 @@ export interface BusLoad extends Span {
 }
 
 /** The result of a load, with the delivery counts of all accepted tasks. */
-export interface BusDone extends Done {
+export interface BusLoadResult extends LoadResult {
   readonly accepted: number;
   readonly delivered: number;
   /** Tasks that were accepted, and never delivered. */
@@ -43,7 +43,7 @@ export interface BusDone extends Done {
 }
 
 /** Publishes to the event bus, while a subscriber in the same process receives the tasks. */
-export async function busLoad(load: BusLoad): Promise<BusDone> {
+export async function busLoad(load: BusLoad): Promise<BusLoadResult> {
   const client = channel(load.port);
   const seen = new Set<number>();
   const { path, requestSerialize, responseDeserialize } = subscribeToTasks;
@@ -65,14 +65,14 @@ export async function busLoad(load: BusLoad): Promise<BusDone> {
 }
 
 /** Makes the calls of {@link busLoad} against the bare server. */
-export async function bareCallLoad(load: BusLoad): Promise<Done> {
+export async function bareCallLoad(load: BusLoad): Promise<LoadResult> {
   return (await calls(load, CALL)).done;
 }
 
 async function calls(
   load: BusLoad,
   { path, requestSerialize, responseDeserialize }: typeof CALL,
-): Promise<{ done: Done; accepted: number[] }> {
+): Promise<{ done: LoadResult; accepted: number[] }> {
   const meter = new Meter(load);
   const { template, place } = requestTemplate();
   const accepted: number[] = [];
@@ -119,7 +119,7 @@ export function subscription(): Buffer {
 /** A typical event bus request, and the offset of its task id. */
 export function requestTemplate(): { readonly template: Buffer; readonly place: number } {
   const task = create(TaskMessageSchema, {
-    taskId: PLACE,
+    taskId: ID_PLACEHOLDER,
     taskType: 'summarize',
     requesterAgentId: 'requester',
     responderAgentId: RESPONDER,
@@ -127,8 +127,8 @@ export function requestTemplate(): { readonly template: Buffer; readonly place: 
     createdAt: { seconds: 1_800_000_000n, nanos: 0 },
   });
   const bytes = toBinary(PublishTaskRequestSchema, create(PublishTaskRequestSchema, { task }));
-  if (fromBinary(PublishTaskRequestSchema, bytes).task?.taskId !== PLACE)
+  if (fromBinary(PublishTaskRequestSchema, bytes).task?.taskId !== ID_PLACEHOLDER)
     throw new Error('the request template does not decode to its task id');
   const template = asBuffer(bytes);
-  return { template, place: template.indexOf(PLACE) };
+  return { template, place: template.indexOf(ID_PLACEHOLDER) };
 }

@@ -5,7 +5,7 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 
 /** The length of the ids of tasks. */
 export const ID_DIGITS = 12;
-const PLACE = '#'.repeat(ID_DIGITS);
+const ID_PLACEHOLDER = '#'.repeat(ID_DIGITS);
 
 /** The parameters that determine the bytes of a batch. */
 export interface BatchShape {
@@ -31,7 +31,7 @@ export class BatchTemplate {
       const task = taskOf(taskBytes, mailboxes[index % mailboxes.length]!, requester);
       writer.u8(0x12);
       writer.varint(task.length);
-      this.ids.push(writer.length + task.indexOf(PLACE));
+      this.ids.push(writer.length + task.indexOf(ID_PLACEHOLDER));
       writer.bytes(task);
     }
     this.body = writer.take();
@@ -72,7 +72,7 @@ function taskOf(bytes: number, to: string, requester: string): Buffer {
   const writer = new ByteWriter(bytes * 2);
   const write = (payload: number): void =>
     writeTask(writer, {
-      id: PLACE,
+      id: ID_PLACEHOLDER,
       to,
       type: 'summarize',
       requester,

@@ -14,16 +14,16 @@ export class Fleet {
   private readonly finished = Promise.withResolvers<void>();
   private readonly busy = Promise.withResolvers<void>();
   private back = Promise.withResolvers<void>();
-  private breaker!: FaultProxy;
+  private proxy!: FaultProxy;
   private hub!: Hub;
   /** The number of tasks that the broker aborted. */
   aborted = 0;
 
   /** Resolves when all are attached. */
   async start({ port, mailboxes }: Agents): Promise<void> {
-    this.breaker = await FaultProxy.start('127.0.0.1', port);
+    this.proxy = await FaultProxy.start('127.0.0.1', port);
     this.hub = await connect({
-      address: this.breaker.address,
+      address: this.proxy.address,
       logger: false,
       onStateChange: (state) => state === 'connected' && this.back.resolve(),
     });
@@ -50,7 +50,7 @@ export class Fleet {
   /** Breaks the connection, and resolves when the session has resumed. */
   async interrupt(): Promise<void> {
     this.back = Promise.withResolvers();
-    this.breaker.break();
+    this.proxy.break();
     await this.back.promise;
     await this.roundTrip();
   }
@@ -64,6 +64,6 @@ export class Fleet {
   async close(how: 'complete' | 'hand back'): Promise<void> {
     if (how === 'complete') this.finished.resolve();
     await this.hub.close(how === 'complete' ? {} : { graceMs: 0 });
-    this.breaker.close();
+    this.proxy.close();
   }
 }

@@ -1,9 +1,9 @@
-import type { BusDone, BusLoad } from './bus.ts';
+import type { BusLoadResult, BusLoad } from './bus.ts';
 import { DELIVERED, DIGITS, publishTask, requestTemplate, subscribeToTasks, subscription } from './bus.ts';
 import { inGo } from './go.ts';
 
 /** Like {@link busLoad}, from clients in Go. Their calls cost a third of those of grpc-js. */
-export function goBusLoad(load: BusLoad): Promise<BusDone> {
+export function goBusLoad(load: BusLoad): Promise<BusLoadResult> {
   const { template, place } = requestTemplate();
   return inGo('calls', {
     address: `127.0.0.1:${load.port}`,

@@ -1,4 +1,4 @@
-import { answer } from '../child.ts';
+import { serveCalls } from '../child.ts';
 import { attackLoad } from './attack.ts';
 import { bareLoad, nativeLoad, sdkLoad } from './batches.ts';
 import { bareCallLoad, busLoad } from './bus.ts';
@@ -34,4 +34,4 @@ const calls = {
 /** The functions that this process offers. */
 export type LoadCalls = typeof calls;
 
-answer(calls);
+serveCalls(calls);

@@ -5,7 +5,7 @@ export interface Span {
 }
 
 /** The tasks completed in the measured interval, and the CPU time of the load generator. */
-export interface Done {
+export interface LoadResult {
   readonly tasks: number;
   /** Tasks completed since the start, including the warm-up. */
   readonly all: number;
@@ -18,18 +18,18 @@ export interface Done {
 
 /** Counts completed tasks during an interval that follows a warm-up. */
 export class Meter {
-  readonly done: Promise<Done>;
+  readonly done: Promise<LoadResult>;
   /** Whether the measured time has ended. */
   over = false;
   private readonly span: Span;
-  private readonly resolve: (done: Done) => void;
+  private readonly resolve: (done: LoadResult) => void;
   private startedAt = Infinity;
   private tasks = 0;
   private first: { at: number; tasks: number; cpuUs: number } | undefined;
 
   constructor(span: Span) {
     this.span = span;
-    const { promise, resolve } = Promise.withResolvers<Done>();
+    const { promise, resolve } = Promise.withResolvers<LoadResult>();
     this.done = promise;
     this.resolve = resolve;
   }

@@ -16,7 +16,7 @@ export interface OpenLoad extends Shape, Span {
 }
 
 /** Latency in milliseconds, from the time at which a task was due until its worker receives it. */
-export interface Delays {
+export interface Latencies {
   readonly count: number;
   readonly p50: number;
   readonly p90: number;
@@ -29,7 +29,7 @@ export interface Delays {
  * Publishes at a fixed rate, and completes every delivery. The clients are written in Go, because the garbage
  * collection pauses of a Node client would count as latency of the broker.
  */
-export function openLoad(load: OpenLoad): Promise<Delays> {
+export function openLoad(load: OpenLoad): Promise<Latencies> {
   const hello = { client: 'bench' };
   const attach = load.mailboxes.map((mailbox, index) => ({ attachment: index + 1, mailbox, window: WINDOW }));
   return inGo('open', {
@@ -42,7 +42,7 @@ export function openLoad(load: OpenLoad): Promise<Delays> {
 }
 
 /** Like {@link openLoad}, with the same bytes and schedule, against the bare server. */
-export function bareOpenLoad(load: OpenLoad): Promise<Delays> {
+export function bareOpenLoad(load: OpenLoad): Promise<Latencies> {
   return inGo('open', {
     ...schedule(load),
     method: MOVE.path,

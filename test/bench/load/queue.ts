@@ -1,5 +1,5 @@
 import { AckPolicy, connect, nanos, RetentionPolicy } from 'nats';
-import type { Done, Span } from './meter.ts';
+import type { LoadResult, Span } from './meter.ts';
 import { Meter } from './meter.ts';
 
 /** The closed loop with a JetStream work queue instead of a broker: one message per task, acknowledged one by one. */
@@ -11,7 +11,7 @@ export interface QueueLoad extends Span {
 }
 
 /** Loads a work queue. A task counts when the server has confirmed its acknowledgement. */
-export async function queueLoad(load: QueueLoad): Promise<Done> {
+export async function queueLoad(load: QueueLoad): Promise<LoadResult> {
   const { server, taskBytes, outstanding } = load;
   const [publisher, worker] = await Promise.all([connect({ servers: server }), connect({ servers: server })]);
   const jsm = await publisher.jetstreamManager();

@@ -79,9 +79,9 @@ export interface SessionEvents {
 export class FrameSession {
   private readonly stream: ByteStream;
   private readonly waiting: (() => void)[] = [];
-  private heart: NodeJS.Timeout | undefined;
+  private heartbeatTimer: NodeJS.Timeout | undefined;
   private attached = 0;
-  private greeted = false;
+  private welcomed = false;
 
   constructor(port: number, events: SessionEvents, access?: Access) {
     const reader = new ServerFrameReader();
@@ -107,8 +107,8 @@ export class FrameSession {
   /** Opens the session and attaches it to the mailboxes. Resolves when all are attached. */
   async open(mailboxes: readonly string[], window = WINDOW): Promise<void> {
     this.stream.write(encodeFrame({ hello: { client: 'bench' } }));
-    await this.until(() => this.greeted);
-    this.heart = setInterval(() => this.write(encodeFrame({ heartbeat: {} })), 2000);
+    await this.until(() => this.welcomed);
+    this.heartbeatTimer = setInterval(() => this.write(encodeFrame({ heartbeat: {} })), 2000);
     for (let first = 0; first < mailboxes.length; first += 1000) {
       const attach = mailboxes
         .slice(first, first + 1000)
@@ -123,12 +123,12 @@ export class FrameSession {
   }
 
   close(): void {
-    clearInterval(this.heart);
+    clearInterval(this.heartbeatTimer);
     this.stream.close();
   }
 
   private control(frame: ServerFrame): void {
-    if (frame.welcome) this.greeted = true;
+    if (frame.welcome) this.welcomed = true;
     for (const { refusal } of frame.attached) {
       if (refusal) throw new Error(`attach refused: ${refusal.message}`);
       this.attached++;

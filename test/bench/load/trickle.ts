@@ -8,7 +8,7 @@ export const EVERY_MS = 2;
 export const MAILBOX = 'worker';
 
 /** How long the last tasks may take, in milliseconds. */
-const PATIENCE_MS = 30_000;
+const DRAIN_TIMEOUT_MS = 30_000;
 
 /** A steady stream of tasks. */
 export class Trickle {
@@ -28,8 +28,11 @@ export class Trickle {
   /** Connects a requester and a worker to the broker at that port, and begins. */
   static async start(port: number): Promise<Trickle> {
     const address = `127.0.0.1:${port}`;
-    const [asker, worker] = await Promise.all([connect({ address, agent: 'asker' }), connect({ address })]);
-    const trickle = new Trickle(asker, worker);
+    const [requester, worker] = await Promise.all([
+      connect({ address, agent: 'asker' }),
+      connect({ address }),
+    ]);
+    const trickle = new Trickle(requester, worker);
     await worker.work(MAILBOX, ({ id }) => trickle.completed(id), { concurrency: 256 });
     trickle.publishing = trickle.publish();
     return trickle;
@@ -51,7 +54,7 @@ export class Trickle {
   }
 
   /** Resets the recorded pauses. */
-  forget(): void {
+  resetPauses(): void {
     this.longest = this.slowest = 0;
     this.last = performance.now();
   }
@@ -60,7 +63,7 @@ export class Trickle {
   async finish(): Promise<void> {
     this.running = false;
     await this.publishing;
-    while (this.open.size > 0 && performance.now() - this.last < PATIENCE_MS) await sleep(10);
+    while (this.open.size > 0 && performance.now() - this.last < DRAIN_TIMEOUT_MS) await sleep(10);
     await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
     if (this.open.size > 0) throw new Error(`${this.open.size} tasks did not complete`);
     if (this.twice.length > 0) throw new Error(`these tasks ran twice: ${this.twice.join(', ')}`);

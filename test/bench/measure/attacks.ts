@@ -29,7 +29,7 @@ Each attack gets a new broker, on which the same clients are first measured with
 baseline.
 `;
 
-interface Beside {
+interface AttackResult {
   /** The 50th and the 99th percentile, in milliseconds. */
   readonly alone: readonly [number, number];
   readonly attacked: readonly [number, number];
@@ -40,21 +40,22 @@ interface Beside {
 /** Measures how attacks on a broker affect its legitimate clients. */
 export async function attacks(rig: Rig): Promise<Report> {
   const pings = rig.quick ? { warm: 200, count: 500, maxMs: 2000 } : { warm: 2000, count: 5000, maxMs: 5000 };
-  const results = new Map<string, Beside>();
+  const results = new Map<string, AttackResult>();
   for (const [title, name] of Object.entries(ATTACKS)) {
     if (!title.includes(rig.match)) continue;
     rig.tell(title);
     const result = await rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
       rig.load(async (clients) => {
         const ping = async (first: number, warm: number): Promise<[number, number]> => {
-          const samples = await clients.ask('pingLoad', { ...pings, warm, port, taskBytes: 150, first });
+          const samples = await clients.call('pingLoad', { ...pings, warm, port, taskBytes: 150, first });
           return [quantile(samples, 0.5), quantile(samples, 0.99)];
         };
-        const resident = async (): Promise<number> => (await child.ask('usage', { collect: false })).rssBytes;
+        const resident = async (): Promise<number> =>
+          (await child.call('usage', { collect: false })).rssBytes;
         const alone = await ping(0, pings.warm);
         const before = await resident();
         return rig.load(async (attacker) => {
-          await attacker.ask('attackLoad', { port, name });
+          await attacker.call('attackLoad', { port, name });
           const attacked = await ping(1e9, 0);
           const grownBytes = (await resident()) - before;
           attacker.kill();
@@ -64,9 +65,9 @@ export async function attacks(rig: Rig): Promise<Report> {
     );
     results.set(title, result);
   }
-  const slowdown = ({ alone, attacked }: Beside): number => attacked[1] / alone[1];
-  const grownMiB = ({ grownBytes }: Beside): number => grownBytes / MIB;
-  const worst = (figure: (result: Beside) => number, digits: number, unit: string): string => {
+  const slowdown = ({ alone, attacked }: AttackResult): number => attacked[1] / alone[1];
+  const grownMiB = ({ grownBytes }: AttackResult): number => grownBytes / MIB;
+  const worst = (figure: (result: AttackResult) => number, digits: number, unit: string): string => {
     const [title, result] = [...results].toSorted(([, a], [, b]) => figure(b) - figure(a))[0]!;
     return `${figure(result).toFixed(digits)} ${unit} (${title})`;
   };

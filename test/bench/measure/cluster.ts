@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsServer } from '../../support/nats-server.ts';
 import { median, short } from '../figures.ts';
-import type { Done } from '../load/meter.ts';
-import { agents, usual } from '../load/shapes.ts';
+import type { LoadResult } from '../load/meter.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import { onReplicas, withNats, withThreeNats } from '../nats.ts';
 import { cpuOf } from '../processes.ts';
 import type { Report } from '../report.ts';
@@ -22,12 +22,12 @@ const SPREAD = [1, 4];
 const LARGEST = SPREAD.at(-1)!;
 
 /** As many processes as the largest cluster, to separate the cost of sharing cores from the cost of clustering. */
-const APART = `${LARGEST} independent brokers`;
+const INDEPENDENT = `${LARGEST} independent brokers`;
 const RELAYED = 'three brokers, relayed';
 const WORK_QUEUE = 'JetStream work queue';
 
 /** What all idle brokers together cost per second. */
-interface Rest {
+interface IdleCost {
   /** Messages to NATS and from NATS. */
   readonly received: number;
   readonly sent: number;
@@ -46,7 +46,7 @@ interface Run {
   readonly loadUs: number;
   /** Messages to NATS, per task. */
   readonly messages: number;
-  readonly rest?: Rest;
+  readonly rest?: IdleCost;
 }
 
 type Span = { readonly warmMs: number; readonly measureMs: number };
@@ -58,7 +58,7 @@ so CPU time per task is more meaningful than the rate.
 
 - **Spread over n brokers**: each broker owns an equal share of the mailboxes, and their publishers and workers connect to
   it, as \`cluster.sessions\` would direct them. The load grows with the number of brokers.
-- **${APART}**: the same processes and load without a cluster. Their extra cost over one broker comes from sharing
+- **${INDEPENDENT}**: the same processes and load without a cluster. Their extra cost over one broker comes from sharing
   few cores and caches. The extra cost of the cluster over them is the cost of clustering.
 - **Three brokers, relayed**: the first broker owns all mailboxes, the publisher connects to the second and the worker to the
   third, so every task crosses NATS twice.
@@ -75,7 +75,7 @@ export async function cluster(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 3;
   const contenders: Readonly<Record<string, () => Promise<Run>>> = {
     ...Object.fromEntries(SPREAD.map((count) => [spreadName(count), () => brokers(rig, span, count, 'all')])),
-    [APART]: () => brokers(rig, span, LARGEST, 'each, apart'),
+    [INDEPENDENT]: () => brokers(rig, span, LARGEST, 'each, apart'),
     [RELAYED]: () => brokers(rig, span, 3, 'the first'),
     [WORK_QUEUE]: () => queue(rig, span),
   };
@@ -119,7 +119,7 @@ export async function cluster(rig: Rig): Promise<Report> {
       },
       {
         name: `CPU per task in a cluster of ${LARGEST} brokers`,
-        value: `${(all(spreadName(LARGEST)) / all(APART)).toFixed(2)} × ${APART}`,
+        value: `${(all(spreadName(LARGEST)) / all(INDEPENDENT)).toFixed(2)} × ${INDEPENDENT}`,
       },
     ],
     tables: [
@@ -151,7 +151,7 @@ export async function cluster(rig: Rig): Promise<Report> {
           'memory per broker, MiB',
         ],
         rows: SPREAD.map((count) => {
-          const rest = restOf(runs.get(spreadName(count)) ?? []);
+          const rest = medianIdleCost(runs.get(spreadName(count)) ?? []);
           return [
             `${count}`,
             ...(['received', 'sent', 'brokersMs', 'natsMs'] as const).map((figure) =>
@@ -182,7 +182,7 @@ export async function cluster(rig: Rig): Promise<Report> {
         natsUs: of(spreadName(count), 'natsUs'),
         messages: of(spreadName(count), 'messages'),
         perSecond: of(spreadName(count), 'perSecond'),
-        rest: restOf(runs.get(spreadName(count)) ?? []),
+        rest: medianIdleCost(runs.get(spreadName(count)) ?? []),
       })),
     },
   };
@@ -192,10 +192,10 @@ function spreadName(count: number): string {
   return count === 1 ? 'spread over 1 broker' : `spread over ${count} brokers`;
 }
 
-function restOf(runs: readonly Run[]): Rest | undefined {
+function medianIdleCost(runs: readonly Run[]): IdleCost | undefined {
   const all = runs.flatMap(({ rest }) => rest ?? []);
   if (all.length === 0) return undefined;
-  const middle = (figure: keyof Rest): number => median(all.map((rest) => rest[figure]));
+  const middle = (figure: keyof IdleCost): number => median(all.map((rest) => rest[figure]));
   return {
     received: middle('received'),
     sent: middle('sent'),
@@ -212,29 +212,33 @@ async function brokers(
   mailboxesOf: 'the first' | 'all' | 'each, apart',
 ): Promise<Run> {
   const spread = mailboxesOf !== 'the first';
-  const apart = mailboxesOf === 'each, apart';
+  const independent = mailboxesOf === 'each, apart';
   return withNats(async (nats, monitor) => {
     const flags = (name: string) => ({
       'data-log': 'jetstream',
       'nats-servers': nats.url,
-      'nats-stream-prefix': apart ? name : 'agenthub',
+      'nats-stream-prefix': independent ? name : 'agenthub',
       'cluster-sessions': 'stay',
       'cluster-dead-after-ms': '20s',
     });
     return rig.brokers(flags, count, async (all) => {
-      while (!(await settled(all, apart))) await sleep(100);
+      while (!(await settled(all, independent))) await sleep(100);
       const owners = spread ? all : all.slice(0, 1);
-      const owned = await Promise.all(owners.map(({ child }) => child.ask('owned', CANDIDATES)));
+      const owned = await Promise.all(owners.map(({ child }) => child.call('owned', CANDIDATES)));
       const each = MAILBOXES / owners.length;
-      const mailboxes = owned.flatMap((own, index) => own.slice(apart ? index * each : 0).slice(0, each));
+      const mailboxes = owned.flatMap((own, index) =>
+        own.slice(independent ? index * each : 0).slice(0, each),
+      );
       const rest =
-        mailboxesOf === 'all' ? await resting(nats, monitor, all, rig.quick ? 1000 : 2000) : undefined;
+        mailboxesOf === 'all'
+          ? await measureIdleCost(nats, monitor, all, rig.quick ? 1000 : 2000)
+          : undefined;
       const ports = all.map(({ port }) => port);
       const publisherPorts = spread ? ports : [ports[1 % count]!];
       const workerPorts = spread ? ports : [ports[2 % count]!];
       const run = await rig.load((load) =>
         counted(nats, monitor, all, () =>
-          load.ask('nativeLoad', {
+          load.call('nativeLoad', {
             warmMs: span.warmMs * (count + 1),
             measureMs: span.measureMs,
             batch: BATCH,
@@ -258,8 +262,8 @@ async function brokers(
 function rateAt(rig: Rig, span: Span, level: 'replicated' | 'synced'): Promise<number> {
   const measure = (flags: Readonly<Record<string, string>>): Promise<number> =>
     rig.broker(flags, async ({ port }) => {
-      const load = { ...usual(agents(MAILBOXES)), ...span, port, outstanding: OUTSTANDING };
-      const { tasks, ms } = await rig.load((child) => child.ask('nativeLoad', load));
+      const load = { ...standardShape(agents(MAILBOXES)), ...span, port, outstanding: OUTSTANDING };
+      const { tasks, ms } = await rig.load((child) => child.call('nativeLoad', load));
       return (tasks / ms) * 1000;
     });
   if (level === 'replicated') return withThreeNats((servers) => measure(onReplicas(servers)));
@@ -267,13 +271,13 @@ function rateAt(rig: Rig, span: Span, level: 'replicated' | 'synced'): Promise<n
 }
 
 /** Measures what idle brokers cost. */
-async function resting(
+async function measureIdleCost(
   nats: NatsServer,
   monitor: string,
   all: readonly RunningBroker[],
   ms: number,
-): Promise<Rest> {
-  const look = async () => {
+): Promise<IdleCost> {
+  const readCounters = async () => {
     const usages = await usagesOf(all);
     const cpuUs = usages.reduce((sum, usage) => sum + usage.cpuUs, 0);
     const { rssBytes } = usages[0]!;
@@ -285,9 +289,9 @@ async function resting(
       at: performance.now(),
     };
   };
-  const before = await look();
+  const before = await readCounters();
   await sleep(ms);
-  const after = await look();
+  const after = await readCounters();
   const seconds = (after.at - before.at) / 1000;
   return {
     received: (after.received - before.received) / seconds,
@@ -302,16 +306,16 @@ function queue(rig: Rig, span: Span): Promise<Run> {
   return withNats((nats, monitor) =>
     rig.load((load) =>
       counted(nats, monitor, [], () =>
-        load.ask('queueLoad', { ...span, server: nats.url, taskBytes: TASK_BYTES, outstanding: 4096 }),
+        load.call('queueLoad', { ...span, server: nats.url, taskBytes: TASK_BYTES, outstanding: 4096 }),
       ),
     ),
   );
 }
 
 /** Whether the shards are spread evenly or, for independent brokers, each serves all of its own. */
-async function settled(all: readonly RunningBroker[], apart: boolean): Promise<boolean> {
-  const shards = await Promise.all(all.map(({ child }) => child.ask('shards', undefined)));
-  if (apart) return Math.min(...shards) === 16;
+async function settled(all: readonly RunningBroker[], independent: boolean): Promise<boolean> {
+  const shards = await Promise.all(all.map(({ child }) => child.call('shards', undefined)));
+  if (independent) return Math.min(...shards) === 16;
   const sum = shards.reduce((total, some) => total + some, 0);
   return sum === 16 && Math.max(...shards) - Math.min(...shards) <= 1;
 }
@@ -321,14 +325,14 @@ async function counted(
   nats: NatsServer,
   monitor: string,
   all: readonly RunningBroker[],
-  run: () => Promise<Done>,
+  run: () => Promise<LoadResult>,
 ): Promise<Run> {
-  const look = async () => ({
+  const readCounters = async () => ({
     brokersUs: (await usagesOf(all)).reduce((sum, { cpuUs }) => sum + cpuUs, 0),
     natsUs: cpuOf(nats.pid!),
     messages: (await messagesOf(monitor)).received,
   });
-  const { output, grown } = await sampled(look, run);
+  const { output, grown } = await sampled(readCounters, run);
   const { tasks, ms, loadCpuUs, from, to } = output;
   const { brokersUs, natsUs, messages } = grown(from, to);
   return {
@@ -341,7 +345,7 @@ async function counted(
 }
 
 function usagesOf(all: readonly RunningBroker[]): Promise<Usage[]> {
-  return Promise.all(all.map(({ child }) => child.ask('usage', { collect: false })));
+  return Promise.all(all.map(({ child }) => child.call('usage', { collect: false })));
 }
 
 async function messagesOf(monitor: string): Promise<{ received: number; sent: number }> {

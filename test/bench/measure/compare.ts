@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { LedgerSums } from '../../../src/cli/bench/ledger.ts';
+import type { LedgerTotals } from '../../../src/cli/bench/ledger.ts';
 import type { Bars } from '../../../src/cli/bench/svg.ts';
 import { Child } from '../child.ts';
 import type { Daemon } from '../compare/daemon.ts';
@@ -12,15 +12,15 @@ import { agentHub, bare, bullMq, jetStream, rabbitMq } from '../compare/servers.
 import type { CompareCalls, Delay } from '../compare/load/main.ts';
 import { short } from '../figures.ts';
 import type { Report, Result, Table } from '../report.ts';
-import { HEAP, type Rig } from '../rig.ts';
+import { HEAP_OPTION, type Rig } from '../rig.ts';
 
 const PAYLOAD_BYTES = 256;
 const OUTSTANDING = 4000;
 const BATCH = 100;
 /** A rate in tasks per second that every system sustains, for comparing latency. */
-const CALM = 1000;
+const COMMON_RATE = 1000;
 /** The time limit of one phase of a run. */
-const GIVE_UP_MS = 60_000;
+const PHASE_TIMEOUT_MS = 60_000;
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
 /** A system, configured for the guarantee of a durability level. */
@@ -127,7 +127,7 @@ interface Row {
   readonly written: number;
   /** Bytes on disk when all tasks are done. */
   readonly left: number;
-  readonly killed: (LedgerSums & { readonly backMs: number }) | undefined;
+  readonly killed: (LedgerTotals & { readonly backMs: number }) | undefined;
 }
 
 /** A contender that could not be measured, and why. */
@@ -138,7 +138,7 @@ interface Missing {
 }
 
 const TEXT = `
-One process publishes tasks of ${PAYLOAD_BYTES} bytes to a queue and consumes them. It runs Node with \`${HEAP}\`.
+One process publishes tasks of ${PAYLOAD_BYTES} bytes to a queue and consumes them. It runs Node with \`${HEAP_OPTION}\`.
 Each system uses the Node client that its documentation recommends, in the mode that is documented as fast:
 
 - AgentHub: one task at a time (\`publish\`, \`work\`), and in batches of ${BATCH} (\`publishBatch\`, \`workBatch\`).
@@ -149,7 +149,7 @@ Each system uses the Node client that its documentation recommends, in the mode 
 Each row is one run on a new server. Servers and clients share the cores and the disk of one machine.
 
 - **tasks/s**: with up to ${short(OUTSTANDING)} unfinished tasks.
-- **p50, p99**: milliseconds until the worker receives a task, at ${short(CALM)} tasks/s published individually. Latency counts from the
+- **p50, p99**: milliseconds until the worker receives a task, at ${short(COMMON_RATE)} tasks/s published individually. Latency counts from the
   time at which the task was due, even if it could not be sent then.
 - **p99, half**: the same at half of the system's own saturated rate.
 - **CPU**: seconds per 100,000 tasks, for all server processes and for the client process.
@@ -188,7 +188,7 @@ export async function compare(rig: Rig): Promise<Report> {
 function reportOf(rows: readonly Row[], missing: readonly Missing[], versions: readonly string[]): Report {
   const promises = LEVELS.map(({ name, promise }) => `- **${name}**: ${promise}`).join('\n');
   return {
-    text: [TEXT.trim(), promises, `Versions: ${versions.join(', ')}.`, verdict(rows), absent(missing)]
+    text: [TEXT.trim(), promises, `Versions: ${versions.join(', ')}.`, whereBehind(rows), absent(missing)]
       .filter((part) => part !== '')
       .join('\n\n'),
     results: resultsOf(rows),
@@ -201,7 +201,12 @@ function reportOf(rows: readonly Row[], missing: readonly Missing[], versions: r
         'seconds, servers and clients; less is better',
         (row) => row.serverCpu + row.clientCpu,
       ),
-      chartOf(rows, `Latency at ${short(CALM)} tasks/s`, 'p99, ms; less is better', ({ calm }) => calm.p99),
+      chartOf(
+        rows,
+        `Latency at ${short(COMMON_RATE)} tasks/s`,
+        'p99, ms; less is better',
+        ({ calm }) => calm.p99,
+      ),
     ],
     raw: { rows, missing },
   };
@@ -217,24 +222,27 @@ async function measured(
   const common = { payloadBytes: PAYLOAD_BYTES, outstanding: OUTSTANDING, warmMs, measureMs };
   return serving(rig, start, tell, async ({ daemons, spec, victim }) => {
     const before = usageOf(daemons);
-    const load = new Child<CompareCalls>('compare/load/main.ts', [HEAP]);
+    const load = new Child<CompareCalls>('compare/load/main.ts', [HEAP_OPTION]);
     try {
       tell('saturated');
-      const done = await timely(load.ask('saturate', { ...common, spec }), name);
+      const done = await withTimeout(load.call('saturate', { ...common, spec }), name);
       const after = usageOf(daemons);
       const perSecond = (done.tasks / done.ms) * 1000;
       const left = daemons.reduce((sum, daemon) => sum + daemon.disk(), 0);
       const paced = { ...common, spec, warmMs: warmMs / 2, measureMs: pacedMs };
-      tell(`at ${short(CALM)} tasks/s`);
-      const calm = await timely(load.ask('paced', { ...paced, perSecond: CALM, single: true }), name);
+      tell(`at ${short(COMMON_RATE)} tasks/s`);
+      const calm = await withTimeout(
+        load.call('paced', { ...paced, perSecond: COMMON_RATE, single: true }),
+        name,
+      );
       tell('at half load');
       const half = { ...paced, perSecond: perSecond / 2, single: false };
-      const busy = await timely(load.ask('paced', half), name);
+      const busy = await withTimeout(load.call('paced', half), name);
       const killed = level.survives
         ? await survived(
             load,
             await victim(),
-            () => load.ask('endure', { ...common, spec, outstanding: 400 }),
+            () => load.call('endure', { ...common, spec, outstanding: 400 }),
             rig,
             tell,
           )
@@ -261,23 +269,23 @@ async function measured(
 async function survived(
   load: Child<CompareCalls>,
   victim: Daemon,
-  endure: () => Promise<LedgerSums>,
+  endure: () => Promise<LedgerTotals>,
   rig: Rig,
   tell: (what: string) => void,
-): Promise<LedgerSums & { readonly backMs: number }> {
+): Promise<LedgerTotals & { readonly backMs: number }> {
   tell('killed under load');
-  const ending = timely(endure(), victim.options.name);
+  const ending = withTimeout(endure(), victim.options.name);
   await sleep(rig.quick ? 500 : 1500);
   await victim.kill();
   const killedAt = performance.now();
-  const accepted = await load.ask('accepted', undefined);
+  const accepted = await load.call('accepted', undefined);
   await sleep(300);
   await victim.start();
-  while ((await load.ask('accepted', undefined)) <= accepted && performance.now() - killedAt < 20_000)
+  while ((await load.call('accepted', undefined)) <= accepted && performance.now() - killedAt < 20_000)
     await sleep(10);
   const backMs = performance.now() - killedAt;
   await sleep(rig.quick ? 300 : 1000);
-  await load.ask('stop', undefined);
+  await load.call('stop', undefined);
   return { ...(await ending), backMs };
 }
 
@@ -307,10 +315,10 @@ function usageOf(daemons: Running['daemons']): { cpuUs: number; written: number 
 }
 
 /** Applies the time limit, so that one system cannot block the whole run. */
-async function timely<T>(measuring: Promise<T>, name: string): Promise<T> {
+async function withTimeout<T>(measuring: Promise<T>, name: string): Promise<T> {
   const aborter = new AbortController();
-  const late = sleep(GIVE_UP_MS, undefined, { signal: aborter.signal }).then(() => {
-    throw new Error(`${name} did not finish within ${GIVE_UP_MS / 1000} s`);
+  const late = sleep(PHASE_TIMEOUT_MS, undefined, { signal: aborter.signal }).then(() => {
+    throw new Error(`${name} did not finish within ${PHASE_TIMEOUT_MS / 1000} s`);
   });
   late.catch(() => {});
   try {
@@ -410,7 +418,7 @@ const FIGURES: readonly {
 ];
 
 /** Lists the figures in which the best row of AgentHub is behind the best one of the others. */
-function verdict(rows: readonly Row[]): string {
+function whereBehind(rows: readonly Row[]): string {
   const losses: string[] = [];
   for (const { name: level } of LEVELS.slice(1)) {
     const [we, they] = [true, false].map((ours) =>

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { short } from '../figures.ts';
 import { openLoad } from '../load/open.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
@@ -22,26 +22,31 @@ const TASKS_PER_SECOND = 20_000;
 export async function crowd(rig: Rig): Promise<Report> {
   const count = rig.quick ? 10_000 : 100_000;
   const span = rig.quick ? { warmMs: 1000, measureMs: 2000 } : { warmMs: 3000, measureMs: 10_000 };
-  const probe = { ...usual(agents(16, 'probe')), ...span, tasksPerSecond: TASKS_PER_SECOND };
+  const probe = { ...standardShape(agents(16, 'probe')), ...span, tasksPerSecond: TASKS_PER_SECOND };
   return rig.broker({}, ({ child, port, httpPort }) =>
     rig.load(async (load) => {
       rig.tell('baseline');
       const alone = await openLoad({ ...probe, port, first: 0 });
-      const empty = await child.ask('usage', { collect: true });
+      const empty = await child.call('usage', { collect: true });
       const mailboxes = agents(count);
       rig.tell(`attaching ${count} agents`);
       let from = performance.now();
-      await load.ask('attachLoad', { port, sessions: 100, mailboxes, window: 1 });
+      await load.call('attachLoad', { port, sessions: 100, mailboxes, window: 1 });
       const attachMs = performance.now() - from;
       rig.tell(`publishing ${count * 11} tasks`);
       from = performance.now();
-      await load.ask('fillLoad', { ...usual(mailboxes, 'task'), port, tasks: count * 11, first: 1e10 });
+      await load.call('fillLoad', {
+        ...standardShape(mailboxes, 'task'),
+        port,
+        tasks: count * 11,
+        first: 1e10,
+      });
       const fillMs = performance.now() - from;
-      const held = await child.ask('held', undefined);
+      const held = await child.call('held', undefined);
       rig.tell('with all agents attached');
-      await child.ask('forgetPauses', undefined);
+      await child.call('forgetPauses', undefined);
       const crowded = await monitored(httpPort, () => openLoad({ ...probe, port, first: 1e9 }));
-      const { pauses, rssBytes } = await child.ask('usage', { collect: false });
+      const { pauses, rssBytes } = await child.call('usage', { collect: false });
       const rows = [
         ['baseline', alone],
         ['with agents and backlog', crowded],

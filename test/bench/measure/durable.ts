@@ -1,7 +1,7 @@
 import { median, quantile, short } from '../figures.ts';
-import type { DelaysAt } from '../half.ts';
-import { atHalf } from '../half.ts';
-import { usual } from '../load/shapes.ts';
+import type { LatencyAtRate } from '../half.ts';
+import { latencyAtHalfLoad } from '../half.ts';
+import { standardShape } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
@@ -27,7 +27,7 @@ export async function durable(rig: Rig): Promise<Report> {
   const [turns, count, queued] = rig.quick ? [1, 500, 20_000] : [3, 2000, 1_000_000];
   const span = rig.quick ? { warmMs: 500, measureMs: 1500 } : { warmMs: 1500, measureMs: 3000 };
   const pings: number[][] = [];
-  const halves: DelaysAt[] = [];
+  const halves: LatencyAtRate[] = [];
   const recoveries: number[] = [];
   for (let turn = 1; turn <= turns; turn++) {
     const tell = (what: string): void => rig.tell(`turn ${turn} of ${turns}: ${what}`);
@@ -35,24 +35,24 @@ export async function durable(rig: Rig): Promise<Report> {
       await broker(rig, nats, ({ port }) =>
         rig.load(async (load) => {
           tell('one at a time');
-          pings.push(await load.ask('pingLoad', { port, taskBytes: TASK_BYTES, warm: count, count }));
-          halves.push(await atHalf(rig, port, span, tell));
+          pings.push(await load.call('pingLoad', { port, taskBytes: TASK_BYTES, warm: count, count }));
+          halves.push(await latencyAtHalfLoad(rig, port, span, tell));
           tell(`queueing ${short(queued)} tasks`);
-          await load.ask('fillLoad', { ...usual([MAILBOX]), port, tasks: queued, first: 3e9 });
+          await load.call('fillLoad', { ...standardShape([MAILBOX]), port, tasks: queued, first: 3e9 });
         }),
       );
       tell('recovery');
       const began = performance.now();
       await broker(rig, nats, async ({ child }) => {
-        while ((await child.ask('owned', [MAILBOX])).length === 0) await new Promise(setImmediate);
+        while ((await child.call('owned', [MAILBOX])).length === 0) await new Promise(setImmediate);
         recoveries.push(performance.now() - began);
-        const { tasks } = await child.ask('held', undefined);
+        const { tasks } = await child.call('held', undefined);
         if (tasks < queued) throw new Error(`only ${tasks} of ${queued} tasks were recovered`);
       });
     });
   }
   const ping = (q: number): number => median(pings.map((turn) => quantile(turn, q)));
-  const half = (key: keyof DelaysAt): number => median(halves.map((turn) => turn[key]));
+  const half = (key: keyof LatencyAtRate): number => median(halves.map((turn) => turn[key]));
   const recovery = median(recoveries) / 1000;
   return {
     text: TEXT + timing(turns, span),

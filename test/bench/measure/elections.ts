@@ -79,7 +79,7 @@ async function killLeader(servers: readonly NatsServer[], port: number): Promise
   const advisory = `$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.${stream}`;
   const elected = witness.subscribe(advisory, { timeout: 30_000 })[Symbol.asyncIterator]();
   await witness.flush();
-  trickle.forget();
+  trickle.resetPauses();
   const killedAt = performance.now();
   const seconds = (): number => (performance.now() - killedAt) / 1000;
   await leader.kill();

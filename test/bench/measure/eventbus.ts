@@ -1,5 +1,5 @@
 import { median, short, spread } from '../figures.ts';
-import type { BusDone } from '../load/bus.ts';
+import type { BusLoadResult } from '../load/bus.ts';
 import { goBusLoad } from '../load/gobus.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
@@ -31,8 +31,8 @@ export async function eventbus(rig: Rig): Promise<Report> {
   const broker: Run[] = [];
   const bare: Run[] = [];
   const [go, nats]: Run[][] = [[], []];
-  const counts: Pick<BusDone, 'accepted' | 'delivered' | 'lost'>[] = [];
-  const count = ({ accepted, delivered, lost }: BusDone): void =>
+  const counts: Pick<BusLoadResult, 'accepted' | 'delivered' | 'lost'>[] = [];
+  const count = ({ accepted, delivered, lost }: BusLoadResult): void =>
     void counts.push({ accepted, delivered, lost });
   const fromGo = async ({ child, port }: RunningBroker): Promise<Run> => {
     const { done, run } = await measured(child, () => goBusLoad({ ...load, port }));
@@ -42,17 +42,17 @@ export async function eventbus(rig: Rig): Promise<Report> {
   for (let turn = 1; turn <= turns; turn++) {
     rig.tell(`turn ${turn} of ${turns}: broker`);
     await rig.broker({}, ({ child, port }) =>
-      rig.load(async (maker) => {
-        const { done, run } = await measured(child, () => maker.ask('busLoad', { ...load, port }));
+      rig.load(async (generator) => {
+        const { done, run } = await measured(child, () => generator.call('busLoad', { ...load, port }));
         count(done);
         broker.push(run);
       }),
     );
     rig.tell(`turn ${turn} of ${turns}: bare grpc-js`);
     await rig.bare((peer) =>
-      rig.load(async (maker) => {
-        const port = await peer.ask('start', { delivery: Buffer.alloc(8), ack: Buffer.alloc(8) });
-        bare.push((await measured(peer, () => maker.ask('bareCallLoad', { ...load, port }))).run);
+      rig.load(async (generator) => {
+        const port = await peer.call('start', { delivery: Buffer.alloc(8), ack: Buffer.alloc(8) });
+        bare.push((await measured(peer, () => generator.call('bareCallLoad', { ...load, port }))).run);
       }),
     );
     rig.tell(`turn ${turn} of ${turns}: Go clients`);

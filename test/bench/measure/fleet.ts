@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { short } from '../figures.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
@@ -79,37 +79,42 @@ async function events(
   const stalls: Stalls = {};
   const during = async (event: string, happen: () => Promise<unknown>): Promise<void> => {
     rig.tell(`${name}: ${event}`);
-    await Promise.all(brokers.map(({ child }) => child.ask('forgetPauses', undefined)));
+    await Promise.all(brokers.map(({ child }) => child.call('forgetPauses', undefined)));
     await sleep(SETTLE_MS);
     await happen();
     await sleep(SETTLE_MS);
-    const usages = await Promise.all(brokers.map(({ child }) => child.ask('usage', { collect: false })));
+    const usages = await Promise.all(brokers.map(({ child }) => child.call('usage', { collect: false })));
     stalls[event] = Math.max(...usages.map(({ longestStallMs }) => longestStallMs));
   };
   await rig.load(async (first) => {
-    await first.ask('fillLoad', { ...usual(mailboxes, 'task'), port, tasks: mailboxes.length, first: 0 });
-    await during('agents attach and receive tasks', async () => {
-      await first.ask('startFleet', { port, mailboxes });
-      await first.ask('whenFleetIsBusy', undefined);
+    await first.call('fillLoad', {
+      ...standardShape(mailboxes, 'task'),
+      port,
+      tasks: mailboxes.length,
+      first: 0,
     });
-    await during('the connection breaks', () => first.ask('interruptFleet', undefined));
+    await during('agents attach and receive tasks', async () => {
+      await first.call('startFleet', { port, mailboxes });
+      await first.call('whenFleetIsBusy', undefined);
+    });
+    await during('the connection breaks', () => first.call('interruptFleet', undefined));
     await during('the brokers restart', async () => {
-      for (const { child } of brokers) await child.ask('restart', undefined);
-      const aborted = await first.ask('abortedInFleet', undefined);
+      for (const { child } of brokers) await child.call('restart', undefined);
+      const aborted = await first.call('abortedInFleet', undefined);
       if (aborted > 0) throw new Error(`${aborted} agents have lost their tasks`);
     });
-    await during('agents stop and release their tasks', () => first.ask('closeFleet', 'hand back'));
+    await during('agents stop and release their tasks', () => first.call('closeFleet', 'hand back'));
   });
-  await rig.load(async (doomed) => {
-    await doomed.ask('startFleet', { port, mailboxes });
-    await doomed.ask('whenFleetIsBusy', undefined);
-    await rig.load(async (heir) => {
-      await heir.ask('startFleet', { port, mailboxes });
+  await rig.load(async (killed) => {
+    await killed.call('startFleet', { port, mailboxes });
+    await killed.call('whenFleetIsBusy', undefined);
+    await rig.load(async (successor) => {
+      await successor.call('startFleet', { port, mailboxes });
       await during('the client is killed and another takes over', async () => {
-        doomed.kill();
-        await heir.ask('whenFleetIsBusy', undefined);
+        killed.kill();
+        await successor.call('whenFleetIsBusy', undefined);
       });
-      await during('agents complete their tasks and stop', () => heir.ask('closeFleet', 'complete'));
+      await during('agents complete their tasks and stop', () => successor.call('closeFleet', 'complete'));
     });
   });
   return stalls;

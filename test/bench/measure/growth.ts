@@ -1,5 +1,5 @@
 import { short } from '../figures.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import type { Report } from '../report.ts';
 import { durations } from '../report.ts';
 import type { Rig } from '../rig.ts';
@@ -97,13 +97,13 @@ function point(
   mailboxes: readonly string[],
   backlog: number,
 ): Promise<Point> {
-  const shape = usual(mailboxes, 'task');
+  const shape = standardShape(mailboxes, 'task');
   return rig.broker({}, ({ child, port }) =>
     rig.load(async (load) => {
-      if (backlog > 0) await load.ask('fillLoad', { ...shape, port, tasks: backlog, first: 1e10 });
+      if (backlog > 0) await load.call('fillLoad', { ...shape, port, tasks: backlog, first: 1e10 });
       const workers = Math.ceil(mailboxes.length / 1000);
       const { output, cpuUs } = await watched(child, () =>
-        load.ask('nativeLoad', { ...shape, ...span, port, outstanding: 128, workers }),
+        load.call('nativeLoad', { ...shape, ...span, port, outstanding: 128, workers }),
       );
       const { tasks, ms, from, to } = output;
       return { cpuUs: cpuUs(from, to) / tasks, perSecond: (tasks / ms) * 1000 };

@@ -28,7 +28,7 @@ export async function latency(rig: Rig): Promise<Report> {
     rig.tell(`turn ${turn} of ${turns}: disk`);
     await rig.load(async (load) => {
       const folder = mkdtempSync(join(rig.folder, 'flush-'));
-      const { blocking, pooled } = await load.ask('flushLoad', { folder, bytes: RECORD_BYTES, count });
+      const { blocking, pooled } = await load.call('flushLoad', { folder, bytes: RECORD_BYTES, count });
       rmSync(folder, { recursive: true });
       note('write and fdatasync, blocking', blocking);
       note('write and fdatasync, thread pool', pooled);
@@ -36,15 +36,18 @@ export async function latency(rig: Rig): Promise<Report> {
     rig.tell(`turn ${turn} of ${turns}: bare grpc-js`);
     await rig.bare((peer) =>
       rig.load(async (load) => {
-        const port = await peer.ask('start', { delivery: Buffer.alloc(TASK_BYTES, 1), ack: Buffer.alloc(8) });
-        note('bare grpc-js', await load.ask('barePingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
+        const port = await peer.call('start', {
+          delivery: Buffer.alloc(TASK_BYTES, 1),
+          ack: Buffer.alloc(8),
+        });
+        note('bare grpc-js', await load.call('barePingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
       }),
     );
     for (const log of ['memory', 'file']) {
       rig.tell(`turn ${turn} of ${turns}: ${log} log`);
       await rig.broker({ 'data-log': log }, ({ port }) =>
         rig.load(async (load) => {
-          note(`${log} log`, await load.ask('pingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
+          note(`${log} log`, await load.call('pingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
         }),
       );
     }

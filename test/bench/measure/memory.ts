@@ -1,6 +1,6 @@
 import type { Child } from '../child.ts';
 import type { BrokerCalls } from '../broker/main.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import { short } from '../figures.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
@@ -27,15 +27,15 @@ export async function memory(rig: Rig): Promise<Report> {
   );
   rig.tell(`${tasks} tasks in 16 mailboxes`);
   const task = await grown(rig, tasks, (load, port) =>
-    load('fillLoad', { ...usual(agents(16)), port, tasks, first: 0 }),
+    load('fillLoad', { ...standardShape(agents(16)), port, tasks, first: 0 }),
   );
   rig.tell(`${many} tasks in one mailbox each`);
   const apart = await grown(rig, many, (load, port) =>
-    load('fillLoad', { ...usual(agents(many), 'task'), port, tasks: many, first: 0 }),
+    load('fillLoad', { ...standardShape(agents(many), 'task'), port, tasks: many, first: 0 }),
   );
   rig.tell(`${many} tasks in 16 mailboxes`);
   const together = await grown(rig, many, (load, port) =>
-    load('fillLoad', { ...usual(agents(16), 'task'), port, tasks: many, first: 0 }),
+    load('fillLoad', { ...standardShape(agents(16), 'task'), port, tasks: many, first: 0 }),
   );
   const mailbox = { live: apart.live - together.live, rss: apart.rss - together.rss };
   const index = task.live - 150;
@@ -63,7 +63,7 @@ export async function memory(rig: Rig): Promise<Report> {
   };
 }
 
-type Ask = Parameters<Parameters<Rig['load']>[0]>[0]['ask'];
+type Ask = Parameters<Parameters<Rig['load']>[0]>[0]['call'];
 
 /** The memory growth of a new broker per added item, in bytes. */
 function grown(
@@ -73,9 +73,9 @@ function grown(
 ): Promise<{ live: number; rss: number }> {
   return rig.broker({}, ({ child, port }) =>
     rig.load(async (load) => {
-      await load.ask('attachLoad', { port, sessions: 10, mailboxes: agents(200, 'warm'), window: 0 });
+      await load.call('attachLoad', { port, sessions: 10, mailboxes: agents(200, 'warm'), window: 0 });
       const before = await settled(child);
-      await add(load.ask.bind(load), port);
+      await add(load.call.bind(load), port);
       const after = await settled(child);
       const live = after.heapBytes + after.bufferBytes - before.heapBytes - before.bufferBytes;
       return { live: live / count, rss: (after.rssBytes - before.rssBytes) / count };
@@ -86,5 +86,5 @@ function grown(
 /** The usage after a pause that lets pending work finish. */
 async function settled(child: Child<BrokerCalls>): Promise<Usage> {
   await new Promise((resolve) => setTimeout(resolve, 1500));
-  return child.ask('usage', { collect: true });
+  return child.call('usage', { collect: true });
 }

@@ -63,15 +63,15 @@ async function measured(
   for (let move = 0; move < times; move++) {
     rig.tell(`planned move ${move + 1} of ${times}`);
     const to = move % 2 === 0 ? one : two;
-    stream.forget();
+    stream.resetPauses();
     await asker.call(Admin.method.moveShard, { shard, broker: `b${brokers.indexOf(to)}` });
-    while ((await to.child.ask('owned', [MAILBOX])).length === 0) await sleep(20);
+    while ((await to.child.call('owned', [MAILBOX])).length === 0) await sleep(20);
     await sleep(200);
     planned.push(stream.longest);
   }
   rig.tell('kill -9 of the owner');
-  const owner = (await one.child.ask('owned', [MAILBOX])).length > 0 ? one : two;
-  stream.forget();
+  const owner = (await one.child.call('owned', [MAILBOX])).length > 0 ? one : two;
+  stream.resetPauses();
   owner.child.kill();
   await sleep(6000);
   const unplanned = [stream.longest];

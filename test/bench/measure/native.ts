@@ -104,7 +104,7 @@ function broker(
   return (rig, span) =>
     rig.broker(flags, ({ child, port }) =>
       rig.load(async (load) => {
-        const { run } = await measured(child, () => load.ask(kind, { ...loadOf(port, span), ...changes }));
+        const { run } = await measured(child, () => load.call(kind, { ...loadOf(port, span), ...changes }));
         return run;
       }),
     );
@@ -114,8 +114,8 @@ function bare(rig: Rig, span: { warmMs: number; measureMs: number }): Promise<Ru
   return rig.bare((peer) =>
     rig.load(async (load) => {
       const shape = { tasks: BATCH, taskBytes: TASK_BYTES, mailboxes: MAILBOXES.slice(0, 1), requester: '' };
-      const port = await peer.ask('start', { delivery: deliveryFrame(shape), ack: Buffer.alloc(8) });
-      return (await measured(peer, () => load.ask('bareLoad', loadOf(port, span)))).run;
+      const port = await peer.call('start', { delivery: deliveryFrame(shape), ack: Buffer.alloc(8) });
+      return (await measured(peer, () => load.call('bareLoad', loadOf(port, span)))).run;
     }),
   );
 }

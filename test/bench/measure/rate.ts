@@ -1,16 +1,16 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { median, quantile, short } from '../figures.ts';
-import { watchHost } from '../host.ts';
+import { measureCpuSteal } from '../host.ts';
 import { deliveryFrame } from '../load/bytes.ts';
-import { agents, usual } from '../load/shapes.ts';
-import type { Delays } from '../load/open.ts';
+import { agents, standardShape } from '../load/shapes.ts';
+import type { Latencies } from '../load/open.ts';
 import { bareOpenLoad, openLoad } from '../load/open.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
-const PARTS = [0.1, 0.5, 0.75];
+const FRACTIONS = [0.1, 0.5, 0.75];
 
 /** The approximate size of a batch of 100 tasks in the log. */
 const FLUSH_BYTES = 16 * 1024;
@@ -32,29 +32,29 @@ log syncs every commit, and there are 16 mailboxes.
 /** Measures latency under load. */
 export async function rate(rig: Rig): Promise<Report> {
   const [turns, warmMs, measureMs] = rig.quick ? [1, 500, 1500] : [3, 2500, 3000];
-  const shape = usual(agents(16));
+  const shape = standardShape(agents(16));
   const saturated: number[] = [];
   const flushes: number[] = [];
-  const bare: Delays[] = [];
-  const withheld = new Map<number, number[]>(PARTS.map((part) => [part, []]));
-  const delays = new Map<number, Delays[]>(PARTS.map((part) => [part, []]));
+  const bare: Latencies[] = [];
+  const withheld = new Map<number, number[]>(FRACTIONS.map((part) => [part, []]));
+  const delays = new Map<number, Latencies[]>(FRACTIONS.map((part) => [part, []]));
   for (let turn = 1; turn <= turns; turn++) {
     rig.tell(`turn ${turn} of ${turns}: disk`);
     const folder = mkdtempSync(join(rig.folder, 'flush-'));
     const device = { folder, bytes: FLUSH_BYTES, count: rig.quick ? 500 : FLUSHES };
-    flushes.push(...(await rig.load((load) => load.ask('flushLoad', device))).pooled);
+    flushes.push(...(await rig.load((load) => load.call('flushLoad', device))).pooled);
     rmSync(folder, { recursive: true });
     await rig.broker({}, ({ port }) =>
       rig.load(async (load) => {
         rig.tell(`turn ${turn} of ${turns}: saturated`);
-        const done = await load.ask('nativeLoad', { ...shape, port, outstanding: 128, warmMs, measureMs });
-        const most = (done.tasks / done.ms) * 1000;
-        saturated.push(most);
-        for (const [index, part] of PARTS.entries()) {
-          rig.tell(`turn ${turn} of ${turns}: ${part * 100} % of ${short(most)} tasks/s`);
+        const done = await load.call('nativeLoad', { ...shape, port, outstanding: 128, warmMs, measureMs });
+        const saturatedRate = (done.tasks / done.ms) * 1000;
+        saturated.push(saturatedRate);
+        for (const [index, part] of FRACTIONS.entries()) {
+          rig.tell(`turn ${turn} of ${turns}: ${part * 100} % of ${short(saturatedRate)} tasks/s`);
           const first = (index + 1) * 1e9;
-          const tasksPerSecond = most * part;
-          const host = watchHost();
+          const tasksPerSecond = saturatedRate * part;
+          const host = measureCpuSteal();
           const delivered = await openLoad({ ...shape, port, tasksPerSecond, warmMs, measureMs, first });
           delays.get(part)!.push(delivered);
           withheld.get(part)!.push(host());
@@ -65,15 +65,15 @@ export async function rate(rig: Rig): Promise<Report> {
     const tasksPerSecond = saturated.at(-1)! / 2;
     await rig.bare(async (peer) => {
       const delivery = deliveryFrame({ ...shape, tasks: shape.batch, requester: '' });
-      const port = await peer.ask('start', { delivery, ack: Buffer.alloc(8) });
+      const port = await peer.call('start', { delivery, ack: Buffer.alloc(8) });
       const half = { ...shape, port, tasksPerSecond, warmMs, measureMs, first: 0 };
       bare.push(await bareOpenLoad(half));
     });
   }
-  const most = median(saturated);
-  const of = (measured: readonly Delays[], key: keyof Delays): number =>
+  const saturatedRate = median(saturated);
+  const of = (measured: readonly Latencies[], key: keyof Latencies): number =>
     median(measured.map((turn) => turn[key]));
-  const row = (measured: readonly Delays[]): string[] =>
+  const row = (measured: readonly Latencies[]): string[] =>
     (['p50', 'p90', 'p99', 'p999', 'most'] as const).map((key) => of(measured, key).toFixed(2));
   const half = of(delays.get(0.5)!, 'p99');
   return {
@@ -81,19 +81,19 @@ export async function rate(rig: Rig): Promise<Report> {
     results: [
       {
         name: 'Latency at half the saturated rate, file log',
-        value: `p99 ${half.toFixed(2)} ms at ${short(most / 2)} tasks/s`,
+        value: `p99 ${half.toFixed(2)} ms at ${short(saturatedRate / 2)} tasks/s`,
       },
     ],
     tables: [
       {
-        title: `Latency in ms from due time to delivery; saturated at ${short(most)} tasks/s`,
+        title: `Latency in ms from due time to delivery; saturated at ${short(saturatedRate)} tasks/s`,
         columns: ['rate', 'tasks/s', 'p50', 'p90', 'p99', 'p99.9', 'max', 'CPU steal'],
         rows: [
           ['disk alone', '', ...[0.5, 0.9, 0.99, 0.999, 1].map((at) => quantile(flushes, at).toFixed(2)), ''],
-          ['bare grpc-js, 50 %', short(most / 2), ...row(bare), ''],
-          ...PARTS.map((part) => [
+          ['bare grpc-js, 50 %', short(saturatedRate / 2), ...row(bare), ''],
+          ...FRACTIONS.map((part) => [
             `${part * 100} %`,
-            short(most * part),
+            short(saturatedRate * part),
             ...row(delays.get(part)!),
             `${(median(withheld.get(part)!) * 100).toFixed(1)} %`,
           ]),
@@ -107,7 +107,7 @@ export async function rate(rig: Rig): Promise<Report> {
         y: 'ms',
         series: (['p50', 'p90', 'p99'] as const).map((name) => ({
           name,
-          points: PARTS.map((part): [number, number] => [part * 100, of(delays.get(part)!, name)]),
+          points: FRACTIONS.map((part): [number, number] => [part * 100, of(delays.get(part)!, name)]),
         })),
       },
     ],

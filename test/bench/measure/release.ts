@@ -8,7 +8,7 @@ import { COMPILED } from '../../support/serve.ts';
 import { Daemon } from '../compare/daemon.ts';
 import { median, short, spread } from '../figures.ts';
 import type { Span } from '../load/meter.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
@@ -99,8 +99,8 @@ async function throughput(rig: Rig, version: Version, span: Span, flags: Flags):
   try {
     await broker.start();
     await untilReady(httpPort);
-    const load = { ...usual(agents(16)), ...span, port, outstanding: 128 };
-    const { tasks, ms } = await rig.load((child) => child.ask('nativeLoad', load));
+    const load = { ...standardShape(agents(16)), ...span, port, outstanding: 128 };
+    const { tasks, ms } = await rig.load((child) => child.call('nativeLoad', load));
     return (tasks / ms) * 1000;
   } finally {
     await broker.kill();

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Authority } from '../../support/authority.ts';
 import { median, short } from '../figures.ts';
-import { agents, usual } from '../load/shapes.ts';
+import { agents, standardShape } from '../load/shapes.ts';
 import type { Access } from '../load/stream.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
@@ -33,7 +33,7 @@ interface Contender {
   readonly access?: Access;
 }
 
-const PLAIN = 'baseline';
+const BASELINE = 'baseline';
 
 const TEXT = `
 The load of [session throughput](native.md) on the memory log, so that the disk has no influence, followed by one task at a
@@ -69,11 +69,11 @@ export async function safety(rig: Rig): Promise<Report> {
         rig.tell(`turn ${turn} of ${turns}: ${name}`);
         await rig.broker({ 'data-log': 'memory', ...flags }, ({ child, port }) =>
           rig.load(async (load) => {
-            const shape = usual(agents(16));
+            const shape = standardShape(agents(16));
             const { run } = await measured(child, () =>
-              load.ask('nativeLoad', { ...shape, ...span, port, access, outstanding: 128 }),
+              load.call('nativeLoad', { ...shape, ...span, port, access, outstanding: 128 }),
             );
-            const samples = await load.ask('pingLoad', {
+            const samples = await load.call('pingLoad', {
               ...pings,
               port,
               access,
@@ -93,7 +93,7 @@ export async function safety(rig: Rig): Promise<Report> {
   }
   const ratios = (name: string, figure: 'perSecond' | 'peerCpuUs'): number =>
     median(
-      (runs.get(name) ?? []).map((run, turn) => run[figure] / (runs.get(PLAIN)?.[turn]?.[figure] ?? NaN)),
+      (runs.get(name) ?? []).map((run, turn) => run[figure] / (runs.get(BASELINE)?.[turn]?.[figure] ?? NaN)),
     );
   const metrics = await metricsCost(rig);
   return {
@@ -126,15 +126,15 @@ function metricsCost(rig: Rig): Promise<number> {
   rig.tell('metrics');
   return rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
     rig.load(async (load) => {
-      const loaded = load.ask('nativeLoad', {
-        ...usual(agents(16)),
+      const loaded = load.call('nativeLoad', {
+        ...standardShape(agents(16)),
         warmMs,
         measureMs,
         port,
         outstanding: 128,
       });
       await new Promise((resolve) => setTimeout(resolve, warmMs));
-      const part = await child.ask('partOf', { file: '/obs/instruments.ts', ms: measureMs - 500 });
+      const part = await child.call('partOf', { file: '/obs/instruments.ts', ms: measureMs - 500 });
       await loaded;
       return part;
     }),
@@ -155,7 +155,7 @@ function contendersIn(folder: string, authority: Authority): Readonly<Record<str
   const ca = authority.cert;
   const policy = { ...tokens, 'auth-policy-file': file('policy', POLICY) };
   return {
-    [PLAIN]: { flags: {} },
+    [BASELINE]: { flags: {} },
     'tokens, policy': { flags: policy, access: { token: TOKEN } },
     'tokens, policy, namespace': {
       flags: { ...policy, 'auth-namespaces-file': file('namespaces', NAMESPACES) },

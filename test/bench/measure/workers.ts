@@ -37,14 +37,14 @@ interface Run {
 
 type Span = { readonly warmMs: number; readonly measureMs: number };
 
-interface Way {
+interface Scenario {
   readonly title: string;
   /** Whether sessions are redirected to the process that owns their mailbox. */
   readonly pointed: boolean;
   readonly load: 'nativeLoad' | 'sdkLoad';
 }
 
-const WAYS: Readonly<Record<string, Way>> = {
+const SCENARIOS: Readonly<Record<string, Scenario>> = {
   shared: { title: 'Shared port', pointed: false, load: 'nativeLoad' },
   pointed: { title: 'Clients at the owners', pointed: true, load: 'sdkLoad' },
 };
@@ -71,24 +71,24 @@ export async function workers(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 3;
   const runs = new Map<string, Run[]>();
   for (let turn = 1; turn <= turns; turn++) {
-    for (const way of Object.keys(WAYS)) {
+    for (const scenario of Object.keys(SCENARIOS)) {
       for (const count of WORKERS) {
-        const name = nameOf(way, count);
+        const name = nameOf(scenario, count);
         if (!name.includes(rig.match)) continue;
         rig.tell(`turn ${turn} of ${turns}: ${name}`);
-        runs.set(name, [...(runs.get(name) ?? []), await measure(rig, span, WAYS[way]!, count)]);
+        runs.set(name, [...(runs.get(name) ?? []), await measure(rig, span, SCENARIOS[scenario]!, count)]);
       }
     }
   }
-  const of = (way: string, count: number, figure: keyof Run): number =>
-    median((runs.get(nameOf(way, count)) ?? []).map((run) => run[figure]));
+  const of = (scenario: string, count: number, figure: keyof Run): number =>
+    median((runs.get(nameOf(scenario, count)) ?? []).map((run) => run[figure]));
   return {
     text: TEXT + timing(turns, span),
-    results: Object.entries(WAYS).map(([way, { title }]) => ({
+    results: Object.entries(SCENARIOS).map(([scenario, { title }]) => ({
       name: `CPU per task with two processes: ${title.toLowerCase()}`,
-      value: `${(of(way, 2, 'podUs') / of(way, 1, 'podUs')).toFixed(2)} × one process`,
+      value: `${(of(scenario, 2, 'podUs') / of(scenario, 1, 'podUs')).toFixed(2)} × one process`,
     })),
-    tables: Object.entries(WAYS).map(([way, { title }]) => ({
+    tables: Object.entries(SCENARIOS).map(([scenario, { title }]) => ({
       title,
       columns: [
         'processes',
@@ -103,29 +103,29 @@ export async function workers(rig: Rig): Promise<Report> {
       rows: WORKERS.map((count) => [
         `${count}`,
         ...(['perSecond', 'podUs', 'natsUs', 'loadUs', 'busiest', 'cores'] as const).map((figure) =>
-          short(of(way, count, figure)),
+          short(of(scenario, count, figure)),
         ),
-        short(of(way, count, 'rssBytes') / 2 ** 20),
+        short(of(scenario, count, 'rssBytes') / 2 ** 20),
       ]),
     })),
-    charts: Object.entries(WAYS).map(([way, { title }]) => ({
+    charts: Object.entries(SCENARIOS).map(([scenario, { title }]) => ({
       title: `${title}: CPU per task`,
       x: 'processes',
       y: 'µs',
       series: (['podUs', 'natsUs', 'loadUs'] as const).map((figure) => ({
         name: { podUs: 'pod', natsUs: 'NATS', loadUs: 'clients' }[figure],
-        points: WORKERS.map((count) => [count, of(way, count, figure)] as const),
+        points: WORKERS.map((count) => [count, of(scenario, count, figure)] as const),
       })),
     })),
     raw: Object.fromEntries(runs),
   };
 }
 
-function nameOf(way: string, count: number): string {
-  return `${way}, --workers ${count}`;
+function nameOf(scenario: string, count: number): string {
+  return `${scenario}, --workers ${count}`;
 }
 
-function measure(rig: Rig, span: Span, { pointed, load }: Way, count: number): Promise<Run> {
+function measure(rig: Rig, span: Span, { pointed, load }: Scenario, count: number): Promise<Run> {
   return withNats(async (nats) => {
     const port = await freePort();
     const dir = mkdtempSync(join(rig.folder, 'pod-'));
@@ -149,10 +149,10 @@ function measure(rig: Rig, span: Span, { pointed, load }: Way, count: number): P
       const { pid } = JSON.parse(pod.stdout) as { pid: number };
       const processes = [pid, ...childrenOf(pid)];
       const server = nats.pid!;
-      return await rig.load(async (maker) => {
+      return await rig.load(async (generator) => {
         const { output, grown } = await sampled(
           () => Promise.resolve(cpuTimes([...processes, server])),
-          () => maker.ask(load, { ...loadOf(port), ...span }),
+          () => generator.call(load, { ...loadOf(port), ...span }),
         );
         const { tasks, ms, loadCpuUs, from, to } = output;
         const used = grown(from, to);

@@ -4,7 +4,7 @@ import { Broker, connect } from '../../../src/client/index.ts';
 import { shardOf } from '../../../src/core/mailbox-name.ts';
 import { until } from '../../support/inbox.ts';
 import { KubeCluster } from '../../support/kube.ts';
-import { HUB, install, KubeHub, OPERATOR, PATIENCE } from '../../support/kube-hub.ts';
+import { HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT } from '../../support/kube-hub.ts';
 import { quantile } from '../../bench/figures.ts';
 
 const SHARDS = 16;
@@ -44,7 +44,7 @@ export async function brokers(): Promise<string[]> {
     );
     console.error(rows.at(-1));
 
-    const hubs = await crowd(hub);
+    const hubs = await connectAgents(hub);
     await queue(hubs[0]!);
     const shape = `${SESSIONS * AGENTS_EACH} agents in ${SESSIONS} sessions and ${QUEUED} queued tasks`;
     const emptied: number[] = [];
@@ -71,14 +71,14 @@ export async function brokers(): Promise<string[]> {
     await Promise.all(hubs.map((one) => one.close({ graceMs: 0 })));
 
     const uninstalled = await took(async () => {
-      await hub.kubectl('delete', 'bc/hub', PATIENCE);
+      await hub.kubectl('delete', 'bc/hub', WAIT_TIMEOUT);
       const mine = ['--selector', 'agenthub.io/cluster=hub', '--output', 'name'];
       await until(async () => (await hub.kubectl('get', 'all,configmaps,secrets,pvc', ...mine)) === '');
     });
     say('delete of the object until nothing of it is left', [uninstalled]);
     const removed = await took(async () => {
       await cluster.exec('helm', ['uninstall', 'agenthub', '--namespace', OPERATOR, '--wait']);
-      await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', PATIENCE);
+      await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', WAIT_TIMEOUT);
     });
     say('helm uninstall and delete of the definition', [removed]);
   } finally {
@@ -185,7 +185,7 @@ class Stream {
   }
 }
 
-async function crowd({ address, token }: KubeHub): Promise<Hub[]> {
+async function connectAgents({ address, token }: KubeHub): Promise<Hub[]> {
   return Promise.all(
     Array.from({ length: SESSIONS }, async (_, session) => {
       const hub = await connect({ address, token, agent: `crowd-${session}`, publishTimeoutMs: 60_000 });

@@ -91,7 +91,7 @@ async function measured(count: number): Promise<Cost> {
         spec: { image: 'agenthub:1', pools: [{ name: 'default', minReplicas: 3 }] },
       });
     }
-    await made(kube, networks);
+    await untilReady(kube, networks);
     await sleep(WARM_MS);
     const before = await read(operator.pid!, port);
     await sleep(MEASURED_MS);
@@ -123,7 +123,7 @@ interface Cost {
 }
 
 /** Steps the fake workloads until all clusters are ready. */
-async function made(kube: KubeClient, networks: ReadonlyMap<string, FakeWorkloads>): Promise<void> {
+async function untilReady(kube: KubeClient, networks: ReadonlyMap<string, FakeWorkloads>): Promise<void> {
   for (;;) {
     const { items } = await kube.list(BROKER_CLUSTER, {});
     const waiting = items.filter((object) => object.status?.phase !== 'Ready');

@@ -12,12 +12,12 @@ test("a broker that serves its load but rejects the operator's token is marked a
     drainStatus: () => Promise.reject(refused),
   } as Partial<BrokerClient> as BrokerClient;
   const asked = [{ uid: 'uid-0', address: { ip: '10.0.0.1', port: 8080, token: 'new' } }];
-  const told = await new BrokerReportCache(pods, new VirtualClock()).ask(
+  const told = await new BrokerReportCache(pods, new VirtualClock()).poll(
     'agents/hub',
     asked,
     new AbortController().signal,
   );
-  expect(told.get('uid-0')).toMatchObject({ deaf: true, failure: refused.message });
+  expect(told.get('uid-0')).toMatchObject({ rejectsToken: true, failure: refused.message });
 });
 
 test('a broker is polled again after the interval, even if the clock was set back, and evicted when it is deleted', async () => {
@@ -36,7 +36,7 @@ test('a broker is polled again after the interval, even if the clock was set bac
   const ask = async (...uids: string[]) => {
     const address = { ip: '10.0.0.1', port: 8080, token: 'token' };
     const { signal } = new AbortController();
-    return answers.ask(
+    return answers.poll(
       'agents/hub',
       uids.map((uid) => ({ uid, address })),
       signal,

@@ -6,15 +6,15 @@ import { Controller } from '../../../operator/controller/controller.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { turn } from '../../support/scripted-kube.ts';
-import { StillKube } from '../../support/still-kube.ts';
+import { flushPromises } from '../../support/scripted-kube.ts';
+import { StaticKube } from '../../support/still-kube.ts';
 
 let clock: VirtualClock;
-let kube: StillKube;
+let kube: StaticKube;
 let caches: Caches;
 
 beforeEach(async () => {
-  [clock, kube] = [new VirtualClock(), new StillKube()];
+  [clock, kube] = [new VirtualClock(), new StaticKube()];
   caches = new Caches({
     kube,
     clock,
@@ -32,11 +32,11 @@ test('an uninstalled optional kind does not block the caches, and is rediscovere
   expect(caches.childrenOf('ServiceMonitor')).toBeUndefined();
   expect(caches.failure).toBeUndefined();
   clock.advance(60_000);
-  await turn();
+  await flushPromises();
   expect(caches.childrenOf('ServiceMonitor')).toBeUndefined();
   kube.install('ServiceMonitor');
   clock.advance(60_000);
-  await turn();
+  await flushPromises();
   expect(caches.childrenOf('ServiceMonitor')).toBeDefined();
 });
 
@@ -45,7 +45,7 @@ test('an optional kind that is uninstalled before its first list does not block 
   kube.serves = () => Promise.resolve(true);
   const { list } = kube;
   kube.list = (async (...args: Parameters<typeof list>) => {
-    await turn();
+    await flushPromises();
     return await list(...args);
   }) as typeof list;
   const late = new Caches({
@@ -74,7 +74,7 @@ test('every reconciliation fails while a required kind is missing', async () => 
   });
   controller.enqueue('agents/hub');
   controller.start();
-  await turn();
+  await flushPromises();
   await controller.stop();
   expect(outcomes).toEqual(['not_found']);
 });
@@ -84,7 +84,7 @@ test('an invalid spec updates observedGeneration, so that waiting clients see th
   const metadata = { name: 'hub', namespace: 'agents', uid: 'u', generation: 2 };
   const hub = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec };
   const seen = new Caches({
-    kube: new StillKube([hub]),
+    kube: new StaticKube([hub]),
     clock,
     random: new SeededRandom(1),
     logger: silent,

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
-import { CrdInstaller, keepDefinition } from '../../../operator/controller/crd-installer.ts';
+import { CrdInstaller, updateCrd } from '../../../operator/controller/crd-installer.ts';
 import type { KubeClient } from '../../../operator/kube/client.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -41,18 +41,18 @@ const install = (definition: KubeObject): Promise<KubeObject> =>
 
 test('Helm can install the chart again after the operator has updated the CRD', async () => {
   await install(otherVersion('of a chart before'));
-  await keepDefinition(kube, silent);
+  await updateCrd(kube, silent);
   await expect(install(otherVersion('of a chart to come'))).resolves.toMatchObject({
     kind: 'CustomResourceDefinition',
   });
 });
 
 test('a CRD that was replaced by an older one is upgraded', async () => {
-  await keepDefinition(kube, silent);
+  await updateCrd(kube, silent);
   const type = CUSTOM_RESOURCE_DEFINITION;
   const { metadata, spec } = otherVersion('of a chart before');
   await kube.patch(type, metadata, { spec });
-  await keepDefinition(kube, silent);
+  await updateCrd(kube, silent);
   expect(JSON.stringify((await kube.get(type, metadata)).spec)).not.toContain('of a chart before');
 });
 
@@ -76,9 +76,9 @@ test('a rolled-back operator keeps the later CRD, whose fields may be in use', a
   await kube.apply(CUSTOM_RESOURCE_DEFINITION, { ...later, metadata: { ...later.metadata, annotations } });
   const words = async (): Promise<string> =>
     JSON.stringify((await kube.get(CUSTOM_RESOURCE_DEFINITION, name)).spec);
-  await keepDefinition(kube, silent, '0.9.0');
+  await updateCrd(kube, silent, '0.9.0');
   expect(await words()).toContain('of a later version');
-  await keepDefinition(kube, silent, '0.11.0');
+  await updateCrd(kube, silent, '0.11.0');
   expect(await words()).not.toContain('of a later version');
 });
 

@@ -4,7 +4,7 @@ import type { ReconcilerOptions } from '../../../operator/controller/reconciler.
 import { NAMESPACE_LEASE, NamespaceOperators } from '../../../operator/controller/namespace-operators.ts';
 import { microTime } from '../../../operator/kube/lease.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { StillKube } from '../../support/still-kube.ts';
+import { StaticKube } from '../../support/still-kube.ts';
 
 const metadata = { name: 'hub', namespace: 'agents', uid: 'u' };
 const HUB = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec: {} };
@@ -13,10 +13,10 @@ const HUB = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadat
 async function acts(clock: VirtualClock, lease?: object): Promise<boolean> {
   const metadata = { name: NAMESPACE_LEASE, namespace: 'agents' };
   const object = { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease', metadata, spec: lease };
-  const kube = new StillKube(lease === undefined ? [] : [object]);
+  const kube = new StaticKube(lease === undefined ? [] : [object]);
   const observer = { observe: () => Promise.reject(new Error('it looks')) };
   const caches = { failure: undefined, clusters: { get: () => HUB } };
-  const parts = { caches, observer, others: new NamespaceOperators(kube, clock) } as object;
+  const parts = { caches, observer, namespaceOperators: new NamespaceOperators(kube, clock) } as object;
   const looked = new Reconciler(parts as ReconcilerOptions).reconcile(
     'agents/hub',
     new AbortController().signal,

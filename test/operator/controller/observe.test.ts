@@ -10,7 +10,7 @@ import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { FakeWorkloads } from '../../support/fake-workloads.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { StillKube } from '../../support/still-kube.ts';
+import { StaticKube } from '../../support/still-kube.ts';
 import { plan } from '../../../operator/plan/plan.ts';
 import { cluster, pod } from '../plan/support.ts';
 
@@ -48,13 +48,13 @@ const broker = (ordinal: number, secretName?: string): KubeObject => ({
 /** Observes a cluster on an API server that has these objects. */
 async function observe(objects: readonly KubeObject[], spec: object = {}): Promise<Observation> {
   const [clock, random] = [new VirtualClock(), new SeededRandom(1)];
-  const kube = new StillKube(objects);
+  const kube = new StaticKube(objects);
   const caches = new Caches({ kube, clock, random, logger: silent, changed: () => undefined });
   await caches.start();
   const pods = new FakeWorkloads(kube, 'agents');
   const observer = new Observer({
     ...{ kube, caches, clock, random, pods },
-    answers: new BrokerReportCache(pods, clock),
+    reports: new BrokerReportCache(pods, clock),
     defaultImages: { broker: 'agenthub:1', nats: 'nats:2' },
     nodes: false,
   });
@@ -139,9 +139,9 @@ test('nothing is created while a deleted cluster of the same name has objects, a
   const seen = async (...objects: KubeObject[]) => plan((await observe([broker(0), ...objects])).snapshot);
 
   for (const former of [of('former', set), of('former', internal)]) {
-    const { create, apply, status, againMs } = await seen(former);
+    const { create, apply, status, requeueAfterMs } = await seen(former);
     expect([create, apply]).toEqual([[], []]);
-    expect(againMs).toBeLessThanOrEqual(2000);
+    expect(requeueAfterMs).toBeLessThanOrEqual(2000);
     expect(status).toMatchObject({ ready: '0/3', brokers: 0 });
     expect(status.conditions?.find(({ type }) => type === 'Progressing')).toMatchObject({
       status: 'True',

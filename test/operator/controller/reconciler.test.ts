@@ -11,7 +11,7 @@ import { until } from '../../support/inbox.ts';
 import { KubeApiServer } from '../../support/kube-apiserver.ts';
 import { kubeClient } from '../../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
-import { madeSecrets, NATS_KEYS, START } from '../plan/support.ts';
+import { existingSecrets, NATS_KEYS, START } from '../plan/support.ts';
 
 const BROKER_CLUSTER: KubeType = {
   apiVersion: 'agenthub.io/v1alpha1',
@@ -387,11 +387,11 @@ describe('the API server', () => {
       children: [],
       pods: {},
       natsPods: [],
-      secrets: { ...madeSecrets(cluster.metadata.name), s: key },
+      secrets: { ...existingSecrets(cluster.metadata.name), s: key },
       natsKeys: NATS_KEYS,
       issuer: 'https://kubernetes.default.svc',
       foreignAutoscalers: [],
-      obstacles: [],
+      blockers: [],
       token: () => 'a-token-of-some-length',
       natsSeed: () => 'SUSEED',
     };

@@ -121,12 +121,12 @@ describe('the client', () => {
       { terminationGracePeriodSeconds: 'soon' },
       'terminationGracePeriodSeconds',
     ],
-  ])('classifies %s as invalid input, not as a server error', async (_, wrong, said) => {
+  ])('classifies %s as invalid input, not as a server error', async (_, wrong, message) => {
     const [, , , , statefulSet] = samples('wrong', { apiVersion: 'v1', kind: 'X', name: 'x', uid: 'x' });
     const { object } = statefulSet!;
     const spec = { ...(object.spec as object), template: { spec: wrong } };
     const refused = await failure(kube.apply(STATEFUL_SET, { ...object, spec }));
-    expect([refused.code, refused.message]).toEqual(['invalid', expect.stringContaining(said)]);
+    expect([refused.code, refused.message]).toEqual(['invalid', expect.stringContaining(message)]);
   });
 
   test('names the missing permission, and reports an unknown token as unauthenticated', async () => {
@@ -521,21 +521,21 @@ describe('the applier', () => {
     expect(await apply(new Applier(kube, silent, systemClock), PROBE, probe)).toBe('repaired spec.hosts');
 
     const status = { ready: 1, phase: 'running', conditions: [{ type: 'Available', status: 'True' }] };
-    const say = async (by: Applier, wanted: object): Promise<string> => {
+    const applyStatus = async (by: Applier, wanted: object): Promise<string> => {
       const cache = await FreshCache.of(PROBE);
       return (await by.applyStatus(PROBE, cache.get(at('probe'))!, wanted, cache)).outcome;
     };
-    expect(await say(applier, status)).toBe('changed');
+    expect(await applyStatus(applier, status)).toBe('changed');
     const writes = proxy.writes;
     expect([
-      await say(applier, { ...status }),
-      await say(new Applier(kube, silent, systemClock), status),
+      await applyStatus(applier, { ...status }),
+      await applyStatus(new Applier(kube, silent, systemClock), status),
     ]).toEqual(['unchanged', 'unchanged']);
     expect(await apply(applier, PROBE, probe)).toBe('unchanged');
     expect(proxy.writes).toBe(writes);
-    expect(await say(applier, { ready: 2, conditions: [] })).toBe('changed');
+    expect(await applyStatus(applier, { ready: 2, conditions: [] })).toBe('changed');
     // Defaults that the server fills in cause no further write.
-    expect(await say(applier, { ready: 2, conditions: [] })).toBe('unchanged');
+    expect(await applyStatus(applier, { ready: 2, conditions: [] })).toBe('unchanged');
     expect(await kube.get(PROBE, at('probe'))).toMatchObject({
       spec: probe.spec,
       status: { ready: 2, phase: 'new' },
@@ -546,7 +546,7 @@ describe('the applier', () => {
 describe('leader election', () => {
   const lease = at('operator');
 
-  function candidate(identity: string, heard: string[]): Elector {
+  function candidate(identity: string, transitions: string[]): Elector {
     return new Elector({
       kube,
       clock: systemClock,
@@ -557,14 +557,14 @@ describe('leader election', () => {
       leaseMs: 5000,
       renewWithinMs: 4000,
       retryMs: 100,
-      lead: () => heard.push(`${identity} leads`),
-      lost: () => void heard.push(`${identity} lost`),
+      lead: () => transitions.push(`${identity} leads`),
+      lost: () => void transitions.push(`${identity} lost`),
     });
   }
 
   test('has one leader, and fails over when the leader stops or crashes', async () => {
-    const heard: string[] = [];
-    const [a, b, c] = ['a', 'b', 'c'].map((identity) => candidate(identity, heard)) as [
+    const transitions: string[] = [];
+    const [a, b, c] = ['a', 'b', 'c'].map((identity) => candidate(identity, transitions)) as [
       Elector,
       Elector,
       Elector,
@@ -577,14 +577,14 @@ describe('leader election', () => {
     expect(spec).toMatchObject({ holderIdentity: 'a', leaseDurationSeconds: 5, leaseTransitions: 0 });
     await a.stop();
     await until(() => b.leading);
-    expect(heard).toEqual(['a leads', 'a lost', 'b leads']);
+    expect(transitions).toEqual(['a leads', 'a lost', 'b leads']);
     c.start();
     await until(() => c.leader === 'b');
     // Simulates a crash: no request for the lease reaches the API server.
     const dead = (request: { write: boolean; path: string }): boolean => request.path.includes('/leases/');
     proxy.plan = (request) => (dead(request) && !c.leading ? { kind: 'refuse', status: 503 } : undefined);
-    await until(() => heard.includes('b lost'));
-    expect(heard).toEqual(['a leads', 'a lost', 'b leads', 'b lost']);
+    await until(() => transitions.includes('b lost'));
+    expect(transitions).toEqual(['a leads', 'a lost', 'b leads', 'b lost']);
     proxy.plan = () => undefined;
     await until(() => b.leading || c.leading);
     expect([a, b, c].filter(({ leading }) => leading).length).toBe(1);
@@ -594,12 +594,12 @@ describe('leader election', () => {
 });
 
 describe('the event recorder', () => {
-  interface Told extends KubeObject {
+  interface RecordedEvent extends KubeObject {
     readonly reason: string;
     readonly note: string;
     readonly series?: { readonly count: number };
   }
-  const EVENT: KubeType<Told> = {
+  const EVENT: KubeType<RecordedEvent> = {
     apiVersion: 'events.k8s.io/v1',
     kind: 'Event',
     plural: 'events',
@@ -617,7 +617,7 @@ describe('the event recorder', () => {
     });
   }
 
-  async function told(name: string): Promise<Told[]> {
+  async function eventsOf(name: string): Promise<RecordedEvent[]> {
     const { items } = await kube.list(EVENT, { namespace: 'default' });
     return items.filter((event) => event.metadata.name.startsWith(`${name}.`));
   }
@@ -632,15 +632,15 @@ describe('the event recorder', () => {
       note: 'from 2 to 3 brokers',
     } as const;
     events.record(about, scaled);
-    await until(async () => (await told('told')).length === 1);
+    await until(async () => (await eventsOf('told')).length === 1);
     for (let again = 0; again < 4; again++) events.record(about, scaled);
     events.record(about, { ...scaled, note: 'from 3 to 4 brokers, '.padEnd(2000, 'ü') });
     await events.stop();
-    const written = (await told('told')).map(({ note, series }) => [note.slice(0, 20), series?.count]);
+    const written = (await eventsOf('told')).map(({ note, series }) => [note.slice(0, 20), series?.count]);
     expect(written).toContainEqual(['from 2 to 3 brokers', 5]);
     expect(written).toContainEqual(['from 3 to 4 brokers,', undefined]);
     events.record(about, { ...scaled, reason: 'Late' });
-    expect((await told('told')).length).toBe(2);
+    expect((await eventsOf('told')).length).toBe(2);
   });
 
   test('limits the rate of events, and drops an event that fails', async () => {
@@ -651,6 +651,6 @@ describe('the event recorder', () => {
       events.record(about, { type: 'Warning', reason: 'Failed', action: 'Trying', note: `attempt ${index}` });
     }
     await events.stop();
-    expect((await told('flood')).length).toBe(24);
+    expect((await eventsOf('flood')).length).toBe(24);
   });
 });

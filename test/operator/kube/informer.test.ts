@@ -4,7 +4,7 @@ import { Informer } from '../../../operator/kube/informer.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { CONFIG_MAP, configMap, ScriptedKube, turn } from '../../support/scripted-kube.ts';
+import { CONFIG_MAP, configMap, ScriptedKube, flushPromises } from '../../support/scripted-kube.ts';
 
 const expired = (): KubeError => new KubeError('aborted', 'too old', { status: 410, reason: 'Expired' });
 const refused = (retryAfterMs?: number): KubeError =>
@@ -13,12 +13,12 @@ const refused = (retryAfterMs?: number): KubeError =>
 let clock: VirtualClock;
 let kube: ScriptedKube;
 let informer: Informer<ReturnType<typeof configMap>>;
-let heard: string[];
+let notifications: string[];
 
 beforeEach(() => {
   clock = new VirtualClock();
   kube = new ScriptedKube();
-  heard = [];
+  notifications = [];
   informer = new Informer({
     kube,
     type: CONFIG_MAP,
@@ -29,27 +29,27 @@ beforeEach(() => {
     silenceMs: 60_000,
   });
   informer.subscribe({
-    added: ({ metadata }) => heard.push(`+${metadata.name}@${metadata.resourceVersion}`),
+    added: ({ metadata }) => notifications.push(`+${metadata.name}@${metadata.resourceVersion}`),
     updated: ({ metadata }, before) =>
-      heard.push(`~${metadata.name}@${before.metadata.resourceVersion}→${metadata.resourceVersion}`),
-    deleted: ({ metadata }) => heard.push(`-${metadata.name}`),
+      notifications.push(`~${metadata.name}@${before.metadata.resourceVersion}→${metadata.resourceVersion}`),
+    deleted: ({ metadata }) => notifications.push(`-${metadata.name}`),
   });
   informer.start();
 });
 
 async function synced(): Promise<void> {
   await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
-  heard.length = 0;
+  notifications.length = 0;
 }
 
 describe('an informer that lists', () => {
   test('reads page by page, and exposes nothing until the list is complete', async () => {
     const first = await kube.page([configMap('a', '5')], '10', 'more');
     expect([first.limit, first.continue, first.labelSelector]).toEqual([500, undefined, 'app=agenthub']);
-    expect([informer.synced, informer.list(), heard]).toEqual([false, [], []]);
+    expect([informer.synced, informer.list(), notifications]).toEqual([false, [], []]);
     const second = await kube.page([configMap('b', '6')], '10');
     expect(second.continue).toBe('more');
-    expect([informer.synced, heard]).toEqual([true, ['+a@5', '+b@6']]);
+    expect([informer.synced, notifications]).toEqual([true, ['+a@5', '+b@6']]);
     expect(kube.watching.options).toMatchObject({ resourceVersion: '10', labelSelector: 'app=agenthub' });
   });
 
@@ -61,7 +61,7 @@ describe('an informer that lists', () => {
       clock.advance(30_000);
     }
     const options = await kube.page([configMap('b', '6')], '12');
-    expect([options.limit, options.continue, heard]).toEqual([undefined, undefined, ['+b@6']]);
+    expect([options.limit, options.continue, notifications]).toEqual([undefined, undefined, ['+b@6']]);
   });
 
   test('retries indefinitely, and exposes the failure', async () => {
@@ -95,7 +95,7 @@ describe('an informer that watches', () => {
     handler.added(configMap('c', '11'));
     handler.modified(configMap('a', '12'));
     handler.deleted(configMap('b', '13'));
-    expect(heard).toEqual(['+c@11', '~a@5→12', '-b']);
+    expect(notifications).toEqual(['+c@11', '~a@5→12', '-b']);
     expect(
       informer
         .list()
@@ -131,7 +131,7 @@ describe('an informer that watches', () => {
   test('relists immediately when its version has expired, and reports the missed changes', async () => {
     kube.watching.handler.ended(expired());
     await kube.page([configMap('a', '50'), configMap('c', '51')], '60');
-    expect(heard).toEqual(['-b', '~a@5→50', '+c@51']);
+    expect(notifications).toEqual(['-b', '~a@5→50', '+c@51']);
     expect(kube.watching.options.resourceVersion).toBe('60');
   });
 
@@ -142,7 +142,7 @@ describe('an informer that watches', () => {
     expect(kube.calls).toEqual([]);
     clock.advance(clock.nextTimer - clock.now());
     await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
-    expect(heard).toEqual([]);
+    expect(notifications).toEqual([]);
   });
 
   test('reopens a silent watch, and ignores events of the old one', () => {
@@ -157,7 +157,7 @@ describe('an informer that watches', () => {
     expect([old.closed, kube.watching.options.resourceVersion]).toEqual([true, '20']);
     old.handler.deleted(configMap('a', '21'));
     old.handler.ended();
-    expect([heard, kube.watches.length]).toEqual([[], 2]);
+    expect([notifications, kube.watches.length]).toEqual([[], 2]);
   });
 
   test('relists after two watches without any event', async () => {
@@ -175,7 +175,7 @@ describe('an informer that watches', () => {
     old.handler.added(configMap('c', '11'));
     old.handler.ended();
     clock.advance(1_000_000);
-    expect([old.closed, heard, kube.watches.length, clock.pending]).toEqual([true, [], 1, 0]);
+    expect([old.closed, notifications, kube.watches.length, clock.pending]).toEqual([true, [], 1, 0]);
   });
 });
 
@@ -203,7 +203,7 @@ describe('a quiet watch', () => {
       if (kube.calls.length > 0) await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
       expect(kube.watches).toHaveLength(round + 1);
     }
-    expect(heard).toEqual([]);
+    expect(notifications).toEqual([]);
   });
 
   test('that the server never accepts counts as a failure', () => {
@@ -236,10 +236,10 @@ describe("an informer's cache", () => {
     kube.watching.handler.added(configMap('c', '70'));
     kube.watching.handler.ended(expired());
     await kube.page([configMap('a', '5')], '9');
-    expect([heard, informer.failure?.code]).toEqual([['+c@70'], 'unavailable']);
+    expect([notifications, informer.failure?.code]).toEqual([['+c@70'], 'unavailable']);
     clock.advance(1000);
     await kube.page([configMap('a', '5'), configMap('b', '6'), configMap('c', '70')], '71');
-    expect([heard, informer.failure]).toEqual([['+c@70'], undefined]);
+    expect([notifications, informer.failure]).toEqual([['+c@70'], undefined]);
   });
 
   test('accepts an older list that the server repeats, as after a restore from backup', async () => {
@@ -249,7 +249,7 @@ describe("an informer's cache", () => {
       await kube.page([configMap('a', '4')], '9');
       clock.advance(30_000);
     }
-    expect(heard).toEqual(['+c@70', '-b', '-c', '~a@5→4']);
+    expect(notifications).toEqual(['+c@70', '-b', '-c', '~a@5→4']);
     expect(kube.watching.options.resourceVersion).toBe('9');
   });
 
@@ -257,7 +257,7 @@ describe("an informer's cache", () => {
     informer.observe(configMap('a', '30'));
     kube.watching.handler.modified(configMap('a', '25'));
     kube.watching.handler.modified(configMap('a', '30'));
-    expect(heard).toEqual(['~a@5→30']);
+    expect(notifications).toEqual(['~a@5→30']);
   });
 });
 
@@ -268,32 +268,32 @@ describe('an object that the operator has written', () => {
     informer.observe(configMap('c', '11'));
     expect(informer.get({ namespace: 'default', name: 'c' })).toBeDefined();
     kube.watching.handler.added(configMap('c', '11'));
-    expect(heard).toEqual(['+c@11']);
+    expect(notifications).toEqual(['+c@11']);
   });
 
   test('is not cached if the watch has already reported its deletion', () => {
     kube.watching.handler.added(configMap('c', '11'));
     kube.watching.handler.deleted(configMap('c', '12'));
     informer.observe(configMap('c', '11'));
-    expect([heard, informer.list().length]).toEqual([['+c@11', '-c'], 2]);
+    expect([notifications, informer.list().length]).toEqual([['+c@11', '-c'], 2]);
   });
 
   test('is not evicted by an older list that lacks it', async () => {
     kube.watching.handler.ended(expired());
     informer.observe(configMap('c', '61'));
     await kube.page([configMap('a', '5'), configMap('b', '6')], '60');
-    expect(heard).toEqual(['+c@61']);
+    expect(notifications).toEqual(['+c@61']);
     kube.watching.handler.added(configMap('c', '61'));
     kube.watching.handler.deleted(configMap('c', '62'));
-    expect(heard).toEqual(['+c@61', '-c']);
+    expect(notifications).toEqual(['+c@61', '-c']);
   });
 
   test('counts as a new object if its UID differs', () => {
     informer.observe(configMap('a', '11', { uid: 'second' }));
     kube.watching.handler.deleted(configMap('a', '10'));
-    expect(heard).toEqual(['-a', '+a@11']);
+    expect(notifications).toEqual(['-a', '+a@11']);
     kube.watching.handler.deleted(configMap('a', '12', { uid: 'second' }));
-    expect(heard).toEqual(['-a', '+a@11', '-a']);
+    expect(notifications).toEqual(['-a', '+a@11', '-a']);
   });
 });
 
@@ -316,11 +316,11 @@ test('whenSynced resolves after the first list, even if a handler throws', async
     },
   });
   void informer.whenSynced().then(() => order.push(`synced with ${informer.list().length}`));
-  await turn();
+  await flushPromises();
   order.push('listed');
   await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
-  await turn();
-  expect([order, heard]).toEqual([
+  await flushPromises();
+  expect([order, notifications]).toEqual([
     ['listed', 'synced with 2'],
     ['+a@5', '+b@6'],
   ]);

@@ -6,7 +6,7 @@ import { microTime } from '../../../operator/kube/lease.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { ScriptedKube, turn } from '../../support/scripted-kube.ts';
+import { ScriptedKube, flushPromises } from '../../support/scripted-kube.ts';
 
 const conflict = (): KubeError => new KubeError('conflict', 'changed', { status: 409 });
 const missing = (): KubeError => new KubeError('not_found', 'none', { status: 404 });
@@ -15,14 +15,14 @@ const down = (): KubeError => new KubeError('unavailable', 'down', { status: 503
 let clock: VirtualClock;
 let kube: ScriptedKube;
 let elector: Elector;
-let heard: string[];
+let transitions: string[];
 /** Resolves when the leader's work has stopped; undefined: it stops immediately. */
 let working: Promise<void> | undefined;
 
 beforeEach(() => {
   clock = new VirtualClock();
   kube = new ScriptedKube();
-  heard = [];
+  transitions = [];
   working = undefined;
   elector = new Elector({
     kube,
@@ -31,11 +31,11 @@ beforeEach(() => {
     logger: silent,
     lease: { namespace: 'agenthub', name: 'operator' },
     identity: 'me',
-    lead: () => heard.push('lead'),
+    lead: () => transitions.push('lead'),
     lost: async () => {
-      heard.push('lost');
+      transitions.push('lost');
       await working;
-      heard.push('ended');
+      transitions.push('ended');
     },
   });
   elector.start();
@@ -63,15 +63,15 @@ function lease(holderIdentity: string, resourceVersion: string, leaseDurationSec
 async function lead(): Promise<void> {
   await kube.take('get').answer(lease('', '1'));
   await kube.take('patch').answer(lease('me', '2'));
-  expect([elector.leading, heard]).toEqual([true, ['lead']]);
-  heard.length = 0;
+  expect([elector.leading, transitions]).toEqual([true, ['lead']]);
+  transitions.length = 0;
 }
 
 /** Advances the clock, and runs the timers and promises that become due. */
 async function pass(ms: number): Promise<void> {
   for (let passed = 0; passed < ms; passed += 250) {
     clock.advance(Math.min(250, ms - passed));
-    await turn();
+    await flushPromises();
   }
 }
 
@@ -89,7 +89,7 @@ describe('a candidate', () => {
       },
     });
     await call.answer(lease('me', '1'));
-    expect([elector.leading, elector.leader, heard]).toEqual([true, 'me', ['lead']]);
+    expect([elector.leading, elector.leader, transitions]).toEqual([true, 'me', ['lead']]);
   });
 
   test('acquires a released lease, with a resource version precondition', async () => {
@@ -110,12 +110,12 @@ describe('a candidate', () => {
       await pass(4000);
     }
     // The renew time is in 2001, but it changes, so the lease is held: clocks are not compared.
-    expect(heard).toEqual([]);
+    expect(transitions).toEqual([]);
     await kube.take('get').answer(lease('other', '5', 6));
     await pass(4000);
     await kube.take('get').answer(lease('other', '5', 6));
     await kube.take('patch').answer(lease('me', '6'));
-    expect(heard).toEqual(['lead']);
+    expect(transitions).toEqual(['lead']);
   });
 
   test('does not acquire a lease that was renewed while the API server was unreachable', async () => {
@@ -151,7 +151,7 @@ describe('a leader', () => {
       });
       await call.answer(lease('me', `${version}`));
     }
-    expect([heard, elector.leading]).toEqual([[], true]);
+    expect([transitions, elector.leading]).toEqual([[], true]);
   });
 
   test('survives an outage that is shorter than the renew deadline', async () => {
@@ -162,14 +162,14 @@ describe('a leader', () => {
     await pass(2000);
     await kube.take('patch').answer(lease('me', '3'));
     await pass(2000);
-    expect([heard, elector.leading]).toEqual([[], true]);
+    expect([transitions, elector.leading]).toEqual([[], true]);
   });
 
   test('steps down before others may take over, even if its request hangs', async () => {
     await pass(9750);
-    expect(heard).toEqual([]);
+    expect(transitions).toEqual([]);
     await pass(250);
-    expect([heard, elector.leading]).toEqual([['lost', 'ended'], false]);
+    expect([transitions, elector.leading]).toEqual([['lost', 'ended'], false]);
   });
 
   test('ignores a renewal whose response arrives too late', async () => {
@@ -177,7 +177,7 @@ describe('a leader', () => {
     const call = kube.take('patch');
     await pass(12_500);
     await call.answer(lease('me', '3'));
-    expect([heard, elector.leading]).toEqual([['lost', 'ended'], false]);
+    expect([transitions, elector.leading]).toEqual([['lost', 'ended'], false]);
   });
 
   test('renews again after a write that succeeded but lost its response', async () => {
@@ -189,18 +189,18 @@ describe('a leader', () => {
     const call = kube.take('patch');
     expect(call.with[2]).toMatchObject({ metadata: { resourceVersion: '3' } });
     await call.answer(lease('me', '4'));
-    expect([heard, elector.leading]).toEqual([[], true]);
+    expect([transitions, elector.leading]).toEqual([[], true]);
   });
 
   test('steps down immediately when another candidate holds the lease, and competes again', async () => {
     await pass(2000);
     await kube.take('patch').fail(conflict());
     await kube.take('get').answer(lease('other', '9'));
-    expect([heard, elector.leading, elector.leader]).toEqual([['lost', 'ended'], false, 'other']);
+    expect([transitions, elector.leading, elector.leader]).toEqual([['lost', 'ended'], false, 'other']);
     await pass(4000);
     await kube.take('get').answer(lease('', '10'));
     await kube.take('patch').answer(lease('me', '11'));
-    expect(heard).toEqual(['lost', 'ended', 'lead']);
+    expect(transitions).toEqual(['lost', 'ended', 'lead']);
   });
 
   test('does not lead again before the work of its previous term has stopped', async () => {
@@ -212,20 +212,20 @@ describe('a leader', () => {
     await pass(4000);
     await kube.take('get').answer(lease('', '10'));
     await kube.take('patch').answer(lease('me', '11'));
-    expect(heard).toEqual(['lost']);
+    expect(transitions).toEqual(['lost']);
     end();
-    await turn();
-    expect(heard).toEqual(['lost', 'ended', 'lead']);
+    await flushPromises();
+    expect(transitions).toEqual(['lost', 'ended', 'lead']);
   });
 
   test('that stops releases the lease after its work has ended', async () => {
     let end = (): void => {};
     working = new Promise((resolve) => (end = resolve));
     const stopped = elector.stop();
-    await turn();
-    expect([heard, kube.calls, elector.leading]).toEqual([['lost'], [], false]);
+    await flushPromises();
+    expect([transitions, kube.calls, elector.leading]).toEqual([['lost'], [], false]);
     end();
-    await turn();
+    await flushPromises();
     await kube.take('get').answer(lease('me', '5'));
     const call = kube.take('patch');
     expect(call.with[2]).toMatchObject({ metadata: { resourceVersion: '5' }, spec: { holderIdentity: '' } });
@@ -236,7 +236,7 @@ describe('a leader', () => {
 
   test("that stops does not release another candidate's lease", async () => {
     const stopped = elector.stop();
-    await turn();
+    await flushPromises();
     await kube.take('get').answer(lease('other', '5'));
     await stopped;
     expect(kube.calls).toEqual([]);

@@ -5,35 +5,35 @@ import { WatchStream } from '../../../operator/kube/watch-stream.ts';
 import { until } from '../../support/inbox.ts';
 import { configMap } from '../../support/scripted-kube.ts';
 
-interface Heard {
+interface RecordedWatch {
   readonly stream: WatchStream<KubeObject>;
-  readonly said: string[];
+  readonly calls: string[];
   readonly ended: Promise<Error | undefined>;
 }
 
-function listen(body: ReadableStream<Uint8Array>, mistake?: Error): Heard {
-  const said: string[] = [];
+function listen(body: ReadableStream<Uint8Array>, handlerError?: Error): RecordedWatch {
+  const calls: string[] = [];
   let end: (error?: Error) => void = () => {};
   const ended = new Promise<Error | undefined>((resolve) => (end = resolve));
-  const say =
+  const record =
     (what: string) =>
     ({ metadata }: KubeObject): void => {
-      if (mistake !== undefined) throw mistake;
-      said.push(`${what} ${metadata.name}`);
+      if (handlerError !== undefined) throw handlerError;
+      calls.push(`${what} ${metadata.name}`);
     };
   const stream = new WatchStream<KubeObject>(
     () => Promise.resolve(body),
     {
-      opened: () => said.push('opened'),
-      added: say('added'),
-      modified: say('modified'),
-      deleted: say('deleted'),
-      bookmark: (version) => said.push(`bookmark ${version}`),
+      opened: () => calls.push('opened'),
+      added: record('added'),
+      modified: record('modified'),
+      deleted: record('deleted'),
+      bookmark: (version) => calls.push(`bookmark ${version}`),
       ended: (error) => end(error),
     },
     { verb: 'watch', resource: 'configmaps', key: '' },
   );
-  return { stream, said, ended };
+  return { stream, calls, ended };
 }
 
 function response(...chunks: (string | Buffer)[]): ReadableStream<Uint8Array> {
@@ -54,26 +54,26 @@ describe('a watch', () => {
     for (const size of [1, 7, 64, text.length]) {
       const chunks = [];
       for (let from = 0; from < text.length; from += size) chunks.push(text.subarray(from, from + size));
-      const { said, ended } = listen(response(...chunks));
+      const { calls, ended } = listen(response(...chunks));
       expect(await ended).toBeUndefined();
-      expect(said).toEqual(['opened', 'added ä', 'modified b', 'bookmark 9', 'deleted ä']);
+      expect(calls).toEqual(['opened', 'added ä', 'modified b', 'bookmark 9', 'deleted ä']);
     }
   });
 
   test('reports an expired resource version', async () => {
     const status = { kind: 'Status', code: 410, reason: 'Expired', message: 'too old' };
-    const { said, ended } = listen(response(line('ERROR', status), line('ADDED', configMap('a', '1'))));
+    const { calls, ended } = listen(response(line('ERROR', status), line('ADDED', configMap('a', '1'))));
     expect(isExpired(await ended)).toBe(true);
-    expect(said).toEqual(['opened']);
+    expect(calls).toEqual(['opened']);
   });
 
   test('ends with an error on a malformed event, or when the handler throws', async () => {
-    for (const [text, mistake] of [
+    for (const [text, handlerError] of [
       ['<html>\n', undefined],
       ['{"type":"ADDED"}\n', undefined],
       [line('ADDED', configMap('a', '1')), new Error('mistake')],
     ] as const) {
-      const { ended } = listen(response(text, line('ADDED', configMap('b', '2'))), mistake);
+      const { ended } = listen(response(text, line('ADDED', configMap('b', '2'))), handlerError);
       expect((await ended)?.message).toMatch(/can't process a watch event of configmaps/);
     }
   });
@@ -87,11 +87,11 @@ describe('a watch', () => {
       start: (controller) => controller.enqueue(Buffer.from(line('ADDED', configMap('a', '1')))),
       cancel: () => void (cancelled = true),
     });
-    const { stream, said, ended } = listen(body);
-    void ended.then(() => said.push('ended'));
-    if (expected.length > 0) await until(() => said.length === expected.length);
+    const { stream, calls, ended } = listen(body);
+    void ended.then(() => calls.push('ended'));
+    if (expected.length > 0) await until(() => calls.length === expected.length);
     stream.close();
     await until(() => cancelled);
-    expect(said).toEqual(expected);
+    expect(calls).toEqual(expected);
   });
 });

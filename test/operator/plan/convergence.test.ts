@@ -1,23 +1,23 @@
 import { expect, test } from '@jest/globals';
 import { SeededRandom } from '../../support/random.ts';
-import { World } from './world.ts';
+import { SimulatedCluster } from './world.ts';
 
 test.each([15, 51, 73, 131, 226])(
   'random faults violate no invariant, and the cluster then converges to its spec (seed %i)',
   (seed) => {
-    const [world, random] = [new World(seed), new SeededRandom(seed + 1000)];
+    const [world, random] = [new SimulatedCluster(seed), new SeededRandom(seed + 1000)];
     for (let turn = 0; turn < 150; turn++) {
-      world.trouble();
+      world.injectFault();
       world.tick(random.chance(0.1) ? random.below(30) : undefined);
     }
-    world.calm();
-    for (let turn = 0; turn < 600 && !world.isRight; turn++) world.tick();
-    expect(world.isRight).toBe(true);
-    expect([...world.broken]).toEqual([]);
+    world.heal();
+    for (let turn = 0; turn < 600 && !world.isConverged; turn++) world.tick();
+    expect(world.isConverged).toBe(true);
+    expect([...world.violations]).toEqual([]);
 
     for (let turn = 0; turn < 30; turn++) world.tick();
-    world.did = [];
+    world.actions = [];
     for (let turn = 0; turn < 10; turn++) world.tick();
-    expect(world.did).toEqual([]);
+    expect(world.actions).toEqual([]);
   },
 );

@@ -41,7 +41,7 @@ describe('during the simulated day of docs/scaling.svg', () => {
   });
 
   test('the replica count is constant while brokers do not report', () => {
-    const blind = day.filter(({ told }) => !told);
+    const blind = day.filter(({ reporting }) => !reporting);
     expect(new Set(blind.map(({ replicas }) => replicas)).size).toBe(1);
   });
 });

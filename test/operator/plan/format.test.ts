@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { amount, formatTime, listed, parseTime } from '../../../operator/plan/format.ts';
+import { formatNumber, formatTime, formatList, parseTime } from '../../../operator/plan/format.ts';
 import { START } from './support.ts';
 
 describe('RFC 3339 times', () => {
@@ -15,6 +15,11 @@ describe('RFC 3339 times', () => {
 });
 
 test('numbers and lists are formatted for messages', () => {
-  expect([0.44, 12.6, 1234.5, 1_234_567].map(amount)).toEqual(['0.4', '13', '1,235', '1,234,567']);
-  expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(listed)).toEqual(['', 'a', 'a and b', 'a, b and c']);
+  expect([0.44, 12.6, 1234.5, 1_234_567].map(formatNumber)).toEqual(['0.4', '13', '1,235', '1,234,567']);
+  expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(formatList)).toEqual([
+    '',
+    'a',
+    'a and b',
+    'a, b and c',
+  ]);
 });

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { World } from './world.ts';
+import { SimulatedCluster } from './world.ts';
 
 /** A seed that gives managed NATS and manual scaling. */
 const SEED = 1;
 const MAX_TICKS = 200;
 
-let world: World;
+let world: SimulatedCluster;
 
 /** Runs until the cluster has left `Ready` and is `Ready` again, and returns the phases in between. */
 function phasesUntilReady(): readonly string[] {
@@ -19,21 +19,21 @@ function phasesUntilReady(): readonly string[] {
   throw new Error(`not Ready again after ${MAX_TICKS} ticks: ${phases.join()}`);
 }
 
-const events = (reason: RegExp): readonly string[] => world.did.filter((each) => reason.test(each));
+const events = (reason: RegExp): readonly string[] => world.actions.filter((each) => reason.test(each));
 const podNamed = (name: string) => world.pods.find((pod) => pod.name === name)!;
 const degraded = () => world.status?.conditions?.find(({ type }) => type === 'Degraded');
 
 test('a new cluster is Creating until it is Ready, and reports neither losses nor updates', () => {
-  world = new World(SEED);
+  world = new SimulatedCluster(SEED);
   expect(phasesUntilReady()).toEqual(['Creating']);
   expect(events(/^(PodLost|Update)/)).toEqual([]);
 });
 
 describe('in a running cluster', () => {
   beforeEach(() => {
-    world = new World(SEED);
+    world = new SimulatedCluster(SEED);
     phasesUntilReady();
-    world.did = [];
+    world.actions = [];
   });
 
   test.each(['hub-default-1', 'hub-nats-2'])('the deletion of %s is Degraded, with one Event', (name) => {
@@ -79,7 +79,7 @@ describe('in a running cluster', () => {
   });
 
   test('shards without a known owner are Rebalancing if the number of brokers has not changed', () => {
-    Object.assign(podNamed('hub-default-1'), { told: {}, silentUntil: world.now + 10_000 });
+    Object.assign(podNamed('hub-default-1'), { reports: {}, silentUntil: world.now + 10_000 });
     expect(phasesUntilReady()).toEqual(['Rebalancing']);
   });
 

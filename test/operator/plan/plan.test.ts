@@ -10,9 +10,9 @@ import { generatedSecrets } from '../../../operator/plan/resources/secrets.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import type { PodView } from '../../../operator/plan/pod-view.ts';
 import { formatTime } from '../../../operator/plan/format.ts';
-import { answers, cluster, madeSecrets, NATS_KEYS, pod, shard, START } from './support.ts';
+import { brokerReports, cluster, existingSecrets, NATS_KEYS, pod, shard, START } from './support.ts';
 
-function snapshot(spec: object = {}, differs: Partial<Snapshot> = {}): Snapshot {
+function snapshot(spec: object = {}, overrides: Partial<Snapshot> = {}): Snapshot {
   let tokens = 0;
   return {
     now: START,
@@ -23,12 +23,12 @@ function snapshot(spec: object = {}, differs: Partial<Snapshot> = {}): Snapshot 
     pods: {},
     natsPods: [],
     foreignAutoscalers: [],
-    obstacles: [],
+    blockers: [],
     token: () => `token-${++tokens}-of-16-letters`,
     natsSeed: () => `SU-${++tokens}`,
     natsKeys: NATS_KEYS,
-    ...differs,
-    secrets: { ...madeSecrets(), ...differs.secrets },
+    ...overrides,
+    secrets: { ...existingSecrets(), ...overrides.secrets },
   };
 }
 
@@ -68,7 +68,7 @@ test.each([
   [[0, 3, 4], 'shards 0, 3 and 4 each get more than 50,000 tasks/s'],
 ])('ShardHot names the hot shards %j', (hot, message) => {
   const shards = hot.map((number) => shard(number, 60_000));
-  const pods = { default: [pod(0, { answers: answers('a', { shards }) })] };
+  const pods = { default: [pod(0, { reports: brokerReports('a', { shards }) })] };
   const { conditions } = plan(snapshot({}, { pods })).status;
   expect(conditions?.find(({ type }) => type === 'ShardHot')?.message).toContain(message);
 });
@@ -81,7 +81,7 @@ test.each([
     { ...shard(2, 10), busiestMailbox: { name: 'quiet' } },
     { ...shard(3, 60_000), busiestMailbox },
   ];
-  const pods = { default: [pod(0, { answers: answers('a', { shards }) })] };
+  const pods = { default: [pod(0, { reports: brokerReports('a', { shards }) })] };
   const { conditions } = plan(snapshot({}, { pods })).status;
   const message = conditions?.find(({ type }) => type === 'ShardHot')?.message;
   expect(message).toContain(text);
@@ -94,19 +94,19 @@ test.each([
   [86_400, 15_000],
 ])(
   'a cluster whose pods have been unschedulable for %i s is reconciled again after %i ms',
-  (seconds, againMs) => {
+  (seconds, requeueAfterMs) => {
     const since = {
       lastTransitionTime: formatTime(START - seconds * 1000),
       reason: 'Unschedulable',
       message: '',
     };
     const status = { conditions: [{ type: 'Ready', status: 'False', ...since }] };
-    const trouble = { reason: 'Unschedulable', message: '0/3 nodes are available' };
+    const problem = { reason: 'Unschedulable', message: '0/3 nodes are available' };
     const pods = [0, 1, 2].map((ordinal) =>
-      pod(ordinal, { ready: false, running: false, answers: {}, trouble }),
+      pod(ordinal, { ready: false, running: false, reports: {}, problem }),
     );
-    const differs = { cluster: cluster({}, { status }), pods: { default: pods }, natsPods: pods };
-    expect(plan(snapshot({}, differs)).againMs).toBe(againMs);
+    const overrides = { cluster: cluster({}, { status }), pods: { default: pods }, natsPods: pods };
+    expect(plan(snapshot({}, overrides)).requeueAfterMs).toBe(requeueAfterMs);
   },
 );
 
@@ -130,7 +130,7 @@ test('neither the phase nor the condition is Ready while an OnDelete update wait
 
 test('an unresponsive broker is reported as CapacityStale even without autoscaling', () => {
   const failure = 'GET /capacity: no answer within 3 s';
-  const pods = { default: [pod(0, { answers: { failure } }), pod(1), pod(2)] };
+  const pods = { default: [pod(0, { reports: { failure } }), pod(1), pod(2)] };
   const { conditions } = plan(snapshot({ autoscaling: { mode: 'Manual' } }, { pods })).status;
   const stale = conditions?.find(({ type }) => type === 'CapacityStale');
   expect(stale).toMatchObject({ status: 'True', message: expect.stringContaining(failure) });
@@ -151,7 +151,7 @@ test('brokers on lost nodes are force-deleted after a minute, unless most pods s
 });
 
 describe('a pod that stays unready without a reason from Kubernetes', () => {
-  const waiting = { ready: false, running: false, answers: {} };
+  const waiting = { ready: false, running: false, reports: {} };
   const degraded = (pods: readonly PodView[], natsPods: readonly PodView[] = []) =>
     plan(snapshot({}, { pods: { default: pods }, natsPods })).status.conditions?.find(
       ({ type }) => type === 'Degraded',
@@ -184,7 +184,7 @@ describe('a pod that stays unready without a reason from Kubernetes', () => {
 
 test('the remedy for an unbound volume claim does not suggest changing an immutable field', () => {
   const message = 'pod has unbound immediate PersistentVolumeClaims';
-  const waiting = pod(0, { ready: false, running: false, trouble: { reason: 'Unschedulable', message } });
+  const waiting = pod(0, { ready: false, running: false, problem: { reason: 'Unschedulable', message } });
   const { conditions } = plan(snapshot({}, { natsPods: [waiting] })).status;
   const said = conditions?.find(({ type }) => type === 'Degraded')?.message;
   expect(said).toContain('create the storage class that it names, or a default one');
@@ -204,7 +204,7 @@ describe('a new cluster', () => {
       'Secret hub-agent-token',
     ]);
     expect(first.apply.filter(({ kind }) => kind === 'StatefulSet')).toEqual([]);
-    expect(first.againMs).toBe(0);
+    expect(first.requeueAfterMs).toBe(0);
   });
 
   test('gets all its objects, dependencies first', () => {
@@ -463,7 +463,7 @@ describe('the configuration of a broker', () => {
     const prefix = (namespace: string, name: string): unknown => {
       const made = cluster(nats({}));
       const metadata = { ...made.metadata, namespace, name };
-      const planned = plan(snapshot({}, { cluster: { ...made, metadata }, secrets: madeSecrets(name) }));
+      const planned = plan(snapshot({}, { cluster: { ...made, metadata }, secrets: existingSecrets(name) }));
       const { data } = named(planned, 'ConfigMap') as unknown as { data: Record<string, string> };
       return (parse(data['agenthub.yaml']!) as { nats: { streamPrefix: string } }).nats.streamPrefix;
     };
@@ -579,7 +579,7 @@ describe('pod replacement', () => {
 
   test('deleting an unused agent token replaces no brokers', () => {
     const spec = { auth: { anonymous: true } };
-    const without = { ...madeSecrets() };
+    const without = { ...existingSecrets() };
     delete (without as Record<string, unknown>)['hub-agent-token'];
     expect(revisionOf(plan({ ...snapshot(spec), secrets: without }))).toBe(revisionOf(plan(snapshot(spec))));
   });
@@ -593,7 +593,7 @@ describe('pod replacement', () => {
   test('brokers that reject the admin token are replaced without a drain', () => {
     const secrets = { 'hub-internal': { keys: ['admin-token'], fingerprint: 'other' } };
     const children = plan(snapshot({}, { secrets })).apply;
-    const brokers = [0, 1, 2].map((ordinal) => pod(ordinal, { answers: { deaf: true } }));
+    const brokers = [0, 1, 2].map((ordinal) => pod(ordinal, { reports: { rejectsToken: true } }));
     const { evacuate, removePods } = plan(snapshot({}, { secrets, children, pods: { default: brokers } }));
     expect([evacuate, removePods.map(({ pod }) => pod.name)]).toEqual([[], ['hub-default-2']]);
   });
@@ -618,11 +618,11 @@ describe('pod replacement', () => {
     const changed = { config: { log: { level: 'debug' } }, durability: { sync: 'always' } };
     const running = [0, 1, 2].map((ordinal) => pod(ordinal, { revision: revisionOf(former) }));
     const servers = running.map((server) => ({ ...server, revision: revisionOf(former, 'hub-nats') }));
-    const look = (children: readonly Child[]): Plan =>
+    const planWith = (children: readonly Child[]): Plan =>
       plan(snapshot(changed, { children, pods: { default: running }, natsPods: servers }));
-    const refused = look(former.apply);
+    const refused = planWith(former.apply);
     expect(refused).toMatchObject({ removePods: [], evacuate: [] });
-    expect(look(refused.apply).removePods).toHaveLength(1);
+    expect(planWith(refused.apply).removePods).toHaveLength(1);
   });
 
   test('the restart annotation replaces all brokers', () => {
@@ -715,8 +715,8 @@ describe('problems that the user must fix', () => {
   });
 
   test('a problem of several brokers is reported once, with all their names', () => {
-    const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 6 (Error): no' };
-    const broken = (ordinal: number): PodView => pod(ordinal, { ready: false, trouble });
+    const problem = { reason: 'CrashLoopBackOff', message: 'exit code 6 (Error): no' };
+    const broken = (ordinal: number): PodView => pod(ordinal, { ready: false, problem });
     const planned = plan(snapshot({}, { pods: { default: [broken(2), broken(0), broken(1)] } }));
     expect(degraded(planned)).toMatchObject({
       message:
@@ -726,13 +726,13 @@ describe('problems that the user must fix', () => {
   });
 
   test('a replica count from kubectl scale that autoscaling ignores is reported', () => {
-    const says = (spec: object): string | undefined =>
+    const scalingMessage = (spec: object): string | undefined =>
       plan(snapshot(spec, { pods: { default: [pod(0), pod(1), pod(2)] } })).status.conditions?.find(
         ({ type }) => type === 'ScalingActive',
       )?.message;
     const pools = [{ name: 'default', maxReplicas: 3 }];
-    expect(says({ replicas: 3, pools })).not.toContain('spec.replicas');
-    expect(says({ replicas: 5, pools })).toContain('or autoscaling.mode to Manual');
+    expect(scalingMessage({ replicas: 3, pools })).not.toContain('spec.replicas');
+    expect(scalingMessage({ replicas: 5, pools })).toContain('or autoscaling.mode to Manual');
   });
 
   test('a HorizontalPodAutoscaler that conflicts with autoscaling is reported', () => {
@@ -775,14 +775,14 @@ describe('an obsolete object', () => {
 
 describe('pruning', () => {
   const made = plan(snapshot()).apply;
-  const removed = (spec: object, differs: Partial<Snapshot>): string[] =>
-    plan({ ...snapshot(spec, { children: made, ...differs }), ...differs }).removeObjects.map(
+  const removed = (spec: object, overrides: Partial<Snapshot>): string[] =>
+    plan({ ...snapshot(spec, { children: made, ...overrides }), ...overrides }).removeObjects.map(
       ({ kind, metadata }) => `${kind} ${metadata.name}`,
     );
 
   test.each([
     ['deleted', {}],
-    ['damaged', madeSecrets()],
+    ['damaged', existingSecrets()],
   ])('keeps the NATS objects even if the Secret with their keys is %s', (_, secrets) => {
     expect(removed({}, { secrets, natsKeys: undefined })).toEqual([]);
   });
@@ -821,7 +821,7 @@ describe('the managed NATS servers', () => {
     const GIB = 2 ** 30;
     const larger = { nats: { managed: { volume: { size: '20Gi' } } } };
     const children = plan(snapshot()).apply;
-    const look = (...sizes: readonly (readonly [requested: number, capacity: number])[]): Plan => {
+    const planWith = (...sizes: readonly (readonly [requested: number, capacity: number])[]): Plan => {
       const natsVolumes = sizes.map(([requested, capacity], ordinal) => ({
         ...{ claim: `data-hub-nats-${ordinal}`, requested: requested * GIB, capacity: capacity * GIB },
       }));
@@ -829,10 +829,10 @@ describe('the managed NATS servers', () => {
     };
     const former = revisionOf(plan(snapshot()), 'hub-nats');
 
-    const asked = look([20, 20], [10, 10], [20, 10]);
+    const asked = planWith([20, 20], [10, 10], [20, 10]);
     expect(asked.enlarge).toEqual(['data-hub-nats-1']);
     expect(revisionOf(asked, 'hub-nats')).toBe(former);
-    const grown = look([20, 20], [20, 20], [20, 21]);
+    const grown = planWith([20, 20], [20, 20], [20, 21]);
     expect(grown.enlarge).toEqual([]);
     expect(revisionOf(grown, 'hub-nats')).not.toBe(former);
     // The volumeClaimTemplates of a StatefulSet are immutable.
@@ -882,14 +882,14 @@ describe('the managed NATS servers', () => {
 });
 
 describe('egress policies', () => {
-  const ways = (spec: object, name = 'hub-brokers'): Way[] =>
-    (named(plan(snapshot(spec)), 'NetworkPolicy', name).spec as { egress: Way[] }).egress;
-  interface Way {
+  const egressRules = (spec: object, name = 'hub-brokers'): EgressRule[] =>
+    (named(plan(snapshot(spec)), 'NetworkPolicy', name).spec as { egress: EgressRule[] }).egress;
+  interface EgressRule {
     readonly to?: readonly { readonly podSelector: { readonly matchLabels: Record<string, string> } }[];
     readonly ports?: readonly { readonly protocol: string; readonly port: number }[];
   }
   const anywhere = (spec: object): number[] =>
-    ways(spec)
+    egressRules(spec)
       .filter(({ to }) => to === undefined)
       .flatMap(({ ports = [] }) =>
         ports.filter(({ protocol }) => protocol === 'TCP').map(({ port }) => port),
@@ -906,8 +906,8 @@ describe('egress policies', () => {
       },
     ];
     const port = (port: number) => [{ protocol: 'TCP', port }];
-    expect(ways({})).toEqual([names, { to: to('broker') }, { to: to('nats'), ports: port(4222) }]);
-    expect(ways({}, 'hub-nats')).toEqual([names, { to: to('nats'), ports: port(6222) }]);
+    expect(egressRules({})).toEqual([names, { to: to('broker') }, { to: to('nats'), ports: port(4222) }]);
+    expect(egressRules({}, 'hub-nats')).toEqual([names, { to: to('nats'), ports: port(6222) }]);
   });
 
   test.each<[string, object, readonly number[]]>([
@@ -927,7 +927,7 @@ describe('egress policies', () => {
   });
 
   test('include the rules of the spec, even one that allows everything', () => {
-    expect(ways({ networkPolicy: { egress: [{}] } }).at(-1)).toEqual({});
+    expect(egressRules({ networkPolicy: { egress: [{}] } }).at(-1)).toEqual({});
   });
 });
 
@@ -942,17 +942,17 @@ describe('the Progressing condition', () => {
   const owning = (ordinal: number, ...shards: number[]) =>
     pod(ordinal, {
       revision: revisionOf(made),
-      answers: answers(`b-${ordinal}`, { shards: shards.map((number) => shard(number)) }),
+      reports: brokerReports(`b-${ordinal}`, { shards: shards.map((number) => shard(number)) }),
     });
-  const look = (...pods: PodView[]) =>
+  const planWith = (...pods: PodView[]) =>
     plan(snapshot(spec, { children: made.apply, pods: { default: pods } }));
   const progressing = ({ status }: Plan) => status.conditions!.find(({ type }) => type === 'Progressing');
 
   test('is Complete when each shard has exactly one owner', () => {
-    const settled = look(owning(0, 0, 1), owning(1, 2, 3));
+    const settled = planWith(owning(0, 0, 1), owning(1, 2, 3));
     expect(progressing(settled)).toMatchObject({ status: 'False', reason: 'Complete' });
     expect(settled.status.phase).toBe('Ready');
-    expect(settled.againMs).toBeGreaterThan(10_000);
+    expect(settled.requeueAfterMs).toBeGreaterThan(10_000);
   });
 
   test.each([
@@ -969,19 +969,19 @@ describe('the Progressing condition', () => {
     ],
     [
       'a broker has not reported its shards',
-      [owning(0, 0, 1), pod(1, { revision: revisionOf(made), answers: {} })],
+      [owning(0, 0, 1), pod(1, { revision: revisionOf(made), reports: {} })],
       'hub-default-1 has not reported its shards yet',
     ],
   ])('is ShardsMoving while %s', (_, pods, message) => {
-    const moving = look(...pods);
+    const moving = planWith(...pods);
     expect(progressing(moving)).toMatchObject({ status: 'True', reason: 'ShardsMoving', message });
     expect(moving.status.phase).toBe('Scaling');
-    expect(moving.againMs).toBeLessThan(5000);
+    expect(moving.requeueAfterMs).toBeLessThan(5000);
   });
 
   test('does not change with every shard that moves, because each change is a status write', () => {
-    const before = look(owning(0, 0), owning(1, 1));
-    const after = look(owning(0, 0, 2), owning(1, 1));
+    const before = planWith(owning(0, 0), owning(1, 1));
+    const after = planWith(owning(0, 0, 2), owning(1, 1));
     expect(progressing(after)).toEqual(progressing(before));
   });
 });
@@ -997,7 +997,7 @@ test('the drain of a surplus broker is cancelled only if the pool scales up agai
   const status = { pools: [{ name: 'default', replicas: 3, ready: 3, updated: 3, desired: 2, drain }] };
   const spec = { replicas: 2, autoscaling: { mode: 'Manual' } };
   const revision = revisionOf(plan(snapshot(spec)));
-  const draining = pod(2, { revision, answers: answers('c', { draining: true }), ready: false });
+  const draining = pod(2, { revision, reports: brokerReports('c', { draining: true }), ready: false });
   const set = (replicas: number) => ({
     apiVersion: 'apps/v1',
     kind: 'StatefulSet',
@@ -1030,14 +1030,15 @@ describe('a drain', () => {
   const drained = (
     ordinal: number,
     state: 'serving' | 'draining' | 'drained',
-    differs: Partial<PodView> = {},
+    overrides: Partial<PodView> = {},
   ) => {
     const name = `hub-default-${ordinal}`;
     const draining = state !== 'serving';
-    const told = answers(name, { draining }, { state, sessions: 0, activeTasks: 0 });
-    return pod(ordinal, { revision, ready: !draining, answers: told, ...differs });
+    const latest = brokerReports(name, { draining }, { state, sessions: 0, activeTasks: 0 });
+    return pod(ordinal, { revision, ready: !draining, reports: latest, ...overrides });
   };
-  const serving = (ordinal: number, differs: Partial<PodView> = {}) => drained(ordinal, 'serving', differs);
+  const serving = (ordinal: number, overrides: Partial<PodView> = {}) =>
+    drained(ordinal, 'serving', overrides);
   const begun = (ordinal: number, cause = 'ScaleDown') => {
     const drain = {
       ...{ pod: `hub-default-${ordinal}`, uid: `uid-${ordinal}`, cause },
@@ -1047,7 +1048,7 @@ describe('a drain', () => {
   };
 
   test('is cancelled repeatedly until the broker serves, because a call may fail', () => {
-    const look = (state: 'serving' | 'drained'): Plan =>
+    const planWith = (state: 'serving' | 'drained'): Plan =>
       plan(
         snapshot(spec, {
           cluster: cluster(spec, { status: begun(1) }),
@@ -1055,23 +1056,23 @@ describe('a drain', () => {
           pods: { default: [serving(0), drained(1, state)] },
         }),
       );
-    expect(look('drained').keep).toHaveLength(1);
-    expect(look('drained').status.pools?.[0]?.drain).toBeDefined();
-    expect(look('serving').keep).toEqual([]);
-    expect(look('serving').status.pools?.[0]?.drain).toBeUndefined();
+    expect(planWith('drained').keep).toHaveLength(1);
+    expect(planWith('drained').status.pools?.[0]?.drain).toBeDefined();
+    expect(planWith('serving').keep).toEqual([]);
+    expect(planWith('serving').status.pools?.[0]?.drain).toBeUndefined();
   });
 
   test('is cancelled even if the StatefulSet was already scaled down, while the pod still exists', () => {
-    const look = (replicas: number, size: number, status: object): Plan => {
+    const planWith = (replicas: number, size: number, status: object): Plan => {
       const wanted = { ...spec, replicas };
       const pods = { default: [serving(0), serving(1), drained(2, 'drained')] };
       return plan(snapshot(wanted, { cluster: cluster(wanted, { status }), children: sized(size), pods }));
     };
-    const waiting = look(2, 2, begun(2));
+    const waiting = planWith(2, 2, begun(2));
     expect(waiting.keep).toEqual([]);
-    const back = look(3, 2, waiting.status);
+    const back = planWith(3, 2, waiting.status);
     expect(back.keep.map(({ name }) => name)).toEqual(['hub-default-2']);
-    expect(look(3, 3, back.status).keep.map(({ name }) => name)).toEqual(['hub-default-2']);
+    expect(planWith(3, 3, back.status).keep.map(({ name }) => name)).toEqual(['hub-default-2']);
   });
 
   test('waits while a broken broker is replaced', () => {
@@ -1099,7 +1100,7 @@ describe('a drain', () => {
 
   test("does not restart repeatedly while the StatefulSet can't be changed", () => {
     const waits = { ...spec, auth: { tokens: { secretName: 'none' } } };
-    const look = (status: object): Plan =>
+    const planWith = (status: object): Plan =>
       plan(
         snapshot(waits, {
           cluster: cluster(waits, { status }),
@@ -1107,8 +1108,8 @@ describe('a drain', () => {
           pods: { default: [serving(0), serving(1), drained(2, 'drained')] },
         }),
       );
-    const { status } = look(begun(2));
-    expect(look(status)).toMatchObject({ status, events: [] });
+    const { status } = planWith(begun(2));
+    expect(planWith(status)).toMatchObject({ status, events: [] });
   });
 
   test('is neither started nor reported while the cluster is paused', () => {

@@ -25,7 +25,7 @@ describe('viewPod', () => {
       running: true,
       since: START + 5000,
       ip: '10.1.2.3',
-      trouble: undefined,
+      problem: undefined,
     });
   });
 
@@ -40,16 +40,16 @@ describe('viewPod', () => {
   test('tolerates an unscheduled pod for a while, as its volume may be provisioning', () => {
     const message = 'pod has unbound immediate PersistentVolumeClaims';
     const conditions = [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message }];
-    expect(pod({ conditions }, {}, START + 29_000)?.trouble).toBeUndefined();
-    expect(pod({ conditions }, {}, START + 31_000)?.trouble).toEqual({ reason: 'Unschedulable', message });
+    expect(pod({ conditions }, {}, START + 29_000)?.problem).toBeUndefined();
+    expect(pod({ conditions }, {}, START + 31_000)?.problem).toEqual({ reason: 'Unschedulable', message });
   });
 
   test('reports no problem for a terminating pod whose container has exited', () => {
     const containerStatuses = [
       { name: 'broker', state: { terminated: { exitCode: 0, reason: 'Completed' } } },
     ];
-    expect(pod({ containerStatuses }, { deletionTimestamp: formatTime(START) })?.trouble).toBeUndefined();
-    expect(pod({ containerStatuses })?.trouble).toMatchObject({ reason: 'Completed' });
+    expect(pod({ containerStatuses }, { deletionTimestamp: formatTime(START) })?.problem).toBeUndefined();
+    expect(pod({ containerStatuses })?.problem).toMatchObject({ reason: 'Completed' });
   });
 
   test('reports the last crash of a restarted container until it has been ready', () => {
@@ -60,7 +60,7 @@ describe('viewPod', () => {
       return pod({
         conditions: [{ type: 'Ready', status: 'False', lastTransitionTime: formatTime(since) }],
         containerStatuses: [{ name: 'broker', ready: false, state, lastState: { terminated } }],
-      })?.trouble;
+      })?.problem;
     };
     expect(seen(4, START + 60_000, START)).toEqual({
       reason: 'CrashLoopBackOff',
@@ -80,8 +80,8 @@ describe('viewPod', () => {
       { state: { terminated } },
       { state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: { terminated } },
       { state: { running: { startedAt } }, lastState: { terminated } },
-    ].map((each) => pod({ containerStatuses: [{ name: 'broker', ready: false, ...each }] })?.trouble);
-    expect(new Set(seen.map((trouble) => JSON.stringify(trouble))).size).toBe(1);
+    ].map((each) => pod({ containerStatuses: [{ name: 'broker', ready: false, ...each }] })?.problem);
+    expect(new Set(seen.map((problem) => JSON.stringify(problem))).size).toBe(1);
   });
 
   test.each<[string, object, { reason: string; message: string } | undefined]>([
@@ -135,7 +135,7 @@ describe('viewPod', () => {
       },
       { reason: 'Unschedulable', message: '0/3 nodes' },
     ],
-  ])('reports the problem: %s', (_, status, trouble) => {
-    expect(pod(status)?.trouble).toEqual(trouble);
+  ])('reports the problem: %s', (_, status, problem) => {
+    expect(pod(status)?.problem).toEqual(problem);
   });
 });

@@ -1,7 +1,7 @@
 import { readBrokerCluster } from '../../../operator/api/brokercluster.ts';
 import type { BrokerCluster } from '../../../operator/api/brokercluster.ts';
 import type { SecretView, Snapshot } from '../../../operator/plan/plan.ts';
-import type { BrokerAnswers, PodView } from '../../../operator/plan/pod-view.ts';
+import type { BrokerReports, PodView } from '../../../operator/plan/pod-view.ts';
 import type { NatsKeys } from '../../../operator/plan/nats/keys.ts';
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 
@@ -16,7 +16,7 @@ export const NATS_KEYS: NatsKeys = {
 };
 
 /** The Secrets that the operator has generated for a cluster with this name. */
-export function madeSecrets(cluster = 'hub'): Readonly<Record<string, SecretView>> {
+export function existingSecrets(cluster = 'hub'): Readonly<Record<string, SecretView>> {
   const names = ['internal', 'agent-token', 'nats-credentials', 'nats-system'];
   return Object.fromEntries(
     names.map((name) => [`${cluster}-${name}`, { keys: [], fingerprint: name }] as const),
@@ -37,7 +37,7 @@ export function cluster(
 }
 
 /** The capacity report of a broker, which is idle by default. */
-export function capacity(broker: string, figures: Partial<Capacity> = {}): Capacity {
+export function capacity(broker: string, overrides: Partial<Capacity> = {}): Capacity {
   return {
     broker,
     version: '0.1.0',
@@ -58,7 +58,7 @@ export function capacity(broker: string, figures: Partial<Capacity> = {}): Capac
     draining: false,
     loadScore: 0,
     shards: [],
-    ...figures,
+    ...overrides,
   };
 }
 
@@ -68,7 +68,7 @@ export function shard(number: number, tasksPerSecond = 0, bytes = 0): Capacity['
 }
 
 /** A ready pod, with overrides. */
-export function pod(ordinal: number, differs: Partial<PodView> = {}): PodView {
+export function pod(ordinal: number, overrides: Partial<PodView> = {}): PodView {
   const name = `hub-default-${ordinal}`;
   return {
     name,
@@ -83,25 +83,25 @@ export function pod(ordinal: number, differs: Partial<PodView> = {}): PodView {
     running: true,
     deleting: false,
     orphaned: false,
-    trouble: undefined,
+    problem: undefined,
     configMaps: [],
-    answers: answers(name),
+    reports: brokerReports(name),
     nodeLostSince: undefined,
-    ...differs,
+    ...overrides,
   };
 }
 
 /** The latest reports of a broker. */
-export function answers(
+export function brokerReports(
   broker: string,
-  figures: Partial<Capacity> = {},
-  drain?: BrokerAnswers['drain'],
-): BrokerAnswers {
-  return { capacity: capacity(broker, figures), receivedAt: START, drain };
+  overrides: Partial<Capacity> = {},
+  drain?: BrokerReports['drain'],
+): BrokerReports {
+  return { capacity: capacity(broker, overrides), receivedAt: START, drain };
 }
 
 /** The snapshot of a new cluster, of which only the Secrets exist. */
-export function unmade(cluster: BrokerCluster): Snapshot {
+export function newClusterSnapshot(cluster: BrokerCluster): Snapshot {
   return {
     now: START,
     cluster,
@@ -111,10 +111,10 @@ export function unmade(cluster: BrokerCluster): Snapshot {
     pods: {},
     natsPods: [],
     foreignAutoscalers: [],
-    obstacles: [],
+    blockers: [],
     token: () => 'token',
     natsSeed: () => 'seed',
     natsKeys: NATS_KEYS,
-    secrets: madeSecrets(),
+    secrets: existingSecrets(),
   };
 }

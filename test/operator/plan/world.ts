@@ -7,14 +7,14 @@ import type { NatsSecretData } from '../../../operator/plan/nats/keys.ts';
 import { plan } from '../../../operator/plan/plan.ts';
 import type { Plan, SecretView } from '../../../operator/plan/plan.ts';
 import { configMapsOf } from '../../../operator/plan/pod-view.ts';
-import type { BrokerAnswers, PodView } from '../../../operator/plan/pod-view.ts';
-import type { SetObject } from '../../../operator/plan/pools/pool.ts';
+import type { BrokerReports, PodView } from '../../../operator/plan/pod-view.ts';
+import type { StatefulSetObject } from '../../../operator/plan/pools/pool.ts';
 import { assignPools, UNASSIGNED } from '../../../src/core/placement/assignment.ts';
 import type { PlacementRules } from '../../../src/core/placement/rules.ts';
 import { DEFAULT_POOL, NO_RULES, withPool } from '../../../src/core/placement/pools.ts';
 import type { Pools } from '../../../src/core/placement/pools.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { answers, cluster, madeSecrets, pod, shard, START, unmade } from './support.ts';
+import { brokerReports, cluster, existingSecrets, pod, shard, START, newClusterSnapshot } from './support.ts';
 
 const TICK_MS = 2000;
 const START_MS = 5000;
@@ -49,12 +49,12 @@ interface Pod {
   /** The token that it was started with; undefined until its Secrets exist. */
   adminToken?: string | undefined;
   natsKey?: string | undefined;
-  toldToDrainAt?: number | undefined;
+  drainRequestedAt?: number | undefined;
   emptyAt?: number | undefined;
   endsAt?: number | undefined;
   lostAt?: number | undefined;
   silentUntil: number;
-  told: BrokerAnswers;
+  reports: BrokerReports;
   /** Whether it was serving when the operator drained or removed it. */
   taken: boolean;
 }
@@ -65,20 +65,20 @@ const pool = (name: string, more: object = {}): Pool => ({ name, minReplicas: 1,
 const OCR = pool('ocr', { rules: [{ taskTypes: 'ocr' }], replicas: 2 });
 
 /** A simulated cluster with random faults and random changes to its spec. */
-export class World {
+export class SimulatedCluster {
   now = START;
   status: BrokerClusterStatus | undefined;
   pods: Pod[] = [];
   /** The operator's writes, calls and Events since this list was last cleared. */
-  did: string[] = [];
+  actions: string[] = [];
   /** The invariants that the operator has violated. */
-  readonly broken = new Set<string>();
+  readonly violations = new Set<string>();
   readonly #random: SeededRandom;
   #spec: Record<string, unknown>;
   #pools: readonly [Pool, ...Pool[]] = [pool('default')];
   #annotations: Record<string, string> = {};
   #objects = new Map<string, KubeObject>();
-  #secrets: Record<string, SecretView | undefined> = { ...madeSecrets(), ...TOKENS };
+  #secrets: Record<string, SecretView | undefined> = { ...existingSecrets(), ...TOKENS };
   #nats: NatsSecretData = { seed: 'KEY0', rotation: '' };
   #natsChangedAt = START;
   #layout: { pools: Pools; rules: PlacementRules } = {
@@ -86,7 +86,7 @@ export class World {
     rules: NO_RULES,
   };
   #assignment = UNASSIGNED;
-  #controllersAreAway = false;
+  #controllersAreDown = false;
   #quotaIsUsedUp = false;
   #changesAreRefused = false;
   #drainMs = DRAIN_MS;
@@ -114,7 +114,7 @@ export class World {
   }
 
   /** Injects at most one random fault or change. */
-  trouble(): void {
+  injectFault(): void {
     const random = this.#random;
     const any = this.pods[random.below(Math.max(1, this.pods.length))];
     const [first, ...others] = this.#pools;
@@ -134,7 +134,7 @@ export class World {
           (this.#secrets = { ...this.#secrets, tokens: tokens === undefined ? TOKENS.tokens : undefined }),
       ],
       [1, () => (this.#secrets = { ...this.#secrets, [ADMIN]: undefined })],
-      [3, () => (this.#controllersAreAway = !this.#controllersAreAway)],
+      [3, () => (this.#controllersAreDown = !this.#controllersAreDown)],
       [2, () => (this.#quotaIsUsedUp = !this.#quotaIsUsedUp)],
       [2, () => (this.#changesAreRefused = !this.#changesAreRefused)],
       [2, () => (this.#load = random.below(90))],
@@ -149,8 +149,8 @@ export class World {
   }
 
   /** Ends all faults, except that lost nodes of brokers stay lost. */
-  calm(): void {
-    this.#controllersAreAway = this.#quotaIsUsedUp = this.#changesAreRefused = false;
+  heal(): void {
+    this.#controllersAreDown = this.#quotaIsUsedUp = this.#changesAreRefused = false;
     delete this.#annotations[PAUSE];
     delete this.#annotations[PAUSE_UPDATE];
     this.#secrets = { ...this.#secrets, ...TOKENS };
@@ -164,7 +164,7 @@ export class World {
   }
 
   /** Whether the cluster really matches the spec, not just its status. */
-  get isRight(): boolean {
+  get isConverged(): boolean {
     const sets = this.#sets().map(({ metadata }) => metadata.labels?.[LABEL.pool]);
     return (
       this.status?.phase === 'Ready' &&
@@ -184,7 +184,7 @@ export class World {
     for (const step of this.#stepsOf(planned).slice(0, steps)) step();
     for (const { metadata } of this.#sets()) {
       const taken = this.pods.filter((each) => each.set === metadata.name && each.taken && this.#runs(each));
-      this.#promise(taken.length <= 1, `one at a time: ${taken.map((each) => each.name).join(', ')}`);
+      this.#invariant(taken.length <= 1, `one at a time: ${taken.map((each) => each.name).join(', ')}`);
     }
   }
 
@@ -193,7 +193,7 @@ export class World {
     const pools: Record<string, PodView[]> = {};
     const natsPods: PodView[] = [];
     for (const each of this.pods)
-      (each.pool === undefined ? natsPods : (pools[each.pool] ??= [])).push(this.#look(each));
+      (each.pool === undefined ? natsPods : (pools[each.pool] ??= [])).push(this.#observe(each));
     const brokers = Object.values(pools).flat();
     const known = this.#layout.pools.map(({ name, first, shards }) => ({
       name,
@@ -205,7 +205,7 @@ export class World {
     const spec = { ...this.#spec, pools: this.#pools };
     const status = this.status && { status: this.status };
     return plan({
-      ...unmade(cluster(spec, { annotations: this.#annotations, ...status })),
+      ...newClusterSnapshot(cluster(spec, { annotations: this.#annotations, ...status })),
       now: this.now,
       children: [...this.#objects.values()],
       pods: pools,
@@ -216,10 +216,10 @@ export class World {
         ),
       ),
       natsKeys: { current: seed, next, former, rotation, system: 'SYSTEM' },
-      placement: brokers.some(({ ready, answers: { failure } }) => ready && failure === undefined)
+      placement: brokers.some(({ ready, reports: { failure } }) => ready && failure === undefined)
         ? { ...this.#layout.rules, pools: known }
         : undefined,
-      obstacles: this.#changesAreRefused ? [{ reason: 'ApplyFailed', message: 'a webhook refuses it' }] : [],
+      blockers: this.#changesAreRefused ? [{ reason: 'ApplyFailed', message: 'a webhook refuses it' }] : [],
       refused: this.#quotaIsUsedUp ? [{ reason: 'PodsRefused', message: 'the quota is used up' }] : [],
     });
   }
@@ -227,16 +227,16 @@ export class World {
   /** The operator's actions, in order. It may crash after any of them. */
   #stepsOf(planned: Plan): readonly (() => void)[] {
     const step = (what: string, act: () => void) => (): void => {
-      this.did.push(what);
+      this.actions.push(what);
       act();
     };
-    const tell = (what: string, views: readonly PodView[], act: (each: Pod) => void) =>
+    const request = (what: string, views: readonly PodView[], act: (each: Pod) => void) =>
       views.map(({ uid, name }) =>
         step(`${what} ${name}`, () => {
-          const told = this.pods.find((each) => each.uid === uid)!;
+          const target = this.pods.find((each) => each.uid === uid)!;
           // The deadline runs even if the request is lost.
-          told.toldToDrainAt = what === 'drain' ? (told.toldToDrainAt ?? this.now) : undefined;
-          if (this.#runs(told) && told.silentUntil <= this.now) act(told);
+          target.drainRequestedAt = what === 'drain' ? (target.drainRequestedAt ?? this.now) : undefined;
+          if (this.#runs(target) && target.silentUntil <= this.now) act(target);
         }),
       );
     const { rotate, place, status } = planned;
@@ -248,8 +248,8 @@ export class World {
       ),
       ...planned.apply.map((object) => () => this.#apply(object)),
       () => {
-        if (!isDeepStrictEqual(this.status, status)) this.did.push('write the status');
-        this.did.push(...planned.events.map(({ reason, message }) => `${reason}: ${message}`));
+        if (!isDeepStrictEqual(this.status, status)) this.actions.push('write the status');
+        this.actions.push(...planned.events.map(({ reason, message }) => `${reason}: ${message}`));
         this.status = status;
       },
       ...(rotate === undefined ? [] : [step(rotate, () => this.#rotate(rotate))]),
@@ -260,19 +260,19 @@ export class World {
               this.#layout = { ...this.#layout, rules: { ...place, version: place.version + 1 } };
             }),
           ]),
-      ...tell('drain', planned.evacuate, (each) => {
-        this.#promise(this.#hasHeirs(each), `the last working broker is not drained: ${each.name}`);
+      ...request('drain', planned.evacuate, (each) => {
+        this.#invariant(this.#hasSuccessors(each), `the last working broker is not drained: ${each.name}`);
         each.emptyAt ??= this.now + this.#drainMs;
         each.taken ||= each.ready;
       }),
-      ...tell('keep', planned.keep, (each) => {
+      ...request('keep', planned.keep, (each) => {
         Object.assign(each, { emptyAt: undefined, taken: false });
       }),
       ...planned.removePods.map(({ pod: { uid, name }, force }) =>
         step(`remove ${name}`, () => {
           const gone = this.pods.find((each) => each.uid === uid)!;
           if (force) this.pods = this.pods.filter((each) => each !== gone);
-          else this.#take(gone);
+          else this.#terminate(gone);
           gone.endsAt ??= this.now + STOP_MS;
         }),
       ),
@@ -289,34 +289,37 @@ export class World {
     if (kind === 'StatefulSet') {
       if (this.#changesAreRefused && former !== undefined) return;
       const size = (set: KubeObject | undefined): number =>
-        (set as SetObject | undefined)?.spec?.replicas ?? Infinity;
+        (set as StatefulSetObject | undefined)?.spec?.replicas ?? Infinity;
       for (const each of this.pods.filter(({ set }) => set === metadata.name))
-        if (each.ordinal >= size(object) && each.ordinal < size(former)) this.#take(each);
+        if (each.ordinal >= size(object) && each.ordinal < size(former)) this.#terminate(each);
     }
     const next = { ...object, metadata: { ...metadata, uid: id } };
     if (isDeepStrictEqual(former, next)) return;
-    this.did.push(`apply ${id}`);
+    this.actions.push(`apply ${id}`);
     this.#objects.set(id, next);
   }
 
   #rotate(step: NonNullable<Plan['rotate']>): void {
-    const wish = this.#annotations[ROTATE_NATS] ?? '';
-    this.#nats = rotated(this.#nats, step, wish, () => `KEY${++this.#made}`) ?? this.#nats;
+    const requested = this.#annotations[ROTATE_NATS] ?? '';
+    this.#nats = rotated(this.#nats, step, requested, () => `KEY${++this.#made}`) ?? this.#nats;
     this.#natsChangedAt = this.now;
   }
 
   /** The operator terminates a pod. A broker may still own shards only after its deadline, or if it rejects calls. */
-  #take(each: Pod): void {
+  #terminate(each: Pod): void {
     if (each.endsAt !== undefined) return;
     each.taken ||= each.ready;
-    const { toldToDrainAt = this.now } = each;
-    const late = this.now - toldToDrainAt >= DRAIN_DEADLINE_SECONDS * 1000;
-    const serves = this.#runs(each) && this.#shardsOf(each).length > 0 && this.#hasHeirs(each);
-    this.#promise(!serves || late || this.#isDeaf(each), `only drained brokers are removed: ${each.name}`);
+    const { drainRequestedAt = this.now } = each;
+    const late = this.now - drainRequestedAt >= DRAIN_DEADLINE_SECONDS * 1000;
+    const serves = this.#runs(each) && this.#shardsOf(each).length > 0 && this.#hasSuccessors(each);
+    this.#invariant(
+      !serves || late || this.#rejectsToken(each),
+      `only drained brokers are removed: ${each.name}`,
+    );
   }
 
-  #promise(isKept: boolean, what: string): void {
-    if (!isKept) this.broken.add(`${(this.now - START) / 1000} s: ${what}`);
+  #invariant(holds: boolean, what: string): void {
+    if (!holds) this.violations.add(`${(this.now - START) / 1000} s: ${what}`);
   }
 
   #update(strategy: string): void {
@@ -328,19 +331,19 @@ export class World {
     else delete this.#annotations[annotation];
   }
 
-  #sets(): readonly SetObject[] {
-    return [...this.#objects.values()].filter(({ kind }) => kind === 'StatefulSet') as SetObject[];
+  #sets(): readonly StatefulSetObject[] {
+    return [...this.#objects.values()].filter(({ kind }) => kind === 'StatefulSet') as StatefulSetObject[];
   }
 
   #runs({ image, startedAt, lostAt }: Pod): boolean {
     return image !== BROKEN && this.now - startedAt > START_MS && lostAt === undefined;
   }
 
-  #isDeaf({ adminToken }: Pod): boolean {
+  #rejectsToken({ adminToken }: Pod): boolean {
     return adminToken !== this.#secrets[ADMIN]?.fingerprint;
   }
 
-  #hasHeirs({ uid, set }: Pod): boolean {
+  #hasSuccessors({ uid, set }: Pod): boolean {
     return this.pods.some((other) => other.set === set && other.uid !== uid && other.ready);
   }
 
@@ -355,7 +358,7 @@ export class World {
   #runControllers(): void {
     const { now } = this;
     const sets = this.#sets();
-    for (const set of this.#controllersAreAway ? [] : sets) {
+    for (const set of this.#controllersAreDown ? [] : sets) {
       const { replicas = 0 } = set.spec ?? {};
       const own = this.pods.filter((each) => each.set === set.metadata.name);
       for (const each of own) if (each.ordinal >= replicas) each.endsAt ??= now + STOP_MS;
@@ -378,7 +381,7 @@ export class World {
     this.pods = this.pods.filter(({ endsAt = Infinity, lostAt }) => now < endsAt || lostAt !== undefined);
   }
 
-  #make({ metadata, spec }: SetObject, ordinal: number): Pod {
+  #make({ metadata, spec }: StatefulSetObject, ordinal: number): Pod {
     const { template } = spec ?? {};
     return {
       name: `${metadata.name}-${ordinal}`,
@@ -393,7 +396,7 @@ export class World {
       since: this.now,
       ready: false,
       silentUntil: 0,
-      told: {},
+      reports: {},
       taken: false,
     };
   }
@@ -417,21 +420,21 @@ export class World {
     for (const server of this.pods.filter((each) => each.pool === undefined && each.ready)) {
       const config = JSON.stringify(this.#objects.get(`ConfigMap ${server.configMaps[0]}`));
       for (const { ready, natsKey = '', name } of live)
-        this.#promise(!ready || config.includes(natsKey), `${server.name} accepts the key of ${name}`);
+        this.#invariant(!ready || config.includes(natsKey), `${server.name} accepts the key of ${name}`);
     }
   }
 
   /** The operator's view of a pod. */
-  #look(each: Pod): PodView {
+  #observe(each: Pod): PodView {
     const { uid, ordinal, revision, configMaps, image, pool: group, startedAt, emptyAt } = each;
     const running = this.#runs(each);
-    const isDeaf = this.#isDeaf(each);
+    const isDeaf = this.#rejectsToken(each);
     if (!running || isDeaf || each.silentUntil > this.now) {
-      each.told = {
-        ...each.told,
+      each.reports = {
+        ...each.reports,
         drain: undefined,
         failure: 'no answer within 3 s',
-        deaf: running && isDeaf,
+        rejectsToken: running && isDeaf,
       };
     } else {
       const shards = this.#shardsOf(each).map(({ at, worker }) => ({
@@ -441,15 +444,15 @@ export class World {
       const state = emptyAt === undefined ? 'serving' : this.now < emptyAt ? 'draining' : 'drained';
       const figures = { draining: emptyAt !== undefined, shards, natsUser: each.natsKey };
       const drain = { state, sessions: 0, activeTasks: 0 } as const;
-      each.told = { ...answers(uid, figures, drain), receivedAt: this.now };
+      each.reports = { ...brokerReports(uid, figures, drain), receivedAt: this.now };
     }
     return pod(ordinal, {
       name: each.name,
       ...{ uid, revision, configMaps, running, createdAt: startedAt, since: each.since, ready: each.ready },
-      trouble: image === BROKEN ? { reason: 'CrashLoopBackOff', message: 'exit code 2' } : undefined,
+      problem: image === BROKEN ? { reason: 'CrashLoopBackOff', message: 'exit code 2' } : undefined,
       deleting: each.endsAt !== undefined,
       nodeLostSince: each.lostAt,
-      answers: group === undefined ? {} : each.told,
+      reports: group === undefined ? {} : each.reports,
     });
   }
 }

@@ -14,10 +14,10 @@ import { ClientFrameSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.
 import { leaseHashOf } from '../../../src/wire/native/lease.ts';
 import type { SeededRandom } from '../random.ts';
 import type { ClientEnd, SimConnection } from './connection.ts';
-import type { Delivered, Event, Saying, Settling } from './frames.ts';
+import type { Delivered, Event, ClientOp, SimSettlement } from './frames.ts';
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
-import type { Ledger, Story } from './ledger.ts';
-import { Broken } from './ledger.ts';
+import type { Ledger, TaskHistory } from './ledger.ts';
+import { InvariantViolation } from './ledger.ts';
 
 /** An attachment that a client wants to have. */
 export interface Subscription {
@@ -28,13 +28,13 @@ export interface Subscription {
 }
 
 /** A task that a client publishes. */
-export interface Composed {
+export interface GeneratedTask {
   readonly fields: TaskFields;
   readonly nonce: string;
 }
 
 /** How a client behaves. */
-export interface Temper {
+export interface ClientBehavior {
   readonly subscriptions: readonly Subscription[];
   /** Mean time between two actions of its own, in milliseconds; `Infinity`: it only works. */
   readonly actMs: number;
@@ -47,29 +47,29 @@ export interface Temper {
   /** The probability that it holds a task until the faults have stopped. */
   readonly stalls: number;
   /** The maximum padding of its results, in bytes. Default: 0. */
-  readonly answerBytes?: number;
+  readonly resultBytes?: number;
   /** Whether it asks which of its tasks are duplicates. Default: false. */
   readonly checksDuplicates?: boolean;
 }
 
 /** The simulation, as a client sees it. */
-export interface Surroundings {
+export interface ClientEnvironment {
   readonly clock: Clock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
   /** Whether the faults have stopped. */
-  readonly calm: boolean;
+  readonly faultsStopped: boolean;
   /** Whether owners receive the frames of clients without a relay in between. */
   readonly immediate: boolean;
   dial(client: SimClient): SimConnection | undefined;
   /** A new task, or one that was published before. */
-  compose(): Composed;
+  generateTask(): GeneratedTask;
   /** A task to look up or cancel. */
-  pick(): Story | undefined;
+  pick(): TaskHistory | undefined;
   /** Publishes by a unary call. */
-  publish(tasks: readonly Composed[]): void;
+  publish(tasks: readonly GeneratedTask[]): void;
   /** Looks a task up by a unary call. */
-  look(story: Story): void;
+  lookUp(story: TaskHistory): void;
 }
 
 export interface Job {
@@ -79,10 +79,10 @@ export interface Job {
 
 interface Batch {
   readonly part: Buffer;
-  readonly saying: Saying;
+  readonly op: ClientOp;
 }
 
-interface Held {
+interface ClientAttachment {
   readonly subscription: Subscription;
   window: number;
 }
@@ -92,9 +92,9 @@ const publications = new PublishWriter();
 const settlements = new SettleWriter();
 const REDIAL_MS = 30;
 /** How many unanswered heartbeats make the client treat the connection as lost. */
-const MISSED = 3;
+const MAX_MISSED_HEARTBEATS = 3;
 /** The longest absence of a client, in grace periods. */
-const ASLEEP = 4;
+const MAX_ABSENCE_PERIODS = 4;
 
 /**
  * A client that does what the protocol allows, at random. It resends everything unacknowledged on each new connection
@@ -105,42 +105,42 @@ export class SimClient implements ClientEnd {
   readonly held = new Map<string, Job>();
   /** The address that it was redirected to; '' means any. */
   address = '';
-  private readonly temper: Temper;
-  private readonly world: Surroundings;
-  private readonly attachments = new Map<number, Held>();
+  private readonly behavior: ClientBehavior;
+  private readonly world: ClientEnvironment;
+  private readonly attachments = new Map<number, ClientAttachment>();
   private readonly publishes = new Map<
     number,
     Batch & { readonly nonces: readonly string[]; readonly named: boolean }
   >();
-  private readonly settles = new Map<number, Batch & { readonly items: readonly Settling[] }>();
+  private readonly settles = new Map<number, Batch & { readonly items: readonly SimSettlement[] }>();
   private readonly cancels = new Map<number, Batch>();
   private connection: SimConnection | undefined;
   private welcomed = false;
   private session = '';
   private incarnation = 0;
   private parts: Batch[] = [];
-  private speaking = false;
+  private flushScheduled = false;
   /** Whether to wait for the welcome before resending unacknowledged batches. */
-  private repeatLater = false;
+  private resendLater = false;
   private numbers = 0;
-  private beats = 0;
+  private missedHeartbeats = 0;
   private dead = false;
   private heartbeatMs = 0;
   private graceMs = 0;
   /** Settlements of the current tick, which are not sent yet. */
-  private open: Settling[] = [];
-  private beatTimer: Timer | undefined;
+  private open: SimSettlement[] = [];
+  private heartbeatTimer: Timer | undefined;
   private dialTimer: Timer | undefined;
   /** Whether it holds the same leases as when it sent the last heartbeat. */
   private unchanged = false;
   /** Heartbeats on this connection that are not answered yet. */
   private unanswered = 0;
 
-  constructor(name: string, temper: Temper, world: Surroundings) {
+  constructor(name: string, behavior: ClientBehavior, world: ClientEnvironment) {
     this.name = name;
-    this.temper = temper;
+    this.behavior = behavior;
     this.world = world;
-    for (const subscription of temper.subscriptions) {
+    for (const subscription of behavior.subscriptions) {
       this.attachments.set(++this.numbers, { subscription, window: subscription.window });
     }
     this.dial();
@@ -148,7 +148,7 @@ export class SimClient implements ClientEnd {
   }
 
   /** Whether it is dead, or is connected and idle with nothing unacknowledged. */
-  get quiet(): boolean {
+  get isIdle(): boolean {
     if (this.dead) return true;
     const open =
       this.publishes.size + this.settles.size + this.cancels.size + this.open.length + this.held.size;
@@ -194,7 +194,7 @@ export class SimClient implements ClientEnd {
   attach(subscription: Subscription): void {
     const number = ++this.numbers;
     this.attachments.set(number, { subscription, window: subscription.window });
-    this.say(...attachPart(number, subscription, subscription.window));
+    this.send(...attachPart(number, subscription, subscription.window));
   }
 
   /** Works on the tasks that it had stalled. */
@@ -226,17 +226,17 @@ export class SimClient implements ClientEnd {
     this.parts = [
       {
         part: encodeFrame({ hello }),
-        saying: { kind: 'hello', sessionId: this.session, incarnation: this.incarnation, inFlight },
+        op: { kind: 'hello', sessionId: this.session, incarnation: this.incarnation, inFlight },
       },
     ];
     for (const [number, { subscription, window }] of this.attachments) {
-      const [part, saying] = attachPart(number, subscription, window);
-      this.parts.push({ part, saying });
+      const [part, op] = attachPart(number, subscription, window);
+      this.parts.push({ part, op });
     }
     // Some clients wait for the welcome, some don't.
-    this.repeatLater = random.chance(0.7);
-    if (!this.repeatLater) this.repeat();
-    this.speak();
+    this.resendLater = random.chance(0.7);
+    if (!this.resendLater) this.resend();
+    this.flush();
   }
 
   private hangUp(quietly: boolean): void {
@@ -244,7 +244,7 @@ export class SimClient implements ClientEnd {
     this.connection = undefined;
     this.welcomed = false;
     for (const [batch, { named }] of this.publishes) if (!named) this.publishes.delete(batch);
-    this.beatTimer?.cancel();
+    this.heartbeatTimer?.cancel();
     this.dialTimer?.cancel();
     this.unanswered = 0;
     this.parts = [];
@@ -258,36 +258,36 @@ export class SimClient implements ClientEnd {
   }
 
   /** Resends all unacknowledged batches. */
-  private repeat(): void {
-    this.repeatLater = false;
+  private resend(): void {
+    this.resendLater = false;
     for (const batches of [this.settles, this.publishes, this.cancels]) {
-      for (const { part, saying } of batches.values()) this.say(part, saying);
+      for (const { part, op } of batches.values()) this.send(part, op);
     }
   }
 
-  private say(part: Buffer, saying: Saying): void {
+  private send(part: Buffer, op: ClientOp): void {
     if (!this.connection) return;
-    this.parts.push({ part, saying });
-    this.speakSoon();
+    this.parts.push({ part, op });
+    this.flushSoon();
   }
 
-  private speakSoon(): void {
-    if (this.speaking) return;
-    this.speaking = true;
+  private flushSoon(): void {
+    if (this.flushScheduled) return;
+    this.flushScheduled = true;
     this.world.clock.soon(() => {
-      this.speaking = false;
-      this.speak();
+      this.flushScheduled = false;
+      this.flush();
     });
   }
 
-  private speak(): void {
+  private flush(): void {
     if (this.open.length > 0 && this.welcomed) this.settleOpen();
     if (this.parts.length === 0 || !this.connection) return;
     const { parts } = this;
     this.parts = [];
     this.connection.send({
       bytes: Buffer.concat(parts.map(({ part }) => part)),
-      says: parts.map(({ saying }) => saying),
+      ops: parts.map(({ op }) => op),
     });
   }
 
@@ -295,7 +295,7 @@ export class SimClient implements ClientEnd {
 
   receive(events: readonly Event[]): void {
     if (this.dead) return;
-    this.beats = 0;
+    this.missedHeartbeats = 0;
     for (const event of events) {
       if (event.kind === 'published') this.published(event.ack);
       else if (event.kind === 'settled') this.settled(event.ack);
@@ -313,7 +313,7 @@ export class SimClient implements ClientEnd {
     }
     if (frame.listInFlight) {
       const leases = [...this.held.keys()];
-      this.say(encodeFrame({ inFlight: { leases: leases.map(leaseBytes) } }), { kind: 'inFlight', leases });
+      this.send(encodeFrame({ inFlight: { leases: leases.map(leaseBytes) } }), { kind: 'inFlight', leases });
     }
     if (
       frame.heartbeat &&
@@ -323,7 +323,9 @@ export class SimClient implements ClientEnd {
       frame.heartbeat.hash !== this.hash()
     ) {
       const names = [...this.held.keys()].map(leaseName).join(' ');
-      throw new Broken(`${this.name} holds ${names}, but the broker counts ${frame.heartbeat.inFlight}`);
+      throw new InvariantViolation(
+        `${this.name} holds ${names}, but the broker counts ${frame.heartbeat.inFlight}`,
+      );
     }
     if (frame.goAway) this.goAway(frame.goAway);
   }
@@ -338,9 +340,9 @@ export class SimClient implements ClientEnd {
     this.graceMs = graceMs;
     this.welcomed = true;
     this.dialTimer?.cancel();
-    if (this.repeatLater) this.repeat();
-    this.speakSoon();
-    this.beat();
+    if (this.resendLater) this.resend();
+    this.flushSoon();
+    this.scheduleHeartbeat();
   }
 
   private goAway({ draining, address }: GoAway): void {
@@ -350,16 +352,16 @@ export class SimClient implements ClientEnd {
     else if (address !== '' && this.world.random.chance(0.7)) this.closed();
   }
 
-  private beat(): void {
+  private scheduleHeartbeat(): void {
     const { clock } = this.world;
-    this.beatTimer = clock.after(this.heartbeatMs, () => {
-      if (++this.beats > MISSED) return this.closed();
+    this.heartbeatTimer = clock.after(this.heartbeatMs, () => {
+      if (++this.missedHeartbeats > MAX_MISSED_HEARTBEATS) return this.closed();
       if (this.open.length > 0) this.settleOpen();
       this.unchanged = true;
       this.unanswered++;
       const heartbeat = { inFlight: this.held.size, hash: this.hash() };
-      this.say(encodeFrame({ heartbeat }), { kind: 'other' });
-      this.beat();
+      this.send(encodeFrame({ heartbeat }), { kind: 'other' });
+      this.scheduleHeartbeat();
     });
   }
 
@@ -397,7 +399,7 @@ export class SimClient implements ClientEnd {
   private delivered(delivered: Delivered): void {
     const { lease } = delivered;
     if (lease === '') return;
-    if (this.held.has(lease)) throw new Broken(`${this.name} got a lease twice`);
+    if (this.held.has(lease)) throw new InvariantViolation(`${this.name} got a lease twice`);
     this.unchanged = false;
     const job: Job = { delivered, timer: undefined };
     this.held.set(lease, job);
@@ -405,25 +407,26 @@ export class SimClient implements ClientEnd {
     if (!this.attachments.has(attachment)) {
       // The delivery has crossed the detach, or the detach was lost.
       this.settle(lease, 'released', '', 0);
-      this.say(encodeFrame({ detach: [{ attachment }] }), { kind: 'detach', attachment });
-    } else if (this.world.calm || !this.world.random.chance(this.temper.stalls)) this.work(lease, job);
+      this.send(encodeFrame({ detach: [{ attachment }] }), { kind: 'detach', attachment });
+    } else if (this.world.faultsStopped || !this.world.random.chance(this.behavior.stalls))
+      this.work(lease, job);
   }
 
   // Working on tasks
 
   protected work(lease: string, job: Job): void {
-    const { clock, random, calm } = this.world;
+    const { clock, random, faultsStopped } = this.world;
     const { task } = job.delivered;
-    job.timer = clock.after(random.float() * (calm ? 5 : this.temper.workMs), () =>
+    job.timer = clock.after(random.float() * (faultsStopped ? 5 : this.behavior.workMs), () =>
       this.end(lease, job.delivered),
     );
-    if (!task || calm) return;
+    if (!task || faultsStopped) return;
     if (random.chance(0.1)) {
       const progress = { lease: leaseBytes(lease), percent: random.below(100), message: 'so far' };
-      this.say(encodeFrame({ progress: [progress] }), { kind: 'other' });
+      this.send(encodeFrame({ progress: [progress] }), { kind: 'other' });
     }
     if (task.maxRunMs > 0 && random.chance(0.5)) {
-      this.say(encodeFrame({ extend: [{ lease: leaseBytes(lease), runMs: random.below(50) }] }), {
+      this.send(encodeFrame({ extend: [{ lease: leaseBytes(lease), runMs: random.below(50) }] }), {
         kind: 'extend',
         lease,
       });
@@ -431,27 +434,32 @@ export class SimClient implements ClientEnd {
   }
 
   private end(lease: string, { task, attempt }: Delivered): void {
-    const { random, calm } = this.world;
-    const { fails, rejects, releases, answerBytes = 0 } = this.temper;
+    const { random, faultsStopped } = this.world;
+    const { fails, rejects, releases, resultBytes = 0 } = this.behavior;
     const kind = random.float();
     const text = task
-      ? `${Buffer.from(task.payload).toString().split(' ', 1)[0]!} by ${this.name} at ${attempt}${'.'.repeat(answerBytes > 0 ? random.below(answerBytes) : 0)}`
+      ? `${Buffer.from(task.payload).toString().split(' ', 1)[0]!} by ${this.name} at ${attempt}${'.'.repeat(resultBytes > 0 ? random.below(resultBytes) : 0)}`
       : '';
-    if (calm || kind > fails + rejects + releases) this.settle(lease, 'completed', text, 0);
+    if (faultsStopped || kind > fails + rejects + releases) this.settle(lease, 'completed', text, 0);
     else if (kind < fails)
       this.settle(lease, 'failed', 'not this time', random.chance(0.2) ? 1 + random.below(60) : 0);
     else if (kind < fails + rejects) this.settle(lease, 'rejected', 'never', 0);
     else this.settle(lease, 'released', '', random.chance(0.3) ? 1 + random.below(60) : 0);
     // Some clients settle a task twice.
-    if (!calm && random.chance(0.03)) this.open.push(this.open.at(-1)!);
+    if (!faultsStopped && random.chance(0.03)) this.open.push(this.open.at(-1)!);
   }
 
-  protected settle(lease: string, verdict: Settling['verdict'], text: string, retryAfterMs: number): void {
+  protected settle(
+    lease: string,
+    verdict: SimSettlement['verdict'],
+    text: string,
+    retryAfterMs: number,
+  ): void {
     this.held.get(lease)?.timer?.cancel();
     this.held.delete(lease);
     this.unchanged = false;
     this.open.push({ lease, verdict, text, retryAfterMs });
-    this.speakSoon();
+    this.flushSoon();
   }
 
   private settleOpen(): void {
@@ -469,18 +477,18 @@ export class SimClient implements ClientEnd {
       else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs);
     }
     const part = writer.take();
-    const saying: Saying = { kind: 'settle', batch, items };
-    this.settles.set(batch, { part, saying, items });
-    this.say(part, saying);
+    const op: ClientOp = { kind: 'settle', batch, items };
+    this.settles.set(batch, { part, op, items });
+    this.send(part, op);
   }
 
   // Random actions
 
   private actLater(): void {
     const { clock, random } = this.world;
-    if (this.temper.actMs === Infinity) return;
-    clock.after(random.float() * 2 * this.temper.actMs, () => {
-      if (this.dead || this.world.calm) return;
+    if (this.behavior.actMs === Infinity) return;
+    clock.after(random.float() * 2 * this.behavior.actMs, () => {
+      if (this.dead || this.world.faultsStopped) return;
       if (this.welcomed) this.act();
       this.actLater();
     });
@@ -490,8 +498,8 @@ export class SimClient implements ClientEnd {
     const { random } = this.world;
     const kind = random.float();
     if (kind < 0.67) this.publish();
-    else if (kind < 0.72) this.publishAlone();
-    else if (kind < 0.75) this.look();
+    else if (kind < 0.72) this.publishUnary();
+    else if (kind < 0.75) this.lookUp();
     else if (kind < 0.85) this.cancel();
     else if (kind < 0.9) this.resize();
     else if (kind < 0.93) this.reattach();
@@ -509,27 +517,27 @@ export class SimClient implements ClientEnd {
     // A task without an id would be accepted again if it were repeated.
     let named = true;
     for (let count = 1 + random.below(5); count > 0; count--) {
-      const { fields, nonce } = this.world.compose();
-      ledger.tries(fields, nonce);
+      const { fields, nonce } = this.world.generateTask();
+      ledger.publishing(fields, nonce);
       nonces.push(nonce);
       named &&= fields.id !== '';
       writer.add(fields);
     }
-    const part = this.temper.checksDuplicates ? withDuplicateChecks(writer.take()) : writer.take();
-    const saying: Saying = { kind: 'publish', batch, nonces };
-    this.publishes.set(batch, { part, saying, nonces, named });
-    this.say(part, saying);
+    const part = this.behavior.checksDuplicates ? withDuplicateChecks(writer.take()) : writer.take();
+    const op: ClientOp = { kind: 'publish', batch, nonces };
+    this.publishes.set(batch, { part, op, nonces, named });
+    this.send(part, op);
   }
 
-  private publishAlone(): void {
-    const task = this.world.compose();
-    this.world.ledger.tries(task.fields, task.nonce);
+  private publishUnary(): void {
+    const task = this.world.generateTask();
+    this.world.ledger.publishing(task.fields, task.nonce);
     this.world.publish([task]);
   }
 
-  private look(): void {
+  private lookUp(): void {
     const story = this.world.pick();
-    if (story && !story.copy && story.fields.to !== '*') this.world.look(story);
+    if (story && !story.copy && story.fields.to !== '*') this.world.lookUp(story);
   }
 
   private cancel(): void {
@@ -540,9 +548,9 @@ export class SimClient implements ClientEnd {
     const part = encodeFrame({
       cancel: [{ call: BigInt(call), mailbox: to, taskId: id, reason: 'changed my mind' }],
     });
-    const saying: Saying = { kind: 'cancel', call, to, id };
-    this.cancels.set(call, { part, saying });
-    this.say(part, saying);
+    const op: ClientOp = { kind: 'cancel', call, to, id };
+    this.cancels.set(call, { part, op });
+    this.send(part, op);
   }
 
   private resize(): void {
@@ -552,7 +560,7 @@ export class SimClient implements ClientEnd {
     if (attachment === undefined) return;
     const window = 1 + random.below(6);
     this.attachments.get(attachment)!.window = window;
-    this.say(encodeFrame({ window: [{ attachment, window }] }), { kind: 'window', attachment, window });
+    this.send(encodeFrame({ window: [{ attachment, window }] }), { kind: 'window', attachment, window });
   }
 
   /** Detaches, and attaches again with another number. */
@@ -563,22 +571,23 @@ export class SimClient implements ClientEnd {
     if (attachment === undefined) return;
     const { subscription } = this.attachments.get(attachment)!;
     this.attachments.delete(attachment);
-    this.say(encodeFrame({ detach: [{ attachment }] }), { kind: 'detach', attachment });
+    this.send(encodeFrame({ detach: [{ attachment }] }), { kind: 'detach', attachment });
     this.attach(subscription);
   }
 
   /** Disconnects for so long that the session may expire, and keeps working on its tasks. */
   private sleep(): void {
     this.hangUp(false);
-    this.dialTimer = this.world.clock.after(this.world.random.float() * ASLEEP * this.graceMs, () =>
-      this.dial(),
+    this.dialTimer = this.world.clock.after(
+      this.world.random.float() * MAX_ABSENCE_PERIODS * this.graceMs,
+      () => this.dial(),
     );
   }
 
   /** Ends the session for good, and begins a new one. */
   private leave(): void {
-    this.say(encodeFrame({ goodbye: true }), { kind: 'goodbye' });
-    this.speak();
+    this.send(encodeFrame({ goodbye: true }), { kind: 'goodbye' });
+    this.flush();
     for (const job of this.held.values()) job.timer?.cancel();
     this.held.clear();
     this.session = '';
@@ -593,10 +602,10 @@ function withDuplicateChecks(part: Buffer): Buffer {
   return encodeFrame(frame);
 }
 
-function attachPart(attachment: number, subscription: Subscription, window: number): [Buffer, Saying] {
+function attachPart(attachment: number, subscription: Subscription, window: number): [Buffer, ClientOp] {
   const { mailbox, types, listener } = subscription;
   return [
     encodeFrame({ attach: [{ attachment, mailbox, window, types: [...types], listener }] }),
-    { kind: 'attach', attachment, mailbox, window, listener, picky: listener && types.length > 0 },
+    { kind: 'attach', attachment, mailbox, window, listener, filtered: listener && types.length > 0 },
   ];
 }

@@ -15,10 +15,10 @@ import { RelayedLeases } from '../../../src/broker/remote/relayed-leases.ts';
 import { OwnershipCheck } from '../../../src/broker/owner/ownership-check.ts';
 import type { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import { MetadataCache } from '../../../src/cluster/metadata-cache.ts';
-import { Channel } from '../../../src/cluster/link.ts';
+import { LinkEndpoint } from '../../../src/cluster/link.ts';
 import { FailureDetector } from '../../../src/cluster/failure-detector.ts';
 import type { Cluster } from '../../../src/cluster/cluster.ts';
-import type { Stored } from '../../../src/cluster/store.ts';
+import type { StoredDocument } from '../../../src/cluster/store.ts';
 import type { ShardMap } from '../../../src/core/placement/shard-map.ts';
 import { RetainedRecords } from '../../../src/core/shard/retained-records.ts';
 import { Outbox } from '../../../src/core/shard/outbox.ts';
@@ -47,7 +47,7 @@ export interface ClusterBug {
   readonly plan?: Partial<ClusterPlan>;
 }
 
-const NOTHING = Object.fromEntries(FAULTS.map((fault) => [fault, 0])) as Record<Fault, number>;
+const NO_FAULTS = Object.fromEntries(FAULTS.map((fault) => [fault, 0])) as Record<Fault, number>;
 
 /** A plan in which only these faults happen, and often. */
 function only(
@@ -55,9 +55,9 @@ function only(
   more: Partial<ClusterPlan> = {},
 ): Partial<ClusterPlan> {
   return {
-    weights: { ...NOTHING, ...weights },
+    weights: { ...NO_FAULTS, ...weights },
     faultMs: 300,
-    troubleMs: 10_000,
+    faultPhaseMs: 10_000,
     brokers: 3,
     clients: 5,
     ...more,
@@ -65,9 +65,13 @@ function only(
 }
 
 /** Makes owners truncate their logs as early as possible. */
-const BUSY_UPKEEP: Partial<ClusterPlan> = { wasteBytes: 256, checkpointBytes: 512, upkeepMs: 100 };
+const EAGER_COMPACTION: Partial<ClusterPlan> = {
+  garbageBytes: 256,
+  checkpointBytes: 512,
+  maintenanceMs: 100,
+};
 
-const LOST_TAILS = only({ 'lost tail': 1 }, { ...BUSY_UPKEEP, troubleMs: 4000, faultMs: 1500 });
+const LOST_TAILS = only({ 'lost tail': 1 }, { ...EAGER_COMPACTION, faultPhaseMs: 4000, faultMs: 1500 });
 
 /** The bugs, by description. */
 export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
@@ -94,7 +98,10 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       );
     },
     hint: 8,
-    plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20, wasteBytes: 256, upkeepMs: 100 }),
+    plan: only(
+      { pause: 3, isolation: 1, partition: 1 },
+      { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
+    ),
   },
   'a new owner delivers before gateways have reported their leases': {
     plant: () =>
@@ -110,15 +117,15 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         logMs: 20,
         clients: 8,
         shards: 5,
-        steering: 'stay',
-        knownIds: MANY_IDS,
+        affinity: 'stay',
+        dedupCapacity: MANY_IDS,
       },
     ),
   },
   'a shard is handed over without its newest leases': {
     plant: () =>
-      replace(PendingLeases, 'take', (_, original, [until, most, visit]: unknown[]) =>
-        original(until, most, until === Infinity ? () => {} : visit),
+      replace(PendingLeases, 'drain', (_, original, [until, max, visit]: unknown[]) =>
+        original(until, max, until === Infinity ? () => {} : visit),
       ),
     hint: 2,
     plan: only({ move: 1 }, { busMs: 0.5, logMs: 0.5 }),
@@ -132,8 +139,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           const { last } = self.extent(shard);
           const skipping: LogReader = {
             ...reader,
-            record: (sequence, subject, bytes) => {
-              if (sequence !== last) reader.record(sequence, subject, bytes);
+            onRecord: (sequence, subject, bytes) => {
+              if (sequence !== last) reader.onRecord(sequence, subject, bytes);
             },
           };
           return original(shard, from, skipping);
@@ -142,11 +149,11 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 1,
   },
   'leases are forgotten when their shard moves': {
-    plant: () => replace(RelayedLeases, 'with', () => []),
+    plant: () => replace(RelayedLeases, 'inShard', () => []),
     hint: 5,
   },
   'leases of local sessions are forgotten when their owner is replaced': {
-    plant: () => replace(RelayClient, 'hold', () => undefined),
+    plant: () => replace(RelayClient, 'adoptLease', () => undefined),
     hint: 2,
   },
   'a replaced incarnation is accepted, and the current one is not reintroduced': {
@@ -158,18 +165,21 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           (
             self: { options: { sessions: { get(id: string): object | undefined } } },
             original,
-            [ref, told]: [number, RelayedSession],
+            [ref, reported]: [number, RelayedSession],
           ) => {
-            const known = self.options.sessions.get(told.id) as { incarnation: number } | undefined;
-            original(ref, { ...told, incarnation: Math.max(told.incarnation, known?.incarnation ?? 0) });
+            const known = self.options.sessions.get(reported.id) as { incarnation: number } | undefined;
+            original(ref, {
+              ...reported,
+              incarnation: Math.max(reported.incarnation, known?.incarnation ?? 0),
+            });
           },
         ),
-        replace(RelayClient, 'comeBack', () => undefined),
+        replace(RelayClient, 'reintroduce', () => undefined),
       ),
     hint: 4,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
-      { troubleMs: 6000, faultMs: 100, latencyMs: 20, steering: 'stay' },
+      { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
     ),
   },
   'a task is identified without its tag after the log has lost its tail': {
@@ -178,7 +188,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     plan: LOST_TAILS,
   },
   'outbox numbers continue from a log that has lost its tail': {
-    plant: () => replace(OutboxWriter, 'next', (_, original, [destination]) => original(destination, 0)),
+    plant: () =>
+      replace(OutboxWriter, 'nextNumber', (_, original, [destination]) => original(destination, 0)),
     hint: 30,
     plan: LOST_TAILS,
   },
@@ -191,7 +202,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     plant: () =>
       replace(
         FailureDetector,
-        'rank',
+        'updateBestClaim',
         (
           self: { peers: Claims; best: Map<number, unknown>; options: { claimChanged(shard: number): void } },
           _,
@@ -213,8 +224,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'a gap in the frames of a link is not detected': {
     plant: () =>
       replace(
-        Channel,
-        'hear',
+        LinkEndpoint,
+        'receive',
         (
           self: { received: number },
           original,
@@ -229,11 +240,15 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'a settlement is not sent again after its link broke': {
     plant: () => {
       const sent = new WeakSet();
-      return replace(PendingSettlements, 'ask', (_, original, [call, one]: [number, { asked: unknown }]) => {
-        if (sent.has(one)) return;
-        original(call, one);
-        if (one.asked) sent.add(one);
-      });
+      return replace(
+        PendingSettlements,
+        'send',
+        (_, original, [call, one]: [number, { sentTo: unknown }]) => {
+          if (sent.has(one)) return;
+          original(call, one);
+          if (one.sentTo) sent.add(one);
+        },
+      );
     },
     hint: 1,
   },
@@ -279,39 +294,42 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     hint: 1,
-    plan: only({}, { ...BUSY_UPKEEP, troubleMs: 3000, logLoss: 0.1, busMs: 20, logMs: 20, compareEvery: 1 }),
+    plan: only(
+      {},
+      { ...EAGER_COMPACTION, faultPhaseMs: 3000, logLoss: 0.1, busMs: 20, logMs: 20, compareEvery: 1 },
+    ),
   },
   'a stale read from a former leader is accepted': {
     plant: () =>
       replace(
         MetadataCache,
-        'doubt',
+        'resolveStaleRead',
         (
-          self: { take(stored: Stored): void; lost(): void },
+          self: { applyStored(stored: StoredDocument): void; assignmentRemoved(): void },
           _,
-          [stored, answer]: [Stored | undefined, () => void],
+          [stored, answer]: [StoredDocument | undefined, () => void],
         ) => {
-          if (stored) self.take(stored);
-          else self.lost();
+          if (stored) self.applyStored(stored);
+          else self.assignmentRemoved();
           answer();
         },
       ),
     hint: 1,
-    plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { troubleMs: 3000 }),
+    plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
     plant: () =>
       replace(
         LayoutFollower,
-        'current',
-        (self: { options: { atlas: ShardMap; cluster: Cluster } }, original) =>
-          (self.options.cluster.self.startsWith('b1') && !self.options.atlas.isUntouched) || original(),
+        'isCurrent',
+        (self: { options: { shardMap: ShardMap; cluster: Cluster } }, original) =>
+          (self.options.cluster.self.startsWith('b1') && !self.options.shardMap.neverHadRules) || original(),
       ),
     hint: 5,
-    plan: only({ rules: 1 }, { troubleMs: 3000 }),
+    plan: only({ rules: 1 }, { faultPhaseMs: 3000 }),
   },
   'tasks are not migrated when the placement rules change': {
-    plant: () => replace(Migrator, 'review', () => undefined),
+    plant: () => replace(Migrator, 'scanAll', () => undefined),
     hint: 1,
     plan: only({ rules: 1 }),
   },
@@ -322,8 +340,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'a duplicate frame on a link is processed twice': {
     plant: () =>
       replace(
-        Channel,
-        'hear',
+        LinkEndpoint,
+        'receive',
         (
           self: { received: number },
           original,

@@ -38,7 +38,7 @@ export interface ClusterPlan {
   readonly brokers: number;
   readonly clients: number;
   /** How long faults are injected, in milliseconds. */
-  readonly troubleMs: number;
+  readonly faultPhaseMs: number;
   /** Mean time between two faults, in milliseconds. */
   readonly faultMs: number;
   /** The relative frequency of each fault. */
@@ -51,17 +51,17 @@ export interface ClusterPlan {
   readonly logLoss: number;
   readonly maxBytesPerShard: number;
   readonly tickMs: number;
-  readonly upkeepMs: number;
+  readonly maintenanceMs: number;
   readonly graceMs: number;
-  readonly steering: AffinityMode;
+  readonly affinity: AffinityMode;
   readonly checkpointBytes: number;
-  readonly wasteBytes: number;
+  readonly garbageBytes: number;
   /** Compare the state after this many records. */
   readonly compareEvery: number;
   /** Throttles for all mailboxes. */
   readonly throttles: Throttles;
   /** The capacity of the deduplication window. */
-  readonly knownIds: number;
+  readonly dedupCapacity: number;
   /** Whether clients ask which of their tasks are duplicates. */
   readonly checksDuplicates: boolean;
 }
@@ -78,7 +78,7 @@ export function drawCluster(random: SeededRandom): ClusterPlan {
     brokers: 2 + random.below(3),
     clients: 2 + random.below(4),
     // For the same time spent, many short runs find more than a few long ones.
-    troubleMs: random.chance(0.04) ? 4000 + random.below(8000) : 1500 + random.below(3500),
+    faultPhaseMs: random.chance(0.04) ? 4000 + random.below(8000) : 1500 + random.below(3500),
     faultMs: 100 + random.below(900),
     weights,
     latencyMs: [0, 2, 5, 20][random.below(4)]!,
@@ -88,14 +88,14 @@ export function drawCluster(random: SeededRandom): ClusterPlan {
     // Large enough for everything: `make chaos` has a test of a cluster whose log stays full.
     maxBytesPerShard: random.chance(0.15) ? 4_000_000 + random.below(60_000) : Infinity,
     tickMs: random.below(4),
-    upkeepMs: 100 + random.below(400),
+    maintenanceMs: 100 + random.below(400),
     graceMs: 700 + random.below(3300),
-    steering: (['owner', 'capacity', 'round-robin', 'stay'] as const)[random.below(4)]!,
+    affinity: (['owner', 'capacity', 'round-robin', 'stay'] as const)[random.below(4)]!,
     checkpointBytes: 512 << random.below(5),
-    wasteBytes: 256 << random.below(5),
+    garbageBytes: 256 << random.below(5),
     compareEvery: random.chance(0.005) ? 1 : 20 + random.below(40),
     throttles: random.chance(0.2) ? drawThrottles(random) : Throttles.none,
-    knownIds: random.chance(0.15) ? FEW_IDS >> random.below(5) : MANY_IDS,
+    dedupCapacity: random.chance(0.15) ? FEW_IDS >> random.below(5) : MANY_IDS,
     checksDuplicates: false,
   };
 }
@@ -103,13 +103,13 @@ export function drawCluster(random: SeededRandom): ClusterPlan {
 /** Tight throttles, under which all tasks must still end. */
 function drawThrottles(random: SeededRandom): Throttles {
   return new Throttles([
-    { mailboxes: '*', most: 1 + random.below(5), perMs: 0 },
-    { mailboxes: '*', most: 5 + random.below(20), perMs: 100 },
+    { mailboxes: '*', max: 1 + random.below(5), perMs: 0 },
+    { mailboxes: '*', max: 5 + random.below(20), perMs: 100 },
   ]);
 }
 
 /** Like {@link drawCluster}, for a cluster whose logs are small and fill up. */
-export function drawHeaps(random: SeededRandom): ClusterPlan {
+export function drawFullLogs(random: SeededRandom): ClusterPlan {
   return {
     ...drawCluster(random),
     maxBytesPerShard: 30_000 + random.below(60_000),

@@ -24,15 +24,15 @@ import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { SimBus } from '../sim-bus.ts';
 import { SimStore } from '../sim-store.ts';
-import type { Composed, Surroundings } from './client.ts';
+import type { GeneratedTask, ClientEnvironment } from './client.ts';
 import { SimClient } from './client.ts';
 import type { ClusterPlan, Fault } from './cluster-plan.ts';
-import { drawCluster, drawHeaps, FAULTS, MANY_IDS } from './cluster-plan.ts';
+import { drawCluster, drawFullLogs, FAULTS, MANY_IDS } from './cluster-plan.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
-import type { Decision } from './decisions.ts';
-import { watchDecisions } from './decisions.ts';
-import type { Look, Story } from './ledger.ts';
-import { Broken, Ledger } from './ledger.ts';
+import type { Grant } from './decisions.ts';
+import { watchGrants } from './decisions.ts';
+import type { LookupResult, TaskHistory } from './ledger.ts';
+import { InvariantViolation, Ledger } from './ledger.ts';
 import { Node } from './node.ts';
 import { ReplicatedLog } from './replicated-log.ts';
 import { Shadows } from './shadows.ts';
@@ -42,7 +42,7 @@ import type { WorldOptions } from './world.ts';
 /** Options that a seed does not decide. */
 export interface ClusterWorldOptions extends WorldOptions {
   /** No client works until the faults have stopped, and the logs are small, so that they fill up. */
-  readonly heaps?: boolean;
+  readonly fullLogs?: boolean;
   /** Overrides parts of the plan. */
   readonly plan?: Partial<ClusterPlan>;
 }
@@ -51,30 +51,30 @@ const MAX_ATTEMPTS = 3;
 const BACKOFF = { backoffInitialMs: 10, backoffMaxMs: 60 };
 const LONG_MS = 3_600_000;
 /** The virtual time in which a cluster without faults must converge, in addition to the grace period. */
-const PATIENCE_MS = 15_000;
+const CONVERGENCE_MS = 15_000;
 /** The time limit for compaction, which is slower: each maintenance step copies one record. */
-const FADING_MS = 60_000;
+const COMPACTION_MS = 60_000;
 /** How many times slower everything is than in the single-broker simulation. */
-const PACE = 10;
-const MOST_BROKERS = 4;
+const SLOWDOWN = 10;
+const MAX_BROKERS = 4;
 /** How far clocks may be off, in milliseconds. */
 const SKEW_MS = 2000;
 /** The maximum delay between a client and an owner without faults, in milliseconds. */
 const LAG_MS = 2000;
 /** A broker that was suspended for longer than this, in milliseconds, must confirm its ownership. */
-const SLEPT_MS = 1000;
+const LONG_PAUSE_MS = 1000;
 
 /** The maximum number of partitions of a capability. */
-const MOST_PARTS = 4;
+const MAX_PARTITIONS = 4;
 
 /** How long the NATS servers are down after a power failure, in milliseconds. */
-const LOST_MS = 200;
+const POWER_LOSS_MS = 200;
 
 /** More callbacks than this at one instant count as a livelock. */
-const BUSY = 50_000;
+const MAX_CALLS_PER_INSTANT = 50_000;
 
 /** A host for brokers, which clients know by name. */
-interface Site {
+interface Host {
   readonly name: string;
   node: Node | undefined;
   starts: number;
@@ -88,16 +88,16 @@ interface Ownership {
   /** Whether the log refuses its records because another broker has written an epoch record, even a void one. */
   fenced: boolean;
   /** Whether the log has lost records since, so that the owner may have delivered tasks whose orders were reused. */
-  readonly misled?: boolean;
+  readonly sawLostRecords?: boolean;
 }
 
 /** A deterministic simulation of a cluster: brokers, their shared log and documents, clients and faults. */
-export class ClusterWorld implements Surroundings {
+export class ClusterWorld implements ClientEnvironment {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
   readonly plan: ClusterPlan;
-  calm = false;
+  faultsStopped = false;
   readonly immediate = false;
   private readonly options: ClusterWorldOptions;
   private readonly bus: SimBus;
@@ -105,7 +105,7 @@ export class ClusterWorld implements Surroundings {
   private readonly log: ReplicatedLog;
   private readonly shadows: Shadows;
   private readonly traffic: Traffic;
-  private readonly sites: Site[] = [];
+  private readonly hosts: Host[] = [];
   private readonly clients: SimClient[] = [];
   private connections: SimConnection[] = [];
   private readonly owners: Ownership[];
@@ -114,13 +114,13 @@ export class ClusterWorld implements Surroundings {
   private noisy = false;
   private late = false;
   /** When a broker last had a fault; `Infinity` if it has one now. */
-  private readonly troubled = new Map<string, number>();
+  private readonly lastFaultAt = new Map<string, number>();
   /** When a shard last got another owner. */
   private movedAt = 0;
   /** Suspended brokers, and since when. */
-  private readonly asleep = new Map<Node, number>();
+  private readonly pausedAt = new Map<Node, number>();
   /** Brokers that were suspended for long, and when they resumed, by their own clocks. */
-  private readonly woken = new Map<Node, number>();
+  private readonly resumedAt = new Map<Node, number>();
   /** Versions of the placement rules that were replaced. */
   private readonly replacedRules = new Set<number>();
   private records = 0;
@@ -132,8 +132,8 @@ export class ClusterWorld implements Surroundings {
     this.options = options;
     this.random = new SeededRandom(seed);
     const { random } = this;
-    const heaps = options.heaps ?? false;
-    this.plan = { ...(heaps ? drawHeaps(random) : drawCluster(random)), ...options.plan };
+    const fullLogs = options.fullLogs ?? false;
+    this.plan = { ...(fullLogs ? drawFullLogs(random) : drawCluster(random)), ...options.plan };
     const { plan } = this;
     this.clock = new VirtualClock({ random: () => random.float() });
     const { clock } = this;
@@ -146,7 +146,7 @@ export class ClusterWorld implements Surroundings {
       maxBytesPerShard: plan.maxBytesPerShard,
       stored: (by, shard, sequence, subject, bytes) => this.stored(by, shard, sequence, subject, bytes),
     });
-    this.shadows = new Shadows(plan.shards, plan.knownIds);
+    this.shadows = new Shadows(plan.shards, plan.dedupCapacity);
     this.owners = Array.from({ length: plan.shards }, () => ({
       by: '',
       revision: 0,
@@ -158,29 +158,29 @@ export class ClusterWorld implements Surroundings {
       maxAttempts: MAX_ATTEMPTS,
       ...BACKOFF,
       shortRetention: false,
-      forgets: plan.knownIds < MANY_IDS,
+      forgets: plan.dedupCapacity < MANY_IDS,
       durability: DURABILITY.indexOf('replicated') + 1,
       trace: (line) => this.trace(line),
-      between: {
+      cluster: {
         isVoid: (decision) => this.isVoid(decision),
-        mayDoubt: (edge, shard, since) => this.mayDoubt(edge, shard, since),
-        wasCalm: (since) => this.wasCalm(since),
+        mayDoubt: (gateway, shard, since) => this.mayDoubt(gateway, shard, since),
+        wasFaultFree: (since) => this.wasCalm(since),
         lagMs: LAG_MS,
         skewMs: plan.weights.clock > 0 ? 2 * SKEW_MS : 0,
       },
     });
     // An id that was evicted and is published again is a new task.
-    if (plan.knownIds < MANY_IDS) this.ledger.scatter(['*', ...MAILBOXES, ...REPLIES]);
+    if (plan.dedupCapacity < MANY_IDS) this.ledger.scatter(['*', ...MAILBOXES, ...REPLIES]);
     // Use a separate generator, so that the other draws of the seed stay the same.
     const repeats = new SeededRandom(~seed).chance(0.3);
-    this.traffic = new Traffic({ clock, random, ledger: this.ledger, pace: PACE, heaps, repeats });
+    this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: SLOWDOWN, fullLogs, repeats });
     this.trace(() => JSON.stringify(plan));
-    for (let index = 0; index < plan.brokers; index++) this.build();
+    for (let index = 0; index < plan.brokers; index++) this.addHost();
     for (let index = 0; index < plan.clients; index++) {
       this.clients.push(
         new SimClient(
           `client ${index}`,
-          { ...this.traffic.temper(), checksDuplicates: this.plan.checksDuplicates },
+          { ...this.traffic.drawBehavior(), checksDuplicates: this.plan.checksDuplicates },
           this,
         ),
       );
@@ -189,28 +189,28 @@ export class ClusterWorld implements Surroundings {
 
   /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
   run(): void {
-    watchDecisions(
-      (decision) => this.ledger.gave(decision),
-      (audience) => this.fansOut(audience),
+    watchGrants(
+      (decision) => this.ledger.granted(decision),
+      (audience) => this.checkFanOut(audience),
     );
-    this.trouble();
+    this.injectFaults();
     this.heal();
-    this.reckon();
-    this.fade();
+    this.checkOutcomes();
+    this.checkCompaction();
   }
 
   // Fault injection
 
-  private trouble(): void {
+  private injectFaults(): void {
     const { plan, clock } = this;
-    const end = clock.now() + plan.troubleMs;
+    const end = clock.now() + plan.faultPhaseMs;
     this.faultLater();
     while (clock.now() < end) this.step();
   }
 
   private faultLater(): void {
     this.clock.after(this.random.float() * 2 * this.plan.faultMs, () => {
-      if (this.calm) return;
+      if (this.faultsStopped) return;
       this.fault();
       this.faultLater();
     });
@@ -221,10 +221,10 @@ export class ClusterWorld implements Surroundings {
     const sum = FAULTS.reduce((total, fault) => total + weights[fault], 0);
     let at = this.random.float() * sum;
     const fault = FAULTS.find((one) => (at -= weights[one]) < 0);
-    if (fault) this.strike(fault);
+    if (fault) this.inject(fault);
   }
 
-  private strike(fault: Fault): void {
+  private inject(fault: Fault): void {
     const { random } = this;
     const node = this.someNode();
     switch (fault) {
@@ -238,7 +238,7 @@ export class ClusterWorld implements Surroundings {
         if (node) this.stop(node);
         return;
       case 'join':
-        if (this.sites.length < MOST_BROKERS) this.build();
+        if (this.hosts.length < MAX_BROKERS) this.addHost();
         return;
       case 'partition':
         return this.partition(200 + random.float() * 3000);
@@ -256,13 +256,13 @@ export class ClusterWorld implements Surroundings {
       case 'move':
         return this.move();
       case 'cut':
-        return this.cut();
+        return this.breakConnection();
       case 'die':
-        return this.die();
+        return this.killClient();
       case 'admin':
         return this.administer();
       case 'clock':
-        if (node) this.turnClock(node);
+        if (node) this.skewClock(node);
         return;
       case 'repeats':
         return this.repeat(500 + random.float() * 2000);
@@ -284,9 +284,9 @@ export class ClusterWorld implements Surroundings {
     const before = clock.now();
     clock.step();
     this.calls = clock.now() > before ? 0 : this.calls + 1;
-    if (this.calls > BUSY) throw new Broken('livelock: time does not advance');
-    const broken = this.failure ?? this.ledger.broken;
-    if (broken !== undefined) throw broken;
+    if (this.calls > MAX_CALLS_PER_INSTANT) throw new InvariantViolation('livelock: time does not advance');
+    const violation = this.failure ?? this.ledger.violation;
+    if (violation !== undefined) throw violation;
   }
 
   private someNode(): Node | undefined {
@@ -295,22 +295,22 @@ export class ClusterWorld implements Surroundings {
   }
 
   private get nodes(): Node[] {
-    return this.sites.flatMap(({ node }) => (node ? [node] : []));
+    return this.hosts.flatMap(({ node }) => (node ? [node] : []));
   }
 
-  private build(): void {
-    const site: Site = { name: `b${this.sites.length + 1}`, node: undefined, starts: 0 };
-    this.sites.push(site);
-    this.clock.after(this.random.float() * 300, () => this.boot(site));
+  private addHost(): void {
+    const host: Host = { name: `b${this.hosts.length + 1}`, node: undefined, starts: 0 };
+    this.hosts.push(host);
+    this.clock.after(this.random.float() * 300, () => this.boot(host));
   }
 
-  private boot(site: Site): void {
-    if (site.node) return;
+  private boot(host: Host): void {
+    if (host.node) return;
     const { plan, clock, random, bus, store, log } = this;
-    const id = `${site.name}-${++site.starts}`;
+    const id = `${host.name}-${++host.starts}`;
     this.trace(() => `*** ${id} starts`);
-    site.node = new Node({
-      name: site.name,
+    host.node = new Node({
+      name: host.name,
       id,
       clock,
       random,
@@ -318,13 +318,13 @@ export class ClusterWorld implements Surroundings {
       bus,
       store,
       log,
-      steering: plan.steering,
+      affinity: plan.affinity,
       logDelayMs: () => random.float() * (random.chance(0.02) ? 10 * plan.logMs : plan.logMs),
-      logLoss: () => !this.calm && plan.logLoss > 0 && random.chance(plan.logLoss),
+      logLoss: () => !this.faultsStopped && plan.logLoss > 0 && random.chance(plan.logLoss),
       applied: (node, shard, sequence) => this.applied(node, shard, sequence),
-      ended: (node, error) => this.ended(site, node, error),
+      ended: (node, error) => this.ended(host, node, error),
       broker: {
-        knownIds: this.plan.knownIds,
+        dedupCapacity: this.plan.dedupCapacity,
         limits: {
           taskBytes: 64 * 1024,
           batchTasks: 100,
@@ -350,13 +350,13 @@ export class ClusterWorld implements Surroundings {
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
-        tickDecisions: 4,
-        upkeepMs: plan.upkeepMs,
+        tickTransitions: 4,
+        maintenanceMs: plan.maintenanceMs,
         slotsPerSweep: 50,
-        thrift: {
+        compaction: {
           checkpointBytes: plan.checkpointBytes,
           checkpointShare: 0,
-          wasteBytes: plan.wasteBytes,
+          garbageBytes: plan.garbageBytes,
           copyBytes: 2048,
           partBytes: 400,
         },
@@ -379,76 +379,76 @@ export class ClusterWorld implements Surroundings {
   private crash(node: Node): void {
     this.trace(() => `*** ${node.id} crashes`);
     this.check();
-    this.bury(node);
+    this.killNode(node);
   }
 
-  private bury(node: Node): void {
+  private killNode(node: Node): void {
     const { random } = this;
-    const site = this.sites.find((one) => one.node === node)!;
+    const host = this.hosts.find((one) => one.node === node)!;
     const silent = random.chance(0.2);
     node.kill(() => (silent ? 5000 : random.float() * 20));
-    this.troubleEnded(node.id);
+    this.faultEnded(node.id);
     this.ledger.left(node.id);
-    this.ledger.unsettled();
-    site.node = undefined;
-    this.troubled.set(node.id, this.clock.now());
-    this.clock.after(this.calm ? 100 : random.float() * 2000, () => this.boot(site));
+    this.ledger.forgetRecipients();
+    host.node = undefined;
+    this.lastFaultAt.set(node.id, this.clock.now());
+    this.clock.after(this.faultsStopped ? 100 : random.float() * 2000, () => this.boot(host));
   }
 
-  private ended(site: Site, node: Node, error: HubError | undefined): void {
+  private ended(host: Host, node: Node, error: HubError | undefined): void {
     this.trace(
       () => `*** ${node.id} has ended: ${error ? `${error.code} ${error.message}` : 'as it was told'}`,
     );
     // After a loss of records a broker must stop, because its state is no longer valid.
     const lost = error?.code === 'corrupt' && this.plan.weights['lost tail'] > 0;
-    if (error && !lost) this.failure ??= new Broken(`${node.id} has failed: ${error.message}`);
-    if (site.node === node) this.bury(node);
+    if (error && !lost) this.failure ??= new InvariantViolation(`${node.id} has failed: ${error.message}`);
+    if (host.node === node) this.killNode(node);
   }
 
   private pause(node: Node, ms: number): void {
-    if (node.life.paused) return;
+    if (node.processClock.paused) return;
     this.trace(() => `*** ${node.id} is suspended for ${Math.round(ms)} ms`);
-    node.life.pause();
-    this.asleep.set(node, this.clock.now());
-    this.troubled.set(node.id, Infinity);
-    this.ledger.unsettled();
+    node.processClock.pause();
+    this.pausedAt.set(node, this.clock.now());
+    this.lastFaultAt.set(node.id, Infinity);
+    this.ledger.forgetRecipients();
     this.clock.after(ms, () => this.wake(node));
   }
 
   private wake(node: Node): void {
-    if (!node.life.paused || node.life.over) return;
+    if (!node.processClock.paused || node.processClock.isDead) return;
     this.trace(() => `*** ${node.id} resumes`);
-    node.life.resume();
-    if (this.clock.now() - (this.asleep.get(node) ?? Infinity) > SLEPT_MS)
-      this.woken.set(node, node.life.now());
-    this.troubleEnded(node.id);
-    this.ledger.unsettled();
+    node.processClock.resume();
+    if (this.clock.now() - (this.pausedAt.get(node) ?? Infinity) > LONG_PAUSE_MS)
+      this.resumedAt.set(node, node.processClock.now());
+    this.faultEnded(node.id);
+    this.ledger.forgetRecipients();
   }
 
   private stop(node: Node): void {
-    if (!node.serves || node.life.paused) return;
+    if (!node.serves || node.processClock.paused) return;
     const deadlineMs = 200 + this.random.float() * 5000;
     this.trace(() => `*** ${node.id} stops within ${Math.round(deadlineMs)} ms`);
-    this.troubleEnded(node.id);
-    this.ledger.unsettled();
+    this.faultEnded(node.id);
+    this.ledger.forgetRecipients();
     node.stop(deadlineMs);
   }
 
   /** Drains a broker, and cancels the drain after a while unless the broker is stopping. */
   private drain(node: Node, ms: number): void {
-    if (!node.ready || node.life.paused) return;
+    if (!node.ready || node.processClock.paused) return;
     this.trace(() => `*** ${node.id} drains for ${Math.round(ms)} ms`);
-    this.troubleEnded(node.id);
-    this.ledger.unsettled();
+    this.faultEnded(node.id);
+    this.ledger.forgetRecipients();
     node.drain(ms);
-    node.life.after(ms, () => this.undrain(node));
+    node.processClock.after(ms, () => this.undrain(node));
   }
 
   private undrain(node: Node): void {
     if (node.stopping || node.broker.phase !== 'draining') return;
     this.trace(() => `*** ${node.id} cancels its drain`);
-    this.troubleEnded(node.id);
-    this.ledger.unsettled();
+    this.faultEnded(node.id);
+    this.ledger.forgetRecipients();
     node.broker.undrain();
   }
 
@@ -468,14 +468,14 @@ export class ClusterWorld implements Surroundings {
 
   private cutFor(ms: number, ...ways: (readonly [string, string] | undefined)[]): void {
     const cuts = ways.filter((way) => way !== undefined);
-    for (const cut of cuts) this.cuts.add(cut);
+    for (const breakConnection of cuts) this.cuts.add(breakConnection);
     this.recut();
-    for (const id of cuts.flat()) this.troubled.set(id, Infinity);
-    this.ledger.unsettled();
+    for (const id of cuts.flat()) this.lastFaultAt.set(id, Infinity);
+    this.ledger.forgetRecipients();
     this.clock.after(ms, () => {
-      for (const cut of cuts) this.cuts.delete(cut);
+      for (const breakConnection of cuts) this.cuts.delete(breakConnection);
       this.recut();
-      for (const id of cuts.flat()) this.troubleEnded(id);
+      for (const id of cuts.flat()) this.faultEnded(id);
     });
   }
 
@@ -487,15 +487,15 @@ export class ClusterWorld implements Surroundings {
   /** A broker loses its connection to NATS, or a part of it, and may notice or not. */
   private isolate(node: Node, ms: number): void {
     const { random } = this;
-    this.troubled.set(node.id, Infinity);
-    this.ledger.unsettled();
+    this.lastFaultAt.set(node.id, Infinity);
+    this.ledger.forgetRecipients();
     const kind = random.below(4);
     this.trace(
       () =>
         `*** ${node.id} loses ${['NATS', 'NATS, and does not notice', 'the log', 'the bus'][kind]!} for ${Math.round(ms)} ms`,
     );
     if (kind === 0) node.connect(false);
-    if (kind === 1 || kind === 2) node.log.deaf = true;
+    if (kind === 1 || kind === 2) node.log.isBlackholed = true;
     if (kind === 1 || kind === 3) {
       const others = this.nodes.filter((other) => other !== node).map(({ id }) => id);
       this.cutFor(
@@ -508,9 +508,9 @@ export class ClusterWorld implements Surroundings {
   }
 
   private rejoin(node: Node): void {
-    node.log.deaf = false;
+    node.log.isBlackholed = false;
     node.connect(true);
-    this.troubleEnded(node.id);
+    this.faultEnded(node.id);
   }
 
   private outage(ms: number): void {
@@ -518,14 +518,14 @@ export class ClusterWorld implements Surroundings {
     this.trace(() => `*** the servers have no leader for ${Math.round(ms)} ms`);
     this.log.leaderless = true;
     this.store.lostCalls = 1;
-    this.everybody(Infinity);
-    this.clock.after(ms, () => this.lead());
+    this.markAllFaulty(Infinity);
+    this.clock.after(ms, () => this.endOutage());
   }
 
-  private lead(): void {
+  private endOutage(): void {
     this.log.leaderless = false;
     this.store.lostCalls = 0;
-    this.everybody(this.clock.now());
+    this.markAllFaulty(this.clock.now());
   }
 
   private noise(ms: number): void {
@@ -533,33 +533,33 @@ export class ClusterWorld implements Surroundings {
     this.trace(() => `*** messages get lost for ${Math.round(ms)} ms`);
     this.noisy = true;
     this.bus.loss = 0.02 + this.random.float() * 0.1;
-    this.everybody(Infinity);
-    this.clock.after(ms, () => this.quiet());
+    this.markAllFaulty(Infinity);
+    this.clock.after(ms, () => this.endNoise());
   }
 
-  private quiet(): void {
+  private endNoise(): void {
     this.noisy = false;
     this.bus.loss = 0;
-    this.everybody(this.clock.now());
+    this.markAllFaulty(this.clock.now());
   }
 
   private makeLate(ms: number): void {
     this.trace(() => `*** documents are late for ${Math.round(ms)} ms`);
     this.late = true;
-    this.everybody(Infinity);
+    this.markAllFaulty(Infinity);
     this.clock.after(ms, () => {
       this.late = false;
-      this.everybody(this.clock.now() + 1500);
+      this.markAllFaulty(this.clock.now() + 1500);
     });
   }
 
   private loseAnswers(ms: number): void {
     this.trace(() => `*** answers of the store get lost for ${Math.round(ms)} ms`);
     this.store.lostAnswers = 0.3;
-    this.everybody(Infinity);
+    this.markAllFaulty(Infinity);
     this.clock.after(ms, () => {
       this.store.lostAnswers = 0;
-      this.everybody(this.clock.now());
+      this.markAllFaulty(this.clock.now());
     });
   }
 
@@ -576,21 +576,22 @@ export class ClusterWorld implements Surroundings {
   }
 
   /** Changes the partitions of capabilities, through a broker that may not have the latest rules. */
-  private changeRules({ id, ready, life, cluster }: Node): void {
-    if (!ready || life.paused) return;
+  private changeRules({ id, ready, processClock, cluster }: Node): void {
+    if (!ready || processClock.paused) return;
     const { random } = this;
     const split = CAPABILITIES.filter(() => random.chance(0.7));
     const rules = split.map((taskTypes) => ({
       pool: DEFAULT_POOL,
       taskTypes,
-      spread: 1 + random.below(MOST_PARTS),
+      spread: 1 + random.below(MAX_PARTITIONS),
     }));
     const { version } = cluster.layout().rules;
     this.trace(() => `*** ${id} replaces rules ${version}: ${JSON.stringify(rules)}`);
     this.ledger.scatter(CAPABILITIES.map(capabilityMailbox));
     cluster.place({ version, defaultPool: DEFAULT_POOL, rules }, (error) => {
       if (error) return;
-      if (this.replacedRules.has(version)) throw new Broken(`rules ${version} were replaced twice`);
+      if (this.replacedRules.has(version))
+        throw new InvariantViolation(`rules ${version} were replaced twice`);
       this.replacedRules.add(version);
     });
   }
@@ -607,37 +608,37 @@ export class ClusterWorld implements Surroundings {
     const owner = log.lastOwner(shard);
     const epoch = owner ? readOwnerHead(owner.bytes).epoch : { revision: 0, counter: 0 };
     // Whoever the next owner is, this one may continue for a while with the lost records.
-    this.owners[shard] = { by: owner?.by ?? '', ...epoch, fenced: false, misled: true };
+    this.owners[shard] = { by: owner?.by ?? '', ...epoch, fenced: false, sawLostRecords: true };
     this.ledger.lost();
-    this.everybody(Infinity);
+    this.markAllFaulty(Infinity);
     for (const node of this.nodes) {
       node.connect(false);
-      this.clock.after(LOST_MS, () => this.rejoin(node));
+      this.clock.after(POWER_LOSS_MS, () => this.rejoin(node));
     }
-    this.clock.after(LOST_MS, () => this.everybody(this.clock.now()));
+    this.clock.after(POWER_LOSS_MS, () => this.markAllFaulty(this.clock.now()));
   }
 
   private move(): void {
     const { random, plan } = this;
     const node = this.someNode();
     const target = this.someNode();
-    if (!node?.ready || !target?.ready || node.life.paused) return;
+    if (!node?.ready || !target?.ready || node.processClock.paused) return;
     const shard = random.below(plan.shards);
     this.trace(() => `*** shard ${shard} is to go to ${target.id}`);
     node.cluster.move(shard, target.id, () => {});
   }
 
-  private turnClock(node: Node): void {
+  private skewClock(node: Node): void {
     const skew = (this.random.float() * 2 - 1) * SKEW_MS;
     this.trace(() => `*** the clock of ${node.id} is off by ${Math.round(skew)} ms`);
-    node.life.skewMs = skew;
+    node.processClock.skewMs = skew;
     // Its times from before and after the change can't be compared.
-    this.woken.delete(node);
-    this.asleep.delete(node);
-    this.troubleEnded(node.id);
+    this.resumedAt.delete(node);
+    this.pausedAt.delete(node);
+    this.faultEnded(node.id);
   }
 
-  private cut(): void {
+  private breakConnection(): void {
     const { random } = this;
     const open = this.connections.filter((connection) => connection.open);
     const connection = open[random.below(open.length)];
@@ -647,7 +648,7 @@ export class ClusterWorld implements Surroundings {
     connection.break(random.float() * 60, brokerLearns);
   }
 
-  private die(): void {
+  private killClient(): void {
     const client = this.clients[this.random.below(this.clients.length)]!;
     this.trace(() => `*** ${client.name} dies`);
     client.die();
@@ -661,17 +662,17 @@ export class ClusterWorld implements Surroundings {
       const { tasks } = owner.state;
       for (const slot of tasks.slots()) {
         if (tasks.state[slot] !== State.dead || random.chance(0.5)) continue;
-        const story = this.storyAt(owner, slot);
-        if (!story) continue;
+        const history = this.historyAt(owner, slot);
+        if (!history) continue;
         // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
-          if (owner.endings.purge(slot, this.clock.now())) story.purgeAsked = true;
-        } else if (owner.endings.redrive(slot)) this.ledger.reviving(story);
+          if (owner.transitions.purge(slot, this.clock.now())) history.purgeAsked = true;
+        } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
       }
     }
   }
 
-  private storyAt(owner: Owner, slot: number): Story | undefined {
+  private historyAt(owner: Owner, slot: number): TaskHistory | undefined {
     const name = owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!);
     const mailbox = sourceMailbox(name).replace(/~\d+$/, '');
     const { id } = fieldsOf(owner.state, slot);
@@ -684,19 +685,19 @@ export class ClusterWorld implements Surroundings {
     return random.float() * plan.busMs;
   }
 
-  private troubleEnded(id: string): void {
-    this.troubled.set(id, Math.max(this.clock.now(), this.cutOff(id) ? Infinity : 0));
+  private faultEnded(id: string): void {
+    this.lastFaultAt.set(id, Math.max(this.clock.now(), this.cutOff(id) ? Infinity : 0));
   }
 
   private cutOff(id: string): boolean {
     for (const [from, to] of this.cuts) if (from === id || to === id) return true;
-    return this.nodes.some((node) => node.id === id && (node.life.paused || node.log.deaf));
+    return this.nodes.some((node) => node.id === id && (node.processClock.paused || node.log.isBlackholed));
   }
 
-  private everybody(at: number): void {
-    this.ledger.unsettled();
-    for (const { id } of this.nodes) if (!this.cutOff(id)) this.troubled.set(id, at);
-    this.troubled.set('*', at);
+  private markAllFaulty(at: number): void {
+    this.ledger.forgetRecipients();
+    for (const { id } of this.nodes) if (!this.cutOff(id)) this.lastFaultAt.set(id, at);
+    this.lastFaultAt.set('*', at);
   }
 
   // Invariants of the log
@@ -707,12 +708,13 @@ export class ClusterWorld implements Surroundings {
     const { epoch, beginsEpoch } = readOwnerHead(bytes);
     const last = this.owners[shard]!;
     if (epoch.revision === last.revision && epoch.counter === last.counter) {
-      if (last.by !== by) throw new Broken(`${by} and ${last.by} are both owners of shard ${shard}`);
+      if (last.by !== by)
+        throw new InvariantViolation(`${by} and ${last.by} are both owners of shard ${shard}`);
       return;
     }
     // The log accepts the first record of an epoch from any broker. An outdated epoch is void.
     if (!beginsEpoch)
-      throw new Broken(
+      throw new InvariantViolation(
         `the log accepted an owner record from ${by} in shard ${shard}, which ${last.by} owns`,
       );
     if (outranks(last, epoch)) {
@@ -727,11 +729,11 @@ export class ClusterWorld implements Surroundings {
     if (
       !former ||
       last.fenced ||
-      last.misled === true ||
+      last.sawLostRecords === true ||
       former.broker.shards.at(shard)?.journal.idle === false ||
-      former.life.paused
+      former.processClock.paused
     )
-      this.ledger.forgot();
+      this.ledger.ownerChanged();
     this.movedAt = this.clock.now();
     this.owners[shard] = { by, revision: epoch.revision, counter: epoch.counter, fenced: false };
   }
@@ -742,7 +744,9 @@ export class ClusterWorld implements Surroundings {
       if (lease.shard !== shard || lease.epoch !== counter) continue;
       const deliveries = this.shadows.deliveries(shard, lease);
       if (deliveries !== undefined && deliveries < lease.delivery)
-        throw new Broken(`${by} handed shard ${shard} over without a lease that it had given to ${session}`);
+        throw new InvariantViolation(
+          `${by} handed shard ${shard} over without a lease that it had given to ${session}`,
+        );
     }
   }
 
@@ -755,12 +759,14 @@ export class ClusterWorld implements Surroundings {
 
   /** A broker must follow the claim with the latest epoch. */
   private checkClaims({ id, cluster }: Node): void {
-    const { peers } = (cluster as unknown as MembershipInsides).pulses;
+    const { peers } = (cluster as unknown as MembershipInternals).detector;
     for (const { claims } of peers.values()) {
       for (const [shard, epoch] of claims) {
         const believed = cluster.claim(shard);
         if (!believed || outranks(epoch, believed.epoch))
-          throw new Broken(`${id} knows of an owner of shard ${shard} later than ${believed?.broker}`);
+          throw new InvariantViolation(
+            `${id} knows of an owner of shard ${shard} later than ${believed?.broker}`,
+          );
       }
     }
   }
@@ -776,16 +782,16 @@ export class ClusterWorld implements Surroundings {
   /** A schedule has one live run at a time, unless it was republished or migrated. */
   private checkRuns({ state }: Owner): void {
     const { tasks } = state;
-    const running = new Map<Story, string>();
+    const running = new Map<TaskHistory, string>();
     for (const slot of tasks.slots()) {
       if (tasks.kind[slot] !== Kind.task || tasks.state[slot] === State.dead) continue;
       const { id, to } = fieldsOf(state, slot);
       const schedule = id.includes('@') ? this.ledger.find(to, scheduleOf(id)) : undefined;
       if (!schedule || schedule.cancelAsked || schedule.purgeAsked) continue;
-      if (this.ledger.find(to, id).revivals > 0 || (to.includes(':') && this.plan.weights.rules > 0))
+      if (this.ledger.find(to, id).redrives > 0 || (to.includes(':') && this.plan.weights.rules > 0))
         continue;
       const other = running.get(schedule);
-      if (other !== undefined) throw new Broken(`${id} has begun, and ${other} has not ended`);
+      if (other !== undefined) throw new InvariantViolation(`${id} has begun, and ${other} has not ended`);
       running.set(schedule, id);
     }
   }
@@ -793,8 +799,8 @@ export class ClusterWorld implements Surroundings {
   /** Checks the state of all served shards, except where the owner may not know yet that the log has lost records. */
   private check(): void {
     for (const [node, owner] of this.serving()) {
-      const isMisled = this.owners[owner.shard]!.misled === true;
-      if (this.isCurrent(owner) && !node.life.paused && !isMisled) this.compare(node, owner);
+      const sawLostRecords = this.owners[owner.shard]!.sawLostRecords === true;
+      if (this.isCurrent(owner) && !node.processClock.paused && !sawLostRecords) this.compare(node, owner);
     }
   }
 
@@ -804,45 +810,49 @@ export class ClusterWorld implements Surroundings {
 
   private isCurrent(owner: Owner): boolean {
     const { revision, counter } = this.owners[owner.shard]!;
-    return owner.begun.revision === revision && owner.begun.counter === counter;
+    return owner.currentEpoch.revision === revision && owner.currentEpoch.counter === counter;
   }
 
-  private isVoid({ holders, shard }: Decision): boolean {
+  private isVoid({ leaseTable, shard }: Grant): boolean {
     for (const [node, owner] of this.serving()) {
-      if (owner.holders !== holders) continue;
+      if (owner.leaseTable !== leaseTable) continue;
       const current = this.isCurrent(owner);
-      if (!current && owner.journal.confirmedAt < (this.woken.get(node) ?? -Infinity))
-        throw new Broken(`${node.id} was suspended, and delivers from shard ${shard}, which was taken over`);
+      if (!current && owner.journal.confirmedAt < (this.resumedAt.get(node) ?? -Infinity))
+        throw new InvariantViolation(
+          `${node.id} was suspended, and delivers from shard ${shard}, which was taken over`,
+        );
       return !current;
     }
-    throw new Broken(`shard ${shard} delivers without a serving owner`);
+    throw new InvariantViolation(`shard ${shard} delivers without a serving owner`);
   }
 
-  private mayDoubt(edge: string, shard: number, since: number): boolean {
-    return [edge, this.owners[shard]!.by, '*'].some((id) => (this.troubled.get(id) ?? 0) + LAG_MS >= since);
+  private mayDoubt(gateway: string, shard: number, since: number): boolean {
+    return [gateway, this.owners[shard]!.by, '*'].some(
+      (id) => (this.lastFaultAt.get(id) ?? 0) + LAG_MS >= since,
+    );
   }
 
   /** Whether all running brokers have been connected to each other since then. Others may have crashed. */
-  private wasWhole(since: number): boolean {
-    return ['*', ...this.nodes.map(({ id }) => id)].every((id) => (this.troubled.get(id) ?? 0) < since);
+  private wasConnected(since: number): boolean {
+    return ['*', ...this.nodes.map(({ id }) => id)].every((id) => (this.lastFaultAt.get(id) ?? 0) < since);
   }
 
   /** An owner must know all recipients of a broadcast, even right after a takeover. */
-  private fansOut(audience: Audience): void {
+  private checkFanOut(audience: Audience): void {
     const since = this.clock.now() - LAG_MS;
     const owners = this.nodes.flatMap(({ broker }) => this.owners.map((_, shard) => broker.shards.at(shard)));
     const owner = owners.find((one) => one?.audience === audience)!;
-    if (!this.isCurrent(owner) || !this.wasWhole(since)) return;
+    if (!this.isCurrent(owner) || !this.wasConnected(since)) return;
     const { shard, state, subscriptions } = owner;
     for (const mailbox of this.ledger.attachedAgents(since)) {
       const isHere = this.nodes[0]!.broker.shardOf(mailbox) === shard;
       if (isHere && !subscriptions.attachedTo(state.mailboxes.find(mailbox)))
-        this.failure ??= new Broken(`a broadcast in shard ${shard} misses ${mailbox}`);
+        this.failure ??= new InvariantViolation(`a broadcast in shard ${shard} misses ${mailbox}`);
     }
   }
 
   private wasCalm(since: number): boolean {
-    for (const at of this.troubled.values()) if (at >= since) return false;
+    for (const at of this.lastFaultAt.values()) if (at >= since) return false;
     return this.movedAt < since;
   }
 
@@ -853,7 +863,7 @@ export class ClusterWorld implements Surroundings {
     const latencyMs = random.chance(0.05) ? plan.latencyMs * 10 : plan.latencyMs;
     const stallMs = random.chance(0.05) ? random.float() * 200 : 0;
     const wanted =
-      this.sites.find(({ name }) => name === client.address) ?? this.sites[random.below(this.sites.length)];
+      this.hosts.find(({ name }) => name === client.address) ?? this.hosts[random.below(this.hosts.length)];
     const node = wanted?.node;
     if (!node) return undefined;
     const end: ConnectionOptions = {
@@ -863,7 +873,7 @@ export class ClusterWorld implements Surroundings {
       stallMs,
       observer: ledger,
       broker: node.id,
-      life: node.life,
+      processClock: node.processClock,
     };
     const connection = new SimConnection(client.name, client, end);
     if (!node.accept(connection)) return undefined;
@@ -872,28 +882,28 @@ export class ClusterWorld implements Surroundings {
     return connection;
   }
 
-  compose(): Composed {
-    return this.traffic.compose();
+  generateTask(): GeneratedTask {
+    return this.traffic.generateTask();
   }
 
-  pick(): Story | undefined {
+  pick(): TaskHistory | undefined {
     return this.traffic.pick();
   }
 
-  publish(tasks: readonly Composed[]): void {
+  publish(tasks: readonly GeneratedTask[]): void {
     const { random, clock, plan } = this;
     clock.after(random.float() * plan.latencyMs, () => {
       const node = this.someNode();
-      if (!node?.ready || node.life.paused) return;
+      if (!node?.ready || node.processClock.paused) return;
       const writer = new ByteWriter(1024);
       const ranges = new Ranges();
       for (const { fields, nonce } of tasks) {
-        this.ledger.got(nonce);
+        this.ledger.receivedTask(nonce);
         const start = writer.length;
         writeTask(writer, fields);
         ranges.add(start, writer.length);
       }
-      const ticket = new BatchAck(tasks.length, ({ refused }) => {
+      const ack = new BatchAck(tasks.length, ({ refused }) => {
         if (random.chance(0.1)) return;
         clock.after(random.float() * plan.latencyMs, () => {
           tasks.forEach(({ nonce }, index) => {
@@ -906,40 +916,41 @@ export class ClusterWorld implements Surroundings {
         origin: '',
         namespace: '',
         guard: () => undefined,
-        ticket,
+        ack,
         assigned: () => {},
         recipients: () => {},
       });
     });
   }
 
-  look(story: Story): void {
-    if (story.scattered) return;
-    const found = this.currentOwner(story);
+  lookUp(history: TaskHistory): void {
+    if (history.scattered) return;
+    const found = this.currentOwner(history);
     // The owner may not have applied everything that was acknowledged, or may have applied lost records.
-    if (!found || this.owners[found.owner.shard]!.misled === true) return;
+    if (!found || this.owners[found.owner.shard]!.sawLostRecords === true) return;
     if (found.owner.state.sequence !== this.log.extent(found.owner.shard).last) return;
-    this.ledger.looked(story, this.lookAt(found, story));
+    this.ledger.checkLookup(history, this.lookUpAt(found, history));
   }
 
-  private currentOwner({ fields: { to } }: Story): { node: Node; owner: Owner } | undefined {
+  private currentOwner({ fields: { to } }: TaskHistory): { node: Node; owner: Owner } | undefined {
     for (const [node, owner] of this.serving()) {
       if (owner.shard === node.broker.shardOf(to) && this.isCurrent(owner)) return { node, owner };
     }
     return undefined;
   }
 
-  private lookAt({ node, owner }: { node: Node; owner: Owner }, story: Story): Look {
-    const { fields, scattered } = story;
+  private lookUpAt({ node, owner }: { node: Node; owner: Owner }, history: TaskHistory): LookupResult {
+    const { fields, scattered } = history;
     const { to, id } = fields;
     let found: Found | undefined;
     if (scattered) {
       const owners = [...this.serving()].map(([, one]) => one);
-      for (let part = 0; part < MOST_PARTS; part++) found ??= findTaskIn(owners, `${to}~${part}`, id);
+      for (let partition = 0; partition < MAX_PARTITIONS; partition++)
+        found ??= findTaskIn(owners, `${to}~${partition}`, id);
       found ??= findTaskIn(owners, to, id);
     } else found = findTaskIn([owner], to, id);
     if (!found) return undefined;
-    const { state } = viewTask(node.broker, found, id, to, node.life.now(), false);
+    const { state } = viewTask(node.broker, found, id, to, node.processClock.now(), false);
     return { state: state!, result: resultOf(found) };
   }
 
@@ -948,9 +959,9 @@ export class ClusterWorld implements Surroundings {
   /** Stops all faults, and runs until all tasks have ended. */
   private heal(): void {
     this.trace(() => '*** faults stop');
-    this.calm = true;
-    this.lead();
-    this.quiet();
+    this.faultsStopped = true;
+    this.endOutage();
+    this.endNoise();
     this.late = false;
     this.store.lostAnswers = 0;
     this.store.staleReads = 0;
@@ -964,8 +975,8 @@ export class ClusterWorld implements Surroundings {
     }
     const all = [...MAILBOXES, ...REPLIES];
     const subscriptions = all.map((mailbox) => ({ mailbox, window: 8, types: [], listener: false }));
-    const answerBytes = this.options.heaps ? 2000 : 0;
-    const idle = { actMs: Infinity, workMs: 5, fails: 0, rejects: 0, releases: 0, stalls: 0, answerBytes };
+    const resultBytes = this.options.fullLogs ? 2000 : 0;
+    const idle = { actMs: Infinity, workMs: 5, fails: 0, rejects: 0, releases: 0, stalls: 0, resultBytes };
     this.clients.push(new SimClient('last one', { subscriptions, ...idle }, this));
     for (const client of this.clients) {
       if (!client.alive) continue;
@@ -982,53 +993,55 @@ export class ClusterWorld implements Surroundings {
     };
     const since = this.clock.now() + (this.plan.weights.clock > 0 ? 2 * SKEW_MS : 0);
     const done = (): boolean => {
-      this.endRepeats(since);
-      return this.restless().next().done === true;
+      this.cancelSchedules(since);
+      return this.convergenceProblems().next().done === true;
     };
-    this.until('all is done', done, PATIENCE_MS, left);
+    this.until('all is done', done, CONVERGENCE_MS, left);
     this.check();
   }
 
   /** Cancels each schedule as soon as it has had a run after `since`. */
-  private endRepeats(since: number): void {
+  private cancelSchedules(since: number): void {
     for (const [, owner] of this.serving()) {
       const { tasks } = owner.state;
       for (const slot of tasks.slots()) {
         if (tasks.kind[slot] !== Kind.schedule || tasks.accepted[slot]! < since) continue;
-        this.storyAt(owner, slot)!.cancelAsked = true;
+        this.historyAt(owner, slot)!.cancelAsked = true;
         owner.cancel(slot, 'peace', () => {});
       }
     }
   }
 
   /** Runs until `done`. The timeout restarts whenever `left` reaches a new minimum. */
-  private until(what: string, done: () => boolean, patienceMs = PATIENCE_MS, left = () => 0): void {
+  private until(what: string, done: () => boolean, timeoutMs = CONVERGENCE_MS, left = () => 0): void {
     let fewest = Infinity;
     let end = 0;
     while (!done()) {
       const now = left();
-      if (now < fewest || end === 0) end = this.clock.now() + patienceMs + this.plan.graceMs;
+      if (now < fewest || end === 0) end = this.clock.now() + timeoutMs + this.plan.graceMs;
       fewest = Math.min(fewest, now);
       for (let calls = this.random.below(60); calls >= 0; calls--) this.step();
       if (this.clock.now() > end) {
-        throw new Broken(`timed out waiting until ${what}: ${[...this.restless()].slice(0, 6).join('; ')}`);
+        throw new InvariantViolation(
+          `timed out waiting until ${what}: ${[...this.convergenceProblems()].slice(0, 6).join('; ')}`,
+        );
       }
     }
   }
 
   /** The reasons why the cluster has not converged yet. */
-  private *restless(): Generator<string> {
-    for (const { name, node } of this.sites) if (!node?.ready) yield `${name} does not serve`;
+  private *convergenceProblems(): Generator<string> {
+    for (const { name, node } of this.hosts) if (!node?.ready) yield `${name} does not serve`;
     for (const client of this.clients) {
-      if (!client.quiet)
+      if (!client.isIdle)
         yield `${client.name} (${client.sessionId}) holds ${client.held.size} and waits: ${client.waiting}`;
     }
-    for (let shard = 0; shard < this.plan.shards; shard++) yield* this.homeless(shard);
+    for (let shard = 0; shard < this.plan.shards; shard++) yield* this.ownershipProblems(shard);
     for (const [node, owner] of this.serving()) yield* this.unfinished(node, owner);
-    for (const node of this.nodes) yield* leftOver(node);
+    for (const node of this.nodes) yield* leaks(node);
   }
 
-  private *homeless(shard: number): Generator<string> {
+  private *ownershipProblems(shard: number): Generator<string> {
     const owners = [...this.serving()].filter(([, owner]) => owner.shard === shard);
     if (owners.length !== 1) yield `shard ${shard} has ${owners.length} owners`;
     for (const [node, owner] of owners) {
@@ -1043,7 +1056,7 @@ export class ClusterWorld implements Surroundings {
 
   private *unfinished(
     { id }: Node,
-    { state, shard, journal, holders, decisions, ready }: Owner,
+    { state, shard, journal, leaseTable, uncommitted, ready }: Owner,
   ): Generator<string> {
     if (!journal.idle) yield `${id} has something to write to shard ${shard}`;
     // Forwarded messages count as received once they are in the log.
@@ -1053,36 +1066,37 @@ export class ClusterWorld implements Surroundings {
     for (const slot of state.tasks.slots()) {
       if (state.tasks.state[slot] === State.dead) continue;
       const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
-      const holder = holders.holderOf(slot);
+      const holder = leaseTable.holderOf(slot);
       const where = state.tasks.state[slot] === State.leased ? `leased by ${holder}` : 'queued';
       yield (
         `${shard}/${state.tasks.order[slot]}/${state.tasks.tag[slot]} in ${mailbox} is ${where} at ${id} ` +
-        `(decided ${decisions.decided[slot]}, ready ${ready.has(slot)}, kind ${state.tasks.kind[slot]})`
+        `(decided ${uncommitted.transition[slot]}, ready ${ready.has(slot)}, kind ${state.tasks.kind[slot]})`
       );
     }
   }
 
   /** Checks the guarantees for every task that was ever published. */
-  private reckon(): void {
+  private checkOutcomes(): void {
     const { ledger } = this;
-    for (const name of ledger.sound()) throw new Broken(`${name} is still leased after all tasks have ended`);
-    for (const story of ledger.stories.values()) {
-      if (story.fields.to === '*') ledger.closeBroadcast(story);
-      if (story.id === '' || story.fields.to === '*') continue;
-      ledger.close(story, this.lookAt(this.currentOwner(story)!, story));
+    for (const name of ledger.trustedLeases())
+      throw new InvariantViolation(`${name} is still leased after all tasks have ended`);
+    for (const history of ledger.histories.values()) {
+      if (history.fields.to === '*') ledger.closeBroadcast(history);
+      if (history.id === '' || history.fields.to === '*') continue;
+      ledger.close(history, this.lookUpAt(this.currentOwner(history)!, history));
     }
   }
 
   /** Checks that the records of ended tasks are removed from the logs. */
-  private fade(): void {
+  private checkCompaction(): void {
     const { plan } = this;
     const short = (): boolean =>
       [...this.serving()].every(([, { shard, state }]) => {
-        const known = 17 * state.dedup.size + 100 * state.awaiting.size;
-        const live = state.bytes + known + plan.wasteBytes + plan.checkpointBytes;
+        const known = 17 * state.dedup.size + 100 * state.pendingReplies.size;
+        const live = state.bytes + known + plan.garbageBytes + plan.checkpointBytes;
         return this.log.extent(shard).bytes < 4 * live + 8192;
       });
-    this.until('the logs are short', short, FADING_MS);
+    this.until('the logs are short', short, COMPACTION_MS);
   }
 
   // Helpers
@@ -1092,7 +1106,8 @@ export class ClusterWorld implements Surroundings {
       this.trace(() => `    ${id}: ${message} ${describe(fields)}`);
     const error = (fields: object, message: string): void => {
       log(fields, message);
-      if (message.includes('skipped')) this.failure ??= new Broken(`${message} ${describe(fields)}`);
+      if (message.includes('skipped'))
+        this.failure ??= new InvariantViolation(`${message} ${describe(fields)}`);
     };
     const logger: Logger = { debug: log, info: log, warn: log, error, child: () => logger };
     return logger;
@@ -1104,13 +1119,13 @@ export class ClusterWorld implements Surroundings {
 }
 
 /** The private state of `Membership`, for checks only. */
-interface MembershipInsides {
-  readonly pulses: { readonly peers: ReadonlyMap<string, { readonly claims: ReadonlyMap<number, Epoch> }> };
+interface MembershipInternals {
+  readonly detector: { readonly peers: ReadonlyMap<string, { readonly claims: ReadonlyMap<number, Epoch> }> };
 }
 
 /** Internals of a relay, for checks only. */
-interface RelayInsides {
-  readonly farewells: ReadonlyMap<number, ReadonlyMap<string, unknown>>;
+interface RelayInternals {
+  readonly endedSessions: ReadonlyMap<number, ReadonlyMap<string, unknown>>;
   readonly sessions: ReadonlyMap<
     string,
     { readonly leases: RelayedLeases; readonly copies: ReadonlyMap<number, unknown> }
@@ -1118,7 +1133,7 @@ interface RelayInsides {
 }
 
 /** The state of ended leases and settlements that a broker has leaked. */
-function* leftOver(node: Node): Generator<string> {
+function* leaks(node: Node): Generator<string> {
   for (const session of node.sessions()) {
     if (session.inFlightLeases !== 0)
       yield `${session.session} at ${node.id} counts ${session.inFlightLeases} leases`;
@@ -1126,8 +1141,8 @@ function* leftOver(node: Node): Generator<string> {
   const { relay } = node.broker;
   const { size } = relay.settlements;
   if (size > 0) yield `${node.id} waits for the answer to ${size} settlements`;
-  const { farewells, sessions } = relay as unknown as RelayInsides;
-  for (const [shard, left] of farewells)
+  const { endedSessions, sessions } = relay as unknown as RelayInternals;
+  for (const [shard, left] of endedSessions)
     if (left.size > 0) yield `${node.id} has ${left.size} unreported ended sessions for shard ${shard}`;
   for (const [session, { leases, copies }] of sessions) {
     if (leases.shards.size > 0) yield `${node.id} keeps leases of ${session}`;

@@ -18,8 +18,8 @@ export interface ClientEnd {
 /** Observes the frames that the broker receives and sends, at its end of the connections. */
 export interface Observer {
   opened(connection: SimConnection): void;
-  heard(connection: SimConnection, frame: ClientFrame): void;
-  said(connection: SimConnection, events: readonly Event[]): void;
+  received(connection: SimConnection, frame: ClientFrame): void;
+  sent(connection: SimConnection, events: readonly Event[]): void;
   /** The broker learns that the connection has ended. */
   ended(connection: SimConnection): void;
 }
@@ -35,7 +35,7 @@ export interface ConnectionOptions {
   /** The id of the broker at the other end. */
   readonly broker: string;
   /** The clock of the broker's process. */
-  readonly life: Clock & { readonly paused: boolean };
+  readonly processClock: Clock & { readonly paused: boolean };
 }
 
 /**
@@ -117,14 +117,14 @@ export class SimConnection {
     if (this.brokerKnows) return true;
     // The events point into the frame, whose memory the broker reuses.
     const events = this.reader.read(Buffer.from(bytes));
-    this.options.observer.said(this, events);
+    this.options.observer.sent(this, events);
     this.downBytes += bytes.length;
     this.downward(() => {
       this.downBytes -= bytes.length;
       if (!this.clientKnows) this.clientEnd.receive(events);
       if (!this.full || this.downBytes > WINDOW_BYTES / 2) return;
       this.full = false;
-      this.tellBroker(() => {
+      this.runAtBroker(() => {
         if (!this.brokerKnows) this.brokerEnd?.drained();
       });
     });
@@ -137,8 +137,8 @@ export class SimConnection {
     this.brokerKnows = true;
     this.options.observer.ended(this);
     this.downward(() => this.clientLearns());
-    if (error) this.brokerEnd?.gone();
-    else this.options.life.soon(() => this.brokerEnd?.gone());
+    if (error) this.brokerEnd?.closed();
+    else this.options.processClock.soon(() => this.brokerEnd?.closed());
   }
 
   // Faults
@@ -147,9 +147,9 @@ export class SimConnection {
   break(clientAfterMs: number, brokerAfterMs: number | undefined): void {
     if (this.broken) return;
     this.broken = true;
-    const { clock, life } = this.options;
+    const { clock, processClock } = this.options;
     clock.after(clientAfterMs, () => this.clientLearns());
-    if (brokerAfterMs !== undefined) life.after(brokerAfterMs, () => this.brokerLearns());
+    if (brokerAfterMs !== undefined) processClock.after(brokerAfterMs, () => this.brokerLearns());
   }
 
   /** The broker has died. */
@@ -163,7 +163,7 @@ export class SimConnection {
     const { brokerEnd, options } = this;
     // Frames received before the broker ended the connection may still be handed to it.
     if (!brokerEnd || (this.brokerKnows && options.random.chance(0.7))) return;
-    options.observer.heard(this, frame);
+    options.observer.received(this, frame);
     try {
       brokerEnd.receive(frame.bytes);
     } catch (error) {
@@ -175,7 +175,7 @@ export class SimConnection {
     if (this.brokerKnows) return;
     this.brokerKnows = true;
     this.options.observer.ended(this);
-    this.brokerEnd?.gone();
+    this.brokerEnd?.closed();
   }
 
   private clientLearns(): void {
@@ -185,14 +185,14 @@ export class SimConnection {
   }
 
   /** Runs `run` at the broker, after its process has resumed if it is suspended. */
-  private tellBroker(run: () => void): void {
-    const { life } = this.options;
-    if (life.paused) life.soon(run);
+  private runAtBroker(run: () => void): void {
+    const { processClock } = this.options;
+    if (processClock.paused) processClock.soon(run);
     else run();
   }
 
   private upward(run: () => void): void {
-    this.upAt = this.later(this.options.life, this.up, this.upAt, run);
+    this.upAt = this.later(this.options.processClock, this.up, this.upAt, run);
   }
 
   private downward(run: () => void): void {

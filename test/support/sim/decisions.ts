@@ -5,15 +5,15 @@ import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind } from '../../../src/core/shard/task-table.ts';
 import { entryBodyStart } from '../../../src/wire/records/entry.ts';
 import { LeaseTokens } from '../../../src/api/sessions/lease-token.ts';
-import type { LeaseName } from '../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../src/wire/native/lease.ts';
 import { LEASE_BYTES, writeLease } from '../../../src/wire/native/lease.ts';
 import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
 import { TaskReader } from '../../../src/wire/native/task.ts';
 import { leaseName, leaseText } from './frames.ts';
 
 /** A lease that an owner has granted. Its delivery may leave the broker later, or never. */
-export interface Decision {
-  readonly holders: LeaseTable;
+export interface Grant {
+  readonly leaseTable: LeaseTable;
   /** The bytes of the lease, as text. */
   readonly lease: string;
   /** The name of the task in the log. */
@@ -28,35 +28,35 @@ export interface Decision {
   readonly task: ReadTaskFields | undefined;
 }
 
-let watcher: ((decision: Decision) => void) | undefined;
-let fansOut: ((audience: Audience) => void) | undefined;
+let watcher: ((grant: Grant) => void) | undefined;
+let beforeFanOut: ((audience: Audience) => void) | undefined;
 
 /**
  * Sets the observer of all granted leases, and the one that is called before an owner fans out a broadcast. One of each
  * is enough, because simulations run one after the other.
  */
-export function watchDecisions(
-  watch: (decision: Decision) => void,
+export function watchGrants(
+  watch: (grant: Grant) => void,
   beforeBroadcast?: (audience: Audience) => void,
 ): void {
   watcher = watch;
-  fansOut = beforeBroadcast;
+  beforeFanOut = beforeBroadcast;
 }
 
 // Lease tokens stay unsealed, because the simulation compares the leases of clients with those of owners.
-LeaseTokens.prototype.seal = (lease) => lease;
-LeaseTokens.prototype.open = () => {};
-LeaseTokens.prototype.openIn = (bytes, start, end, lease) => lease.read(bytes, start, end);
+LeaseTokens.prototype.maskLease = (lease) => lease;
+LeaseTokens.prototype.unmask = () => {};
+LeaseTokens.prototype.unmaskInPlace = (bytes, start, end, lease) => lease.read(bytes, start, end);
 
 const reader = new TaskReader();
-const { take } = LeaseTable.prototype;
-LeaseTable.prototype.take = function (
+const { grant } = LeaseTable.prototype;
+LeaseTable.prototype.grant = function (
   this: LeaseTable,
   slot: number,
   worker: Consumer,
   now: number,
-): LeaseName {
-  const lease = take.call(this, slot, worker, now);
+): LeaseId {
+  const lease = grant.call(this, slot, worker, now);
   if (watcher) {
     const { state } = this as unknown as { state: ShardState };
     const { tasks, batches, mailboxes } = state;
@@ -69,7 +69,7 @@ LeaseTable.prototype.take = function (
     const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     const from = entryBodyStart(bytes, offset);
     watcher({
-      holders: this,
+      leaseTable: this,
       lease: text,
       name: leaseName(text),
       shard: lease.shard,
@@ -86,6 +86,6 @@ LeaseTable.prototype.take = function (
 
 const { fanOut } = Audience.prototype;
 Audience.prototype.fanOut = function (this: Audience, ...args): void {
-  fansOut?.(this);
+  beforeFanOut?.(this);
   fanOut.apply(this, args);
 };

@@ -9,7 +9,7 @@ import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
 import { TaskReader } from '../../../src/wire/native/task.ts';
 
 /** How a holder settles a lease. */
-export interface Settling {
+export interface SimSettlement {
   readonly lease: string;
   readonly verdict: 'completed' | 'failed' | 'rejected' | 'released';
   /** The result, or the error. */
@@ -18,7 +18,7 @@ export interface Settling {
 }
 
 /** The meaning of a part of a client's frame, for the ledger. */
-export type Saying =
+export type ClientOp =
   | {
       readonly kind: 'hello';
       readonly sessionId: string;
@@ -32,12 +32,12 @@ export type Saying =
       readonly window: number;
       readonly listener: boolean;
       /** Whether it is a listener with a type filter, which misses broadcasts of other types. */
-      readonly picky: boolean;
+      readonly filtered: boolean;
     }
   | { readonly kind: 'detach'; readonly attachment: number }
   | { readonly kind: 'window'; readonly attachment: number; readonly window: number }
   | { readonly kind: 'publish'; readonly batch: number; readonly nonces: readonly string[] }
-  | { readonly kind: 'settle'; readonly batch: number; readonly items: readonly Settling[] }
+  | { readonly kind: 'settle'; readonly batch: number; readonly items: readonly SimSettlement[] }
   | { readonly kind: 'extend'; readonly lease: string }
   | { readonly kind: 'cancel'; readonly call: number; readonly to: string; readonly id: string }
   | { readonly kind: 'inFlight'; readonly leases: readonly string[] }
@@ -47,7 +47,7 @@ export type Saying =
 /** A client's frame on its way to the broker. */
 export interface ClientFrame {
   readonly bytes: Buffer;
-  readonly says: readonly Saying[];
+  readonly ops: readonly ClientOp[];
 }
 
 /** A task or a result, as the broker has written it. */

@@ -8,23 +8,23 @@ import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { Observer, SimConnection } from './connection.ts';
-import type { Decision } from './decisions.ts';
-import type { ClientFrame, Delivered, Event, Saying, Settling } from './frames.ts';
+import type { Grant } from './decisions.ts';
+import type { ClientFrame, Delivered, Event, ClientOp, SimSettlement } from './frames.ts';
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
 
 /** A violation of one of the broker's guarantees. */
-export class Broken extends Error {
+export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
 }
 
 /** What a ledger must know about the cluster between clients and owners. */
-export interface Between {
+export interface ClusterModel {
   /** Whether the lease was granted by an owner that had already been replaced. */
-  isVoid(decision: Decision): boolean;
+  isVoid(grant: Grant): boolean;
   /** Whether a healthy holder at this broker may have been considered lost since then. */
-  mayDoubt(edge: string, shard: number, since: number): boolean;
+  mayDoubt(gateway: string, shard: number, since: number): boolean;
   /** Whether there has been no fault anywhere since then. */
-  wasCalm(since: number): boolean;
+  wasFaultFree(since: number): boolean;
   /** The maximum delay between clients and owners, in milliseconds. */
   readonly lagMs: number;
   /** The largest difference between the clocks of brokers, in milliseconds. */
@@ -32,24 +32,24 @@ export interface Between {
 }
 
 /** The result of looking up a task; `undefined` if the broker does not know it. */
-export type Look = { readonly state: TaskState; readonly result: Result | undefined } | undefined;
+export type LookupResult = { readonly state: TaskState; readonly result: Result | undefined } | undefined;
 
 /** A single broker, whose clients reach the owner directly. */
-export const NOTHING_BETWEEN: Between = {
+export const SINGLE_BROKER: ClusterModel = {
   isVoid: () => false,
   mayDoubt: () => false,
-  wasCalm: () => true,
+  wasFaultFree: () => true,
   lagMs: 0,
   skewMs: 0,
 };
 
 /** The operations that still count from a former connection, if its broker does not know of the later one. */
-const COUNTS = new Set<Saying['kind']>(['publish', 'settle', 'cancel']);
+const LATE_OPS = new Set<ClientOp['kind']>(['publish', 'settle', 'cancel']);
 
 export interface LedgerOptions {
   /** Whether the deduplication window is so small that it evicts ids. */
   readonly forgets?: boolean;
-  readonly between?: Between;
+  readonly cluster?: ClusterModel;
   readonly clock: Clock;
   readonly maxAttempts: number;
   readonly backoffInitialMs: number;
@@ -69,7 +69,7 @@ interface SeenResult {
 }
 
 /** The externally observable history of a task: the requests to the broker, and its responses. */
-export class Story {
+export class TaskHistory {
   readonly fields: TaskFields;
   /** Whether it is a broadcast's copy for one mailbox. */
   readonly copy: boolean;
@@ -77,13 +77,13 @@ export class Story {
   tries = 0;
   refusals = 0;
   /** When a broker first received it. */
-  heardAt = Infinity;
-  heardLastAt = -Infinity;
+  receivedAt = Infinity;
+  lastReceivedAt = -Infinity;
   /** How often brokers have received it, and how many acks have reported it as new. */
   receipts = 0;
   creations = 0;
   /** For a copy: its broadcast, which may be published again later. */
-  broadcast: Story | undefined;
+  broadcast: TaskHistory | undefined;
   /** Where it was received and is not answered yet: broker, session and batch. */
   readonly open = new Set<string>();
   /** Whether its publisher has received an ack, or the broker has written one. */
@@ -100,7 +100,7 @@ export class Story {
   /** It must not be delivered again before this time. */
   notBefore = 0;
   /** The results that workers have given. */
-  readonly answers = new Set<string>();
+  readonly workerResults = new Set<string>();
   completed = false;
   rejected = false;
   cancelAsked = false;
@@ -108,8 +108,8 @@ export class Story {
   purgeAsked = false;
   /** Whether the rules for its mailbox have changed, so that a repeated publish may have created another task. */
   scattered: boolean;
-  revivals = 0;
-  revivedAt = -Infinity;
+  redrives = 0;
+  redrivenAt = -Infinity;
   /** Whether a listener got a copy, which may have ended the task. */
   copied = false;
   /** For broadcasts: the mailboxes that must get a copy. */
@@ -123,7 +123,7 @@ export class Story {
   }
 
   /** Whether this may be its name in the log. */
-  isCalled(name: string): boolean {
+  hasName(name: string): boolean {
     return this.scattered || this.name === name;
   }
 
@@ -134,14 +134,14 @@ export class Story {
   /** The earliest time at which it may be delivered; 0: at once. A broker counts the delay from when it accepts it. */
   get dueAt(): number {
     const { delayMs, notBeforeMs } = this.fields;
-    return delayMs > 0 ? this.heardAt + delayMs : notBeforeMs;
+    return delayMs > 0 ? this.receivedAt + delayMs : notBeforeMs;
   }
 
   /** The range of its possible deadlines, which depend on which publish was accepted. */
   get expiry(): { readonly first: number; readonly last: number } {
     const { ttlMs, deadlineMs } = this.fields;
-    const { heardAt, heardLastAt } = this.broadcast ?? this;
-    if (ttlMs > 0) return { first: heardAt + ttlMs, last: heardLastAt + ttlMs };
+    const { receivedAt, lastReceivedAt } = this.broadcast ?? this;
+    if (ttlMs > 0) return { first: receivedAt + ttlMs, last: lastReceivedAt + ttlMs };
     return { first: deadlineMs || Infinity, last: deadlineMs || Infinity };
   }
 
@@ -170,7 +170,7 @@ interface Holding {
 /** An attachment of a session. */
 interface Attached {
   readonly listener: boolean;
-  readonly picky: boolean;
+  readonly filtered: boolean;
   window: number;
   /** The largest earlier window, which applies until the owner has learned of the change; `Infinity` if adaptive. */
   former: number;
@@ -179,16 +179,16 @@ interface Attached {
 }
 
 /** A session, as far as the broker knows it. */
-interface Known {
+interface SessionState {
   /** The broker that it was last connected to. */
   broker: string;
   readonly attachments: Map<number, Attached>;
   /** By attachment, including those that are gone. */
   readonly mailboxes: Map<number, string>;
   /** Batches of settlements, and when each was first received. */
-  readonly settles: Map<number, { readonly items: readonly Settling[]; readonly at: number }>;
+  readonly settles: Map<number, { readonly items: readonly SimSettlement[]; readonly at: number }>;
   readonly publishes: Map<number, readonly string[]>;
-  readonly cancels: Map<number, { story: Story; acked: boolean }>;
+  readonly cancels: Map<number, { history: TaskHistory; acked: boolean }>;
   listAskedAt: number;
   incarnation: number;
   connection: SimConnection | undefined;
@@ -201,11 +201,11 @@ interface Known {
  * against the guarantees. It does not depend on how a broker works.
  */
 export class Ledger implements Observer {
-  readonly stories = new Map<string, Story>();
-  private readonly byNonce = new Map<string, Story>();
+  readonly histories = new Map<string, TaskHistory>();
+  private readonly byNonce = new Map<string, TaskHistory>();
   private readonly options: LedgerOptions;
-  private readonly sessions = new Map<string, Known>();
-  private readonly hellos = new Map<SimConnection, readonly Saying[]>();
+  private readonly sessions = new Map<string, SessionState>();
+  private readonly hellos = new Map<SimConnection, readonly ClientOp[]>();
   /** Who holds which task, by the name of the task in the log. */
   private readonly holdings = new Map<string, Holding>();
   /** Names of tasks and results that were completed. */
@@ -215,7 +215,7 @@ export class Ledger implements Observer {
   /** All leases that brokers have ever granted. */
   private readonly issued = new Set<string>();
   /** Tasks by their names in the log; for results, the tasks that they belong to. */
-  private readonly named = new Map<string, Story>();
+  private readonly named = new Map<string, TaskHistory>();
   /**
    * The order of first deliveries, by mailbox and priority: the highest before this moment, and now for each session.
    */
@@ -233,65 +233,66 @@ export class Ledger implements Observer {
   /** When the log last lost its tail. */
   private lostAt = -Infinity;
   /** The first violation, even if the broker caught the error. */
-  broken: Error | undefined;
+  violation: Error | undefined;
   readonly counts = new Map<string, number>();
-  private readonly between: Between;
+  private readonly cluster: ClusterModel;
   /** Leases granted by a former owner, or whose records the log may have lost. */
   private readonly voids = new Set<string>();
 
   constructor(options: LedgerOptions) {
     this.options = options;
-    this.between = options.between ?? NOTHING_BETWEEN;
+    this.cluster = options.cluster ?? SINGLE_BROKER;
   }
 
   // Publishers
 
   /** A publisher is about to send this task. */
-  tries(fields: TaskFields, nonce: string): void {
+  publishing(fields: TaskFields, nonce: string): void {
     const key = keyOf(fields.to, fields.id === '' ? `?${nonce}` : fields.id);
-    let story = this.stories.get(key);
+    let history = this.histories.get(key);
     // What repeats can begin again after it was cancelled.
     const scattered = this.scattered.has(fields.to) || fields.repeat !== undefined;
-    if (!story) this.stories.set(key, (story = new Story(fields, false, scattered)));
-    this.byNonce.set(nonce, story);
-    story.tries++;
+    if (!history) this.histories.set(key, (history = new TaskHistory(fields, false, scattered)));
+    this.byNonce.set(nonce, history);
+    history.tries++;
   }
 
-  story(nonce: string): Story {
+  history(nonce: string): TaskHistory {
     return must(this.byNonce.get(nonce), 'a task that nobody has published');
   }
 
   /** A task has reached a broker. */
-  got(nonce: string): void {
-    const story = this.story(nonce);
-    story.heardAt = Math.min(story.heardAt, this.now);
-    story.heardLastAt = this.now;
-    story.receipts++;
+  receivedTask(nonce: string): void {
+    const history = this.history(nonce);
+    history.receivedAt = Math.min(history.receivedAt, this.now);
+    history.lastReceivedAt = this.now;
+    history.receipts++;
   }
 
   /** A publisher has received the answer for this task. */
   answered(nonce: string, refusal: Refusal | undefined): void {
-    const story = this.story(nonce);
+    const history = this.history(nonce);
     if (refusal) {
-      if (isDefinite(refusal)) story.refusals++;
-    } else this.acknowledged(story);
+      if (isDefinite(refusal)) history.refusals++;
+    } else this.acknowledged(history);
   }
 
-  private created(story: Story): void {
+  private created(history: TaskHistory): void {
     this.count('created');
-    const mayRecur = story.scattered || this.options.forgets === true || story.heardAt <= this.lostAt;
-    if (++story.creations > 1 && !mayRecur) throw new Broken(`${story.id} was acknowledged as new twice`);
+    const mayRecur = history.scattered || this.options.forgets === true || history.receivedAt <= this.lostAt;
+    if (++history.creations > 1 && !mayRecur)
+      throw new InvariantViolation(`${history.id} was acknowledged as new twice`);
   }
 
-  private duplicate(story: Story): void {
+  private duplicate(history: TaskHistory): void {
     this.count('duplicates');
-    if (story.receipts < 2)
-      throw new Broken(`${story.id} was published once, and acknowledged as a duplicate`);
+    if (history.receipts < 2)
+      throw new InvariantViolation(`${history.id} was published once, and acknowledged as a duplicate`);
   }
 
-  private acknowledged(story: Story): void {
-    if (!story.acked) story.ackedAt = this.options.clock.now();
-    story.acked = true;
+  private acknowledged(history: TaskHistory): void {
+    if (!history.acked) history.ackedAt = this.options.clock.now();
+    history.acked = true;
     this.count('acked');
   }
 
@@ -301,12 +302,12 @@ export class Ledger implements Observer {
     this.hellos.set(connection, []);
   }
 
-  heard(connection: SimConnection, frame: ClientFrame): void {
-    this.guard(() => this.hear(connection, frame));
+  received(connection: SimConnection, frame: ClientFrame): void {
+    this.guard(() => this.onClientFrame(connection, frame));
   }
 
-  said(connection: SimConnection, events: readonly Event[]): void {
-    this.guard(() => this.say(connection, events));
+  sent(connection: SimConnection, events: readonly Event[]): void {
+    this.guard(() => this.onBrokerFrame(connection, events));
   }
 
   /** Brokers catch errors and turn them into responses, so the ledger records the first one itself. */
@@ -314,76 +315,76 @@ export class Ledger implements Observer {
     try {
       run();
     } catch (error) {
-      this.broken ??= error as Error;
+      this.violation ??= error as Error;
       throw error;
     }
   }
 
-  private hear(connection: SimConnection, frame: ClientFrame): void {
-    if (connection.abandoned) this.belated(frame);
+  private onClientFrame(connection: SimConnection, frame: ClientFrame): void {
+    if (connection.abandoned) this.countAbandoned(frame);
     const { trace } = this.options;
-    trace(() => `${connection.client} → ${connection.broker}: ${frame.says.map(describe).join(', ')}`);
+    trace(() => `${connection.client} → ${connection.broker}: ${frame.ops.map(describe).join(', ')}`);
     // Counts even if the client never gets an answer.
-    for (const saying of frame.says) {
-      if (saying.kind === 'cancel') this.cancelled(saying).cancelAsked = true;
-      if (saying.kind === 'publish') for (const nonce of saying.nonces) this.got(nonce);
+    for (const op of frame.ops) {
+      if (op.kind === 'cancel') this.cancelled(op).cancelAsked = true;
+      if (op.kind === 'publish') for (const nonce of op.nonces) this.receivedTask(nonce);
     }
     const first = this.hellos.get(connection);
     if (connection.session === '' && first) {
       // The session is known only with the welcome.
-      const says = [...first, ...frame.says];
-      this.hellos.set(connection, says);
-      this.takeEarly(says, frame.says);
+      const ops = [...first, ...frame.ops];
+      this.hellos.set(connection, ops);
+      this.applyEarly(ops, frame.ops);
       return;
     }
-    const known = this.sessions.get(connection.session);
-    if (!known) return;
+    const sessionOf = this.sessions.get(connection.session);
+    if (!sessionOf) return;
     // What comes over a former connection is void.
-    if (known.connection !== connection) return this.takeLate(connection.session, known, frame.says);
-    for (const saying of frame.says) this.take(connection.session, known, saying);
+    if (sessionOf.connection !== connection) return this.applyLate(connection.session, sessionOf, frame.ops);
+    for (const op of frame.ops) this.apply(connection.session, sessionOf, op);
   }
 
-  private takeLate(session: string, known: Known, says: readonly Saying[]): void {
-    if (this.between.lagMs === 0) return;
-    for (const saying of says) if (COUNTS.has(saying.kind)) this.take(session, known, saying);
+  private applyLate(session: string, sessionOf: SessionState, ops: readonly ClientOp[]): void {
+    if (this.cluster.lagMs === 0) return;
+    for (const op of ops) if (LATE_OPS.has(op.kind)) this.apply(session, sessionOf, op);
   }
 
   /**
    * A broker handles settlements and cancel calls at once. If the connection breaks before the welcome, it answers on
    * the next one.
    */
-  private takeEarly(all: readonly Saying[], says: readonly Saying[]): void {
-    const hello = all.find((saying) => saying.kind === 'hello');
-    const known = hello && this.sessions.get(hello.sessionId);
-    for (const saying of says) {
-      if (known && (saying.kind === 'settle' || saying.kind === 'cancel'))
-        this.take(hello.sessionId, known, saying);
+  private applyEarly(all: readonly ClientOp[], ops: readonly ClientOp[]): void {
+    const hello = all.find((op) => op.kind === 'hello');
+    const sessionOf = hello && this.sessions.get(hello.sessionId);
+    for (const op of ops) {
+      if (sessionOf && (op.kind === 'settle' || op.kind === 'cancel'))
+        this.apply(hello.sessionId, sessionOf, op);
       // A new session may complete what a former one of the same client was given.
-      else if (saying.kind === 'settle') for (const item of saying.items) this.settling(item);
+      else if (op.kind === 'settle') for (const item of op.items) this.settling(item);
     }
   }
 
   /** The publisher has resent these tasks since, and may have seen them refused. */
-  private belated({ says }: ClientFrame): void {
-    for (const saying of says) {
-      if (saying.kind !== 'publish') continue;
-      for (const nonce of saying.nonces) this.story(nonce).tries++;
+  private countAbandoned({ ops }: ClientFrame): void {
+    for (const op of ops) {
+      if (op.kind !== 'publish') continue;
+      for (const nonce of op.nonces) this.history(nonce).tries++;
     }
   }
 
-  private take(session: string, known: Known, saying: Saying): void {
-    switch (saying.kind) {
+  private apply(session: string, sessionOf: SessionState, op: ClientOp): void {
+    switch (op.kind) {
       case 'attach': {
-        const { attachment, mailbox, window, listener, picky } = saying;
-        known.mailboxes.set(attachment, mailbox);
+        const { attachment, mailbox, window, listener, filtered } = op;
+        sessionOf.mailboxes.set(attachment, mailbox);
         if (listener) this.listened.add(mailbox);
-        if (known.attachments.has(attachment)) {
-          this.resized(known, attachment, window);
+        if (sessionOf.attachments.has(attachment)) {
+          this.resized(sessionOf, attachment, window);
           return;
         }
-        known.attachments.set(attachment, {
+        sessionOf.attachments.set(attachment, {
           listener,
-          picky,
+          filtered,
           window,
           former: window,
           changedAt: 0,
@@ -396,41 +397,41 @@ export class Ledger implements Observer {
         return;
       }
       case 'detach':
-        known.attachments.delete(saying.attachment);
+        sessionOf.attachments.delete(op.attachment);
         for (const holding of this.holdings.values()) {
-          if (holding.session === session && holding.attachment === saying.attachment) holding.attachment = 0;
+          if (holding.session === session && holding.attachment === op.attachment) holding.attachment = 0;
         }
         return;
       case 'window':
-        this.resized(known, saying.attachment, saying.window);
+        this.resized(sessionOf, op.attachment, op.window);
         return;
       case 'publish':
-        known.publishes.set(saying.batch, saying.nonces);
-        for (const nonce of saying.nonces) {
-          const story = this.story(nonce);
-          story.open.add(`${known.broker} ${session} ${saying.batch}`);
+        sessionOf.publishes.set(op.batch, op.nonces);
+        for (const nonce of op.nonces) {
+          const history = this.history(nonce);
+          history.open.add(`${sessionOf.broker} ${session} ${op.batch}`);
         }
         return;
       case 'settle':
-        if (!known.settles.has(saying.batch))
-          known.settles.set(saying.batch, { items: saying.items, at: this.now });
-        for (const item of saying.items) this.settling(item);
+        if (!sessionOf.settles.has(op.batch))
+          sessionOf.settles.set(op.batch, { items: op.items, at: this.now });
+        for (const item of op.items) this.settling(item);
         return;
       case 'cancel': {
-        const story = this.cancelled(saying);
-        known.cancels.set(saying.call, { story, acked: this.now - story.ackedAt >= this.between.lagMs });
+        const history = this.cancelled(op);
+        sessionOf.cancels.set(op.call, { history, acked: this.now - history.ackedAt >= this.cluster.lagMs });
         return;
       }
       case 'inFlight': {
-        const listed = new Set(saying.leases);
+        const listed = new Set(op.leases);
         for (const [name, { session: holder, lease, since }] of this.holdings) {
-          if (holder === session && since < known.listAskedAt && !listed.has(lease))
+          if (holder === session && since < sessionOf.listAskedAt && !listed.has(lease))
             this.holdings.delete(name);
         }
         return;
       }
       case 'goodbye':
-        known.attachments.clear();
+        sessionOf.attachments.clear();
         for (const [name, holding] of this.holdings)
           if (holding.session === session) this.holdings.delete(name);
         return;
@@ -438,60 +439,61 @@ export class Ledger implements Observer {
     }
   }
 
-  private cancelled({ to, id }: { readonly to: string; readonly id: string }): Story {
-    return must(this.stories.get(keyOf(to, id)), 'cancelled tasks are known');
+  private cancelled({ to, id }: { readonly to: string; readonly id: string }): TaskHistory {
+    return must(this.histories.get(keyOf(to, id)), 'cancelled tasks are known');
   }
 
-  private resized(known: Known, number: number, window: number): void {
-    const attachment = known.attachments.get(number);
+  private resized(sessionOf: SessionState, number: number, window: number): void {
+    const attachment = sessionOf.attachments.get(number);
     if (!attachment || attachment.window === window) return;
     const before = attachment.window || Infinity;
-    const recent = this.now - attachment.changedAt <= this.between.lagMs;
+    const recent = this.now - attachment.changedAt <= this.cluster.lagMs;
     attachment.former = recent ? Math.max(before, attachment.former) : before;
     attachment.window = window;
     attachment.changedAt = this.now;
   }
 
-  private settling({ lease, verdict, text }: Settling): void {
+  private settling({ lease, verdict, text }: SimSettlement): void {
     const name = leaseName(lease);
-    const story = this.named.get(name);
-    if (story?.isCalled(name) && verdict === 'completed') story.answers.add(text);
-    if (story?.isCalled(name) && verdict === 'rejected') story.rejected = true;
+    const history = this.named.get(name);
+    if (history?.hasName(name) && verdict === 'completed') history.workerResults.add(text);
+    if (history?.hasName(name) && verdict === 'rejected') history.rejected = true;
     const holding = this.holdings.get(name);
     if (holding && (holding.lease === lease || verdict === 'completed')) this.holdings.delete(name);
   }
 
   // Frames from brokers
 
-  private say(connection: SimConnection, events: readonly Event[]): void {
+  private onBrokerFrame(connection: SimConnection, events: readonly Event[]): void {
     this.options.trace(
       () => `${connection.client} ← ${connection.broker}: ${events.map(describeEvent).join(', ')}`,
     );
     for (const event of events) {
       if (event.kind === 'control') this.control(connection, event.frame);
-      else if (connection.session === '') throw new Broken('the broker sent a frame before the welcome');
+      else if (connection.session === '')
+        throw new InvariantViolation('the broker sent a frame before the welcome');
       else if (event.kind === 'delivery') this.delivered(connection, event.delivered);
       else if (event.kind === 'published') {
         const { batch, refused, durability } = event.ack;
         if (Number(durability) !== this.options.durability)
-          throw new Broken(`an ack of durability ${durability}`);
+          throw new InvariantViolation(`an ack of durability ${durability}`);
         refuseInternal(refused);
-        const nonces = this.known(connection).publishes.get(Number(batch));
-        if (!nonces) throw new Broken(`an ack for batch ${batch}, which was not published`);
+        const nonces = this.sessionOf(connection).publishes.get(Number(batch));
+        if (!nonces) throw new InvariantViolation(`an ack for batch ${batch}, which was not published`);
         nonces.forEach((nonce, index) => {
-          const story = this.story(nonce);
-          story.open.delete(`${connection.broker} ${connection.session} ${batch}`);
-          if (!refused.some((refusal) => refusal.index === index)) this.accepted(story);
+          const history = this.history(nonce);
+          history.open.delete(`${connection.broker} ${connection.session} ${batch}`);
+          if (!refused.some((refusal) => refusal.index === index)) this.accepted(history);
           // The task may still be accepted from another connection.
-          else if (story.open.size > 0) story.tries++;
+          else if (history.open.size > 0) history.tries++;
         });
-        for (const index of event.ack.created) this.created(this.story(nonces[index]!));
-        for (const index of event.ack.duplicates) this.duplicate(this.story(nonces[index]!));
+        for (const index of event.ack.created) this.created(this.history(nonces[index]!));
+        for (const index of event.ack.duplicates) this.duplicate(this.history(nonces[index]!));
       } else {
         const { batch, refused } = event.ack;
         refuseInternal(refused);
-        const settle = this.known(connection).settles.get(Number(batch));
-        if (!settle) throw new Broken(`an ack for settlement batch ${batch}, which was not sent`);
+        const settle = this.sessionOf(connection).settles.get(Number(batch));
+        if (!settle) throw new InvariantViolation(`an ack for settlement batch ${batch}, which was not sent`);
         settle.items.forEach((item, index) => {
           if (!refused.some((refusal) => refusal.index === index)) this.settled(item, settle.at);
         });
@@ -500,12 +502,12 @@ export class Ledger implements Observer {
     this.checkCredits(connection);
   }
 
-  private accepted(story: Story): void {
+  private accepted(history: TaskHistory): void {
     // A repeated broadcast reaches those that it reached the first time.
-    const since = story.heardAt - this.between.lagMs;
-    if (story.fields.to === '*' && !story.acked && this.between.wasCalm(since))
-      story.reaches = this.attachedAgents(since);
-    this.acknowledged(story);
+    const since = history.receivedAt - this.cluster.lagMs;
+    if (history.fields.to === '*' && !history.acked && this.cluster.wasFaultFree(since))
+      history.reaches = this.attachedAgents(since);
+    this.acknowledged(history);
   }
 
   /** Mailboxes of agents that, since before this time, have an attachment that gets every broadcast. */
@@ -513,9 +515,9 @@ export class Ledger implements Observer {
     const names = new Set<string>();
     for (const { attachments, mailboxes, connection } of this.sessions.values()) {
       if (!connection?.open) continue;
-      for (const [number, { since, picky }] of attachments) {
+      for (const [number, { since, filtered }] of attachments) {
         const mailbox = mailboxes.get(number)!;
-        if (since < before && !picky && !mailbox.includes(':')) names.add(mailbox);
+        if (since < before && !filtered && !mailbox.includes(':')) names.add(mailbox);
       }
     }
     return [...names];
@@ -524,29 +526,33 @@ export class Ledger implements Observer {
   private control(connection: SimConnection, frame: ServerFrame): void {
     const { now } = this;
     if (frame.welcome) this.welcomed(connection, frame.welcome);
-    const known = this.known(connection);
+    const sessionOf = this.sessionOf(connection);
     for (const { lease } of frame.abort) this.aborted(connection, leaseText(lease));
     for (const { call, outcome } of frame.cancel) {
-      const cancel = must(known.cancels.get(Number(call)), 'an answer to a cancel call that was not made');
+      const cancel = must(
+        sessionOf.cancels.get(Number(call)),
+        'an answer to a cancel call that was not made',
+      );
       this.cancelAnswered(cancel, outcome);
     }
-    for (const { attachment, refusal } of frame.attached) if (refusal) known.attachments.delete(attachment);
-    if (frame.listInFlight) known.listAskedAt = now;
+    for (const { attachment, refusal } of frame.attached)
+      if (refusal) sessionOf.attachments.delete(attachment);
+    if (frame.listInFlight) sessionOf.listAskedAt = now;
   }
 
   private welcomed(connection: SimConnection, welcome: Welcome): void {
-    const says = must(this.hellos.get(connection), 'welcome is said once');
+    const ops = must(this.hellos.get(connection), 'welcome is said once');
     this.hellos.delete(connection);
     const hello = must(
-      says.find((saying) => saying.kind === 'hello'),
+      ops.find((op) => op.kind === 'hello'),
       'welcome answers hello',
     );
     connection.session = welcome.sessionId;
     if (welcome.resumed && welcome.sessionId !== hello.sessionId)
-      throw new Broken('another session was resumed');
-    let known = this.sessions.get(welcome.sessionId);
-    if (!known) {
-      known = {
+      throw new InvariantViolation('another session was resumed');
+    let sessionOf = this.sessions.get(welcome.sessionId);
+    if (!sessionOf) {
+      sessionOf = {
         attachments: new Map(),
         mailboxes: new Map(),
         settles: new Map(),
@@ -558,20 +564,20 @@ export class Ledger implements Observer {
         lostAt: Infinity,
         broker: connection.broker,
       };
-      this.sessions.set(welcome.sessionId, known);
+      this.sessions.set(welcome.sessionId, sessionOf);
     }
-    if (hello.incarnation <= known.incarnation) {
+    if (hello.incarnation <= sessionOf.incarnation) {
       // Another broker may not have heard of the later incarnation yet.
-      if (connection.broker !== known.broker) return this.takeLate(welcome.sessionId, known, says);
-      throw new Broken('an incarnation that was replaced is accepted');
+      if (connection.broker !== sessionOf.broker) return this.applyLate(welcome.sessionId, sessionOf, ops);
+      throw new InvariantViolation('an incarnation that was replaced is accepted');
     }
     // A session that has expired meanwhile has no attachments any more.
-    const isLate = this.now - known.lostAt >= welcome.graceMs;
-    if (isLate || connection.broker !== known.broker) this.unseat(welcome.sessionId, known);
-    known.broker = connection.broker;
-    known.lostAt = Infinity;
-    known.incarnation = hello.incarnation;
-    known.connection = connection;
+    const isLate = this.now - sessionOf.lostAt >= welcome.graceMs;
+    if (isLate || connection.broker !== sessionOf.broker) this.clearAttachments(welcome.sessionId, sessionOf);
+    sessionOf.broker = connection.broker;
+    sessionOf.lostAt = Infinity;
+    sessionOf.incarnation = hello.incarnation;
+    sessionOf.connection = connection;
     const listed = new Set(hello.inFlight);
     for (const [name, holding] of this.holdings) {
       if (holding.session !== welcome.sessionId) continue;
@@ -580,46 +586,47 @@ export class Ledger implements Observer {
         holding.listedAt = this.now;
       } else this.holdings.delete(name);
     }
-    for (const saying of says) this.take(welcome.sessionId, known, saying);
+    for (const op of ops) this.apply(welcome.sessionId, sessionOf, op);
   }
 
   /** A broker that is new to the session, or was restarted, does not know its attachments. */
-  private unseat(session: string, { attachments }: Known): void {
+  private clearAttachments(session: string, { attachments }: SessionState): void {
     attachments.clear();
     for (const holding of this.holdings.values()) if (holding.session === session) holding.attachment = 0;
   }
 
   private delivered(connection: SimConnection, delivered: Delivered): void {
     this.count(delivered.result ? 'results' : 'tasks');
-    const known = this.known(connection);
-    const attachment = known.attachments.get(delivered.attachment);
-    const mailbox = must(known.mailboxes.get(delivered.attachment), 'deliveries name an attachment');
+    const sessionOf = this.sessionOf(connection);
+    const attachment = sessionOf.attachments.get(delivered.attachment);
+    const mailbox = must(sessionOf.mailboxes.get(delivered.attachment), 'deliveries name an attachment');
     const { task, result, lease, name } = delivered;
     this.issued.add(lease);
     if (lease === '') {
-      if (attachment && !attachment.listener) throw new Broken('a worker got a copy without a lease');
-      if (task) this.storyOf(task, mailbox).copied = true;
+      if (attachment && !attachment.listener)
+        throw new InvariantViolation('a worker got a copy without a lease');
+      if (task) this.historyOf(task, mailbox).copied = true;
       if (result) this.resultSeen(result, `copy ${result.finishedAtMs}`).received = true;
       return;
     }
     if (task) {
-      const { to, id } = this.storyOf(task, mailbox).fields;
-      if (mailbox !== to) throw new Broken(`${to} ${id} (${name}) is delivered to ${mailbox}`);
+      const { to, id } = this.historyOf(task, mailbox).fields;
+      if (mailbox !== to) throw new InvariantViolation(`${to} ${id} (${name}) is delivered to ${mailbox}`);
     }
     if (result) {
       if (mailbox !== `reply:${result.requester}`)
-        throw new Broken('a result was delivered to the wrong requester');
-      this.named.set(name, this.storyOfResult(result));
+        throw new InvariantViolation('a result was delivered to the wrong requester');
+      this.named.set(name, this.historyOfResult(result));
       this.resultSeen(result, name).received = true;
     }
     // The session has moved to another connection, or the lease came from a former owner.
-    if (known.connection !== connection || this.voids.has(lease)) return;
+    if (sessionOf.connection !== connection || this.voids.has(lease)) return;
     const holding = this.holdings.get(name);
     // The broker may have voided a lease that was just reported. And a task that has run for too long may go to another
     // worker before its holder, at another broker, is notified.
-    const late = this.between.lagMs > 0 && (task?.maxRunMs ?? 0) > 0;
+    const late = this.cluster.lagMs > 0 && (task?.maxRunMs ?? 0) > 0;
     if (holding && !late && this.isSure(holding) && !this.mayDoubt(holding, delivered.shard)) {
-      throw new Broken(
+      throw new InvariantViolation(
         `${name} is delivered to ${connection.session} while the healthy ${holding.session} holds it`,
       );
     }
@@ -629,7 +636,7 @@ export class Ledger implements Observer {
       // Results in a reply queue count for no attachment once theirs is removed.
       mailbox: result ? '' : mailbox,
       // When a link is renewed, the owner does not learn by which attachment they were delivered.
-      attachment: result && this.between.lagMs > 0 ? 0 : delivered.attachment,
+      attachment: result && this.cluster.lagMs > 0 ? 0 : delivered.attachment,
       since: this.now,
       connection,
       listedAt: 0,
@@ -639,76 +646,84 @@ export class Ledger implements Observer {
 
   /** Whether the broker has no reason to doubt the holder, and has no frame pending for it. */
   private isSure({ connection, listedAt }: Holding): boolean {
-    return connection?.open === true && !connection.congested && this.now - listedAt > this.between.lagMs;
+    return connection?.open === true && !connection.congested && this.now - listedAt > this.cluster.lagMs;
   }
 
   private mayDoubt({ connection, since }: Holding, shard: number): boolean {
-    return this.between.mayDoubt(connection!.broker, shard, since);
+    return this.cluster.mayDoubt(connection!.broker, shard, since);
   }
 
   /** Checks a lease that an owner has granted. */
-  gave(decision: Decision): void {
+  granted(grant: Grant): void {
     this.guard(() => {
-      const { name, task, mailbox } = decision;
-      this.issued.add(decision.lease);
-      if (this.between.isVoid(decision)) {
-        this.voids.add(decision.lease);
+      const { name, task, mailbox } = grant;
+      this.issued.add(grant.lease);
+      if (this.cluster.isVoid(grant)) {
+        this.voids.add(grant.lease);
         this.count('void');
         if (this.done.has(name)) this.count('void, and done');
         if (task) {
-          const story = this.storyOf(task, mailbox);
-          story.deliveries++;
+          const history = this.historyOf(task, mailbox);
+          history.deliveries++;
           // The receiver may complete the task: any token that was ever issued is valid.
-          if (story.name === '') story.name = name;
-          this.named.set(name, story);
+          if (history.name === '') history.name = name;
+          this.named.set(name, history);
         }
         return;
       }
-      if (this.done.has(name)) throw new Broken(`${name} was done, and is delivered again`);
-      if (task) this.taskGiven(this.storyOf(task, mailbox), decision);
+      if (this.done.has(name)) throw new InvariantViolation(`${name} was done, and is delivered again`);
+      if (task) this.checkGrant(this.historyOf(task, mailbox), grant);
     });
   }
 
-  private taskGiven(story: Story, decision: Decision): void {
+  private checkGrant(history: TaskHistory, grant: Grant): void {
     const { now } = this;
     const { maxAttempts } = this.options;
-    const { fields, revivals, deliveries, scattered } = story;
-    const { name, attempt, delivery, mailbox, session, order } = decision;
+    const { fields, redrives, deliveries, scattered } = history;
+    const { name, attempt, delivery, mailbox, session, order } = grant;
     const what = `${fields.to} ${fields.id} (${name})`;
-    const first = story.name === '';
-    if (!scattered) this.checkHistory(story, decision, what);
-    if (story.refused) throw new Broken(`${what} was refused, and is delivered`);
-    const revived = revivals > 0;
-    const { skewMs } = this.between;
-    const { last } = story.expiry;
-    if (last + skewMs <= now && !revived)
-      throw new Broken(`${what} is delivered ${now - last} ms after its deadline`);
-    if (story.dueAt > now + skewMs && !revived) throw new Broken(`${what} is delivered before its time`);
-    if (fields.repeat) throw new Broken(`${what} is a schedule, and is delivered itself`);
-    const most = story.copy ? 1 : fields.maxAttempts || maxAttempts;
-    if (attempt > most) throw new Broken(`${what} is delivered as attempt ${attempt} of ${most}`);
+    const first = history.name === '';
+    if (!scattered) this.checkHistory(history, grant, what);
+    if (history.refused) throw new InvariantViolation(`${what} was refused, and is delivered`);
+    const redriven = redrives > 0;
+    const { skewMs } = this.cluster;
+    const { last } = history.expiry;
+    if (last + skewMs <= now && !redriven)
+      throw new InvariantViolation(`${what} is delivered ${now - last} ms after its deadline`);
+    if (history.dueAt > now + skewMs && !redriven)
+      throw new InvariantViolation(`${what} is delivered before its time`);
+    if (fields.repeat) throw new InvariantViolation(`${what} is a schedule, and is delivered itself`);
+    const attemptLimit = history.copy ? 1 : fields.maxAttempts || maxAttempts;
+    if (attempt > attemptLimit)
+      throw new InvariantViolation(`${what} is delivered as attempt ${attempt} of ${attemptLimit}`);
     if (attempt > deliveries + 1)
-      throw new Broken(`${what} was delivered ${deliveries} times, and is delivered as attempt ${attempt}`);
-    story.name = name;
-    this.named.set(name, story);
-    story.lastDelivery = delivery;
-    story.deliveries++;
-    if (!first || delivery > 1 || revived || story.dueAt > 0 || this.unordered.has(mailbox)) return;
+      throw new InvariantViolation(
+        `${what} was delivered ${deliveries} times, and is delivered as attempt ${attempt}`,
+      );
+    history.name = name;
+    this.named.set(name, history);
+    history.lastDelivery = delivery;
+    history.deliveries++;
+    if (!first || delivery > 1 || redriven || history.dueAt > 0 || this.unordered.has(mailbox)) return;
     this.inOrder(what, `${mailbox} ${fields.priority || 2}`, session, order);
   }
 
   /** Checks that hold only while a task can't have been accepted twice. */
-  private checkHistory(story: Story, { name, attempt, delivery }: Decision, what: string): void {
-    const { cancelled, notBefore, failures, lastDelivery } = story;
-    if (story.name !== '' && story.name !== name)
-      throw new Broken(`${what} was accepted twice: it was ${story.name} before`);
-    if (cancelled) throw new Broken(`${what} was cancelled, and is delivered`);
-    if (notBefore > this.now + 1 + this.between.skewMs)
-      throw new Broken(`${what} is delivered ${notBefore - this.now} ms before its back-off is over`);
+  private checkHistory(history: TaskHistory, { name, attempt, delivery }: Grant, what: string): void {
+    const { cancelled, notBefore, failures, lastDelivery } = history;
+    if (history.name !== '' && history.name !== name)
+      throw new InvariantViolation(`${what} was accepted twice: it was ${history.name} before`);
+    if (cancelled) throw new InvariantViolation(`${what} was cancelled, and is delivered`);
+    if (notBefore > this.now + 1 + this.cluster.skewMs)
+      throw new InvariantViolation(
+        `${what} is delivered ${notBefore - this.now} ms before its back-off is over`,
+      );
     if (attempt <= failures)
-      throw new Broken(`${what} has failed ${failures} times, and is delivered as attempt ${attempt}`);
+      throw new InvariantViolation(
+        `${what} has failed ${failures} times, and is delivered as attempt ${attempt}`,
+      );
     if (delivery <= lastDelivery)
-      throw new Broken(`${what} is delivered as number ${delivery}, which was given before`);
+      throw new InvariantViolation(`${what} is delivered as number ${delivery}, which was given before`);
   }
 
   /** First deliveries are in order. Those at the same instant are ordered only within each session. */
@@ -722,7 +737,7 @@ export class Ledger implements Observer {
       firsts.at = now;
     }
     if (order < firsts.before || order < (firsts.last.get(session) ?? -1)) {
-      throw new Broken(`${what} is delivered after one that was accepted later`);
+      throw new InvariantViolation(`${what} is delivered after one that was accepted later`);
     }
     firsts.last.set(session, order);
   }
@@ -730,18 +745,18 @@ export class Ledger implements Observer {
   /** An attachment that has just received something must not hold more than its window. */
   private checkCredits({ session }: SimConnection): void {
     for (const attachment of this.crediting) {
-      const known = this.sessions.get(session);
-      const attached = known?.attachments.get(attachment);
+      const sessionOf = this.sessions.get(session);
+      const attached = sessionOf?.attachments.get(attachment);
       // Each partition gets at least one task, whatever the window.
-      const parted = this.scattered.has(known?.mailboxes.get(attachment) ?? '');
-      if (attached && !parted) this.checkCredit(session, attachment, attached);
+      const partitioned = this.scattered.has(sessionOf?.mailboxes.get(attachment) ?? '');
+      if (attached && !partitioned) this.checkCredit(session, attachment, attached);
     }
     this.crediting.clear();
   }
 
   private checkCredit(session: string, attachment: number, attached: Attached): void {
     const window =
-      this.now - attached.changedAt <= this.between.lagMs
+      this.now - attached.changedAt <= this.cluster.lagMs
         ? Math.max(attached.window, attached.former)
         : attached.window;
     if (window === 0) return;
@@ -751,7 +766,7 @@ export class Ledger implements Observer {
         held++;
     }
     if (held > window)
-      throw new Broken(
+      throw new InvariantViolation(
         `attachment ${attachment} of ${session} holds ${held} tasks with a window of ${window}`,
       );
   }
@@ -759,122 +774,136 @@ export class Ledger implements Observer {
   private aborted(connection: SimConnection, lease: string): void {
     const name = leaseName(lease);
     const holding = this.holdings.get(name);
-    const story = this.named.get(name);
-    if (!this.issued.has(lease)) throw new Broken(`an abort of a lease that nobody was given (${name})`);
-    if (holding?.session !== connection.session || this.known(connection).connection !== connection) return;
+    const history = this.named.get(name);
+    if (!this.issued.has(lease))
+      throw new InvariantViolation(`an abort of a lease that nobody was given (${name})`);
+    if (holding?.session !== connection.session || this.sessionOf(connection).connection !== connection)
+      return;
     this.holdings.delete(name);
     const reason =
       !holding.connection?.open ||
-      this.now - holding.listedAt <= this.between.lagMs ||
+      this.now - holding.listedAt <= this.cluster.lagMs ||
       this.mayDoubt(holding, shardOfLease(lease)) ||
-      story?.name !== name ||
-      story.scattered ||
-      story.cancelAsked ||
-      story.fields.maxRunMs > 0 ||
-      story.answers.size > 0 ||
+      history?.name !== name ||
+      history.scattered ||
+      history.cancelAsked ||
+      history.fields.maxRunMs > 0 ||
+      history.workerResults.size > 0 ||
       holding.lease !== lease;
     if (!reason)
-      throw new Broken(`the lease of ${name} was taken from ${connection.session} without a reason`);
+      throw new InvariantViolation(
+        `the lease of ${name} was taken from ${connection.session} without a reason`,
+      );
   }
 
-  private settled({ lease, verdict, retryAfterMs }: Settling, heardAt: number): void {
+  private settled({ lease, verdict, retryAfterMs }: SimSettlement, receivedAt: number): void {
     const { backoffInitialMs, backoffMaxMs } = this.options;
     const name = leaseName(lease);
-    const story = this.named.get(name);
-    if (heardAt <= this.lostAt) return;
+    const history = this.named.get(name);
+    if (receivedAt <= this.lostAt) return;
     if (verdict === 'completed') {
-      if (this.done.has(name)) throw new Broken(`${name} was completed twice`);
+      if (this.done.has(name)) throw new InvariantViolation(`${name} was completed twice`);
       this.done.add(name);
       this.count('completed');
     }
-    if (!story || story.scattered || story.name !== name) return;
+    if (!history || history.scattered || history.name !== name) return;
     if (verdict === 'completed') {
-      story.completed = true;
-      if (story.cancelled) throw new Broken(`${name} was cancelled, and then completed`);
-    } else if (verdict === 'failed' && story.revivedAt < heardAt) {
-      story.failures++;
-      const least = Math.min(story.fields.backoffMs || backoffInitialMs, backoffMaxMs) / 2;
-      story.notBefore = heardAt + (retryAfterMs || least);
-    } else if (verdict === 'released' && story.revivedAt < heardAt) story.notBefore = heardAt + retryAfterMs;
+      history.completed = true;
+      if (history.cancelled) throw new InvariantViolation(`${name} was cancelled, and then completed`);
+    } else if (verdict === 'failed' && history.redrivenAt < receivedAt) {
+      history.failures++;
+      const minBackoff = Math.min(history.fields.backoffMs || backoffInitialMs, backoffMaxMs) / 2;
+      history.notBefore = receivedAt + (retryAfterMs || minBackoff);
+    } else if (verdict === 'released' && history.redrivenAt < receivedAt)
+      history.notBefore = receivedAt + retryAfterMs;
   }
 
-  private cancelAnswered({ story, acked }: { story: Story; acked: boolean }, outcome: CancelOutcome): void {
-    const { fields, name } = story;
+  private cancelAnswered(
+    { history, acked }: { history: TaskHistory; acked: boolean },
+    outcome: CancelOutcome,
+  ): void {
+    const { fields, name } = history;
     const what = `${fields.to} ${fields.id} (${name})`;
-    if (story.scattered) return;
+    if (history.scattered) return;
     if (outcome === CancelOutcome.CANCELLED) {
       this.count('cancelled');
-      if (story.completed) throw new Broken(`${what} was completed, and then cancelled`);
-      story.cancelled = true;
+      if (history.completed) throw new InvariantViolation(`${what} was completed, and then cancelled`);
+      history.cancelled = true;
       const holding = this.holdings.get(name);
-      if (holding && this.isSure(holding) && this.between.lagMs === 0) {
-        throw new Broken(`${what} was cancelled, but its holder ${holding.session} was not notified`);
+      if (holding && this.isSure(holding) && this.cluster.lagMs === 0) {
+        throw new InvariantViolation(
+          `${what} was cancelled, but its holder ${holding.session} was not notified`,
+        );
       }
     } else if (outcome === CancelOutcome.TOO_LATE) {
-      if (!this.mayHaveEnded(story)) throw new Broken(`${what} can't be cancelled, and nothing has ended it`);
+      if (!this.mayHaveEnded(history))
+        throw new InvariantViolation(`${what} can't be cancelled, and nothing has ended it`);
     } else if (
       outcome === CancelOutcome.NOT_FOUND &&
       acked &&
       // A suspended owner may respond before it learns that it was replaced.
-      this.between.wasCalm(this.now - this.between.lagMs) &&
+      this.cluster.wasFaultFree(this.now - this.cluster.lagMs) &&
       !this.options.shortRetention &&
-      !story.purgeAsked
+      !history.purgeAsked
     ) {
-      throw new Broken(`${what} was acknowledged, and is not known`);
+      throw new InvariantViolation(`${what} was acknowledged, and is not known`);
     }
   }
 
   /** Whether anything has happened that can end the task, or make it a dead letter. */
-  private mayHaveEnded(story: Story): boolean {
-    const { answers, cancelAsked, purgeAsked, fields } = story;
-    const asked = answers.size > 0 || cancelAsked || purgeAsked;
-    return asked || this.listened.has(fields.to) || this.mayHaveDied(story);
+  private mayHaveEnded(history: TaskHistory): boolean {
+    const { workerResults, cancelAsked, purgeAsked, fields } = history;
+    const asked = workerResults.size > 0 || cancelAsked || purgeAsked;
+    return asked || this.listened.has(fields.to) || this.mayBeDeadLettered(history);
   }
 
-  private mayBeForgotten(story: Story): boolean {
-    if (story.fields.repeat) return story.cancelAsked;
-    return this.options.forgets === true && this.mayHaveEnded(story);
+  private mayBeForgotten(history: TaskHistory): boolean {
+    if (history.fields.repeat) return history.cancelAsked;
+    return this.options.forgets === true && this.mayHaveEnded(history);
   }
 
   /** Whether the broker may have dead-lettered the task. */
-  private mayHaveDied({ fields, rejected, deliveries, copy, expiry }: Story): boolean {
+  private mayBeDeadLettered({ fields, rejected, deliveries, copy, expiry }: TaskHistory): boolean {
     const { maxAttempts, shortRetention } = this.options;
     return (
       shortRetention ||
       rejected ||
-      expiry.first - this.between.skewMs <= this.now ||
+      expiry.first - this.cluster.skewMs <= this.now ||
       deliveries >= (copy ? 1 : fields.maxAttempts || maxAttempts)
     );
   }
 
   private resultSeen(result: Result, name: string): SeenResult {
-    const story = this.storyOfResult(result);
-    const { fields, results } = story;
+    const history = this.historyOfResult(result);
+    const { fields, results } = history;
     const what = `the result of ${fields.to} ${fields.id}`;
     const { outcome, finishedAtMs, payload } = result;
     let seen = results.get(name);
     const same = seen?.outcome === Number(outcome) && seen.finishedAtMs === finishedAtMs;
     // If there are two such tasks, copies of their results may look the same but for the outcome.
-    if (seen && !same && !story.scattered) throw new Broken(`${what} has changed`);
+    if (seen && !same && !history.scattered) throw new InvariantViolation(`${what} has changed`);
     if (!seen) results.set(name, (seen = { outcome, finishedAtMs, received: false }));
     const finished = new Set([...results.values()].map((each) => each.finishedAtMs));
     const distinct = [...results.keys()].filter((key) => !key.startsWith('copy')).length;
-    if (Math.max(distinct, finished.size) > 1 + story.revivals && !story.scattered)
-      throw new Broken(`${what} was sent ${results.size} times`);
-    if (story.refused) throw new Broken(`${what} has come, and the task was refused`);
+    if (Math.max(distinct, finished.size) > 1 + history.redrives && !history.scattered)
+      throw new InvariantViolation(`${what} was sent ${results.size} times`);
+    if (history.refused) throw new InvariantViolation(`${what} has come, and the task was refused`);
     if (outcome === Number(Outcome.succeeded)) {
       const text = Buffer.from(payload).toString();
-      if (!story.answers.has(text)) throw new Broken(`${what} is "${text}", which no worker has returned`);
-      if (story.scattered) return seen;
-      if (story.cancelled) throw new Broken(`${what} says that it succeeded, and it was cancelled`);
-    } else if (story.completed && !story.scattered) {
-      if (outcome === Number(Outcome.cancelled) || story.revivals === 0) {
-        throw new Broken(`${what} says ${outcome}, and its completion was accepted`);
+      if (!history.workerResults.has(text))
+        throw new InvariantViolation(`${what} is "${text}", which no worker has returned`);
+      if (history.scattered) return seen;
+      if (history.cancelled)
+        throw new InvariantViolation(`${what} says that it succeeded, and it was cancelled`);
+    } else if (history.completed && !history.scattered) {
+      if (outcome === Number(Outcome.cancelled) || history.redrives === 0) {
+        throw new InvariantViolation(`${what} says ${outcome}, and its completion was accepted`);
       }
     } else if (outcome === Number(Outcome.cancelled)) {
-      if (!story.cancelAsked) throw new Broken(`${what} says that it was cancelled, which nobody asked for`);
-    } else if (!this.mayHaveDied(story))
-      throw new Broken(`${what} has outcome ${outcome} without a reason for dead-lettering`);
+      if (!history.cancelAsked)
+        throw new InvariantViolation(`${what} says that it was cancelled, which nobody asked for`);
+    } else if (!this.mayBeDeadLettered(history))
+      throw new InvariantViolation(`${what} has outcome ${outcome} without a reason for dead-lettering`);
     return seen;
   }
 
@@ -883,102 +912,105 @@ export class Ledger implements Observer {
   ended(connection: SimConnection): void {
     this.options.trace(() => `${connection.client} ⊣ ${connection.broker}`);
     this.hellos.delete(connection);
-    const known = this.sessions.get(connection.session);
-    if (known?.connection === connection) known.lostAt = this.now;
+    const sessionOf = this.sessions.get(connection.session);
+    if (sessionOf?.connection === connection) sessionOf.lostAt = this.now;
     for (const holding of this.holdings.values())
       if (holding.connection === connection) holding.connection = undefined;
   }
 
   /** Checks the result of looking up a task. */
-  looked(story: Story, look: Look): void {
-    const { fields, acked, purgeAsked } = story;
-    const what = `${fields.to} ${fields.id} (${story.name})`;
-    const state = look?.state;
-    if (this.isKept(story)) {
+  checkLookup(history: TaskHistory, lookup: LookupResult): void {
+    const { fields, acked, purgeAsked } = history;
+    const what = `${fields.to} ${fields.id} (${history.name})`;
+    const state = lookup?.state;
+    if (this.isKept(history)) {
       this.count('kept');
-      const answer = look?.result && Buffer.from(look.result.payload).toString();
-      const isRight = story.cancelled
-        ? look?.result?.outcome === Number(Outcome.cancelled)
-        : story.answers.has(answer ?? '');
-      if (!isRight) throw new Broken(`the kept result of ${what} is ${answer ?? 'gone'}`);
+      const answer = lookup?.result && Buffer.from(lookup.result.payload).toString();
+      const isRight = history.cancelled
+        ? lookup?.result?.outcome === Number(Outcome.cancelled)
+        : history.workerResults.has(answer ?? '');
+      if (!isRight) throw new InvariantViolation(`the kept result of ${what} is ${answer ?? 'gone'}`);
     }
     if (state === undefined) {
-      if (acked && !purgeAsked && !this.mayBeForgotten(story))
-        throw new Broken(`${what} was acknowledged, and is not known`);
-    } else if (story.refused) throw new Broken(`${what} was refused, and is there`);
-    else if (!this.mayBe(story, state))
-      throw new Broken(`${what} is ${nameOf(state)}, and nothing has led to it`);
+      if (acked && !purgeAsked && !this.mayBeForgotten(history))
+        throw new InvariantViolation(`${what} was acknowledged, and is not known`);
+    } else if (history.refused) throw new InvariantViolation(`${what} was refused, and is there`);
+    else if (!this.mayBe(history, state))
+      throw new InvariantViolation(`${what} is ${nameOf(state)}, and nothing has led to it`);
   }
 
   /** Whether the task has certainly ended, and its kept result must still be available. */
-  private isKept({ fields, completed, cancelled, purgeAsked, scattered, copy }: Story): boolean {
+  private isKept({ fields, completed, cancelled, purgeAsked, scattered, copy }: TaskHistory): boolean {
     const wanted = fields.keepResult && fields.requester !== '' && !copy;
     return wanted && (completed || cancelled) && !purgeAsked && !scattered && !this.options.shortRetention;
   }
 
   /** Whether the task can be in this state, after what has happened. */
-  private mayBe(story: Story, state: TaskState): boolean {
-    const { completed, cancelled, answers, cancelAsked, purgeAsked, copy, fields } = story;
-    if (story.scattered) return true;
+  private mayBe(history: TaskHistory, state: TaskState): boolean {
+    const { completed, cancelled, workerResults, cancelAsked, purgeAsked, copy, fields } = history;
+    if (history.scattered) return true;
     switch (state) {
       case TaskState.QUEUED:
       case TaskState.DELAYED:
       case TaskState.RUNNING:
         return !completed && !cancelled;
       case TaskState.DEAD:
-        return !completed && !cancelled && this.mayHaveDied(story);
+        return !completed && !cancelled && this.mayBeDeadLettered(history);
       case TaskState.SUCCEEDED:
-        return !cancelled && answers.size > 0;
+        return !cancelled && workerResults.size > 0;
       case TaskState.CANCELLED:
         // Purged tasks are reported as cancelled, too.
         return !completed && (cancelAsked || purgeAsked || this.options.shortRetention);
       case TaskState.EXPIRED:
       case TaskState.FAILED:
-        return !completed && !cancelled && (copy || this.mayHaveDied(story));
+        return !completed && !cancelled && (copy || this.mayBeDeadLettered(history));
       case TaskState.DELIVERED:
         return !completed && !cancelled && this.listened.has(fields.to);
       default:
-        return this.mayHaveEnded(story);
+        return this.mayHaveEnded(history);
     }
   }
 
-  find(mailbox: string, id: string): Story {
-    const story = this.stories.get(keyOf(mailbox, id));
-    if (story) return story;
-    const schedule = this.stories.get(keyOf(mailbox, scheduleOf(id)));
+  find(mailbox: string, id: string): TaskHistory {
+    const history = this.histories.get(keyOf(mailbox, id));
+    if (history) return history;
+    const schedule = this.histories.get(keyOf(mailbox, scheduleOf(id)));
     if (schedule) return this.runOf(schedule, id);
-    return this.copyOf(must(this.stories.get(keyOf('*', id)), `${mailbox} ${id} was not published`), mailbox);
+    return this.copyOf(
+      must(this.histories.get(keyOf('*', id)), `${mailbox} ${id} was not published`),
+      mailbox,
+    );
   }
 
   /** A broadcast must have reached everybody who was attached when it was acknowledged. */
-  closeBroadcast({ id, expiry, reaches }: Story): void {
+  closeBroadcast({ id, expiry, reaches }: TaskHistory): void {
     if (expiry.first < Infinity || this.options.shortRetention) return;
     for (const mailbox of reaches) {
-      const copy = this.stories.get(keyOf(mailbox, id));
+      const copy = this.histories.get(keyOf(mailbox, id));
       if (copy?.copied || copy?.name) continue;
-      throw new Broken(`the broadcast ${id} was acknowledged, and has not reached ${mailbox}`);
+      throw new InvariantViolation(`the broadcast ${id} was acknowledged, and has not reached ${mailbox}`);
     }
   }
 
   /** Checks all guarantees for a task after the simulation has converged. */
-  close(story: Story, look: Look): void {
-    const { fields, results } = story;
-    const what = `${fields.to} ${fields.id} (${story.name})`;
-    this.looked(story, look);
-    const state = look?.state;
+  close(history: TaskHistory, lookup: LookupResult): void {
+    const { fields, results } = history;
+    const what = `${fields.to} ${fields.id} (${history.name})`;
+    this.checkLookup(history, lookup);
+    const state = lookup?.state;
     if (state === undefined) {
-      if (story.name !== '' && !story.purgeAsked && !this.mayBeForgotten(story))
-        throw new Broken(`${what} was delivered, and is not known`);
+      if (history.name !== '' && !history.purgeAsked && !this.mayBeForgotten(history))
+        throw new InvariantViolation(`${what} was delivered, and is not known`);
       return;
     }
-    if (fields.requester === '' || this.options.shortRetention || story.purgeAsked) return;
+    if (fields.requester === '' || this.options.shortRetention || history.purgeAsked) return;
     // A broker may forget how a task ended, and a result may have been copied to a listener that is gone.
     const copied =
       this.listened.has(`reply:${fields.requester}`) ||
       state === TaskState.DELIVERED ||
       (state === TaskState.FINISHED && this.listened.has(fields.to));
     if (!copied && results.size === 0)
-      throw new Broken(`${what} is ${nameOf(state)}, but its requester got no result`);
+      throw new InvariantViolation(`${what} is ${nameOf(state)}, but its requester got no result`);
   }
 
   /**
@@ -997,8 +1029,8 @@ export class Ledger implements Observer {
 
   private reachOnly(since: number): void {
     const attached = new Set(this.attachedAgents(since));
-    for (const story of this.stories.values()) {
-      story.reaches = story.reaches.filter((mailbox) => attached.has(mailbox));
+    for (const history of this.histories.values()) {
+      history.reaches = history.reaches.filter((mailbox) => attached.has(mailbox));
     }
   }
 
@@ -1008,31 +1040,32 @@ export class Ledger implements Observer {
     for (const { attachments } of this.sessions.values()) attachments.clear();
     for (const holding of this.holdings.values()) holding.attachment = 0;
     // Nobody knows about deliveries whose leases were not written yet.
-    this.forgot();
-    for (const { open } of this.stories.values()) open.clear();
+    this.ownerChanged();
+    for (const { open } of this.histories.values()) open.clear();
   }
 
   /** Call when a broker of a cluster has stopped. The others may still receive what it has sent. */
   left(broker: string): void {
-    for (const [session, known] of this.sessions) if (known.broker === broker) this.unseat(session, known);
-    for (const story of this.stories.values()) {
-      for (const open of story.open) {
+    for (const [session, sessionOf] of this.sessions)
+      if (sessionOf.broker === broker) this.clearAttachments(session, sessionOf);
+    for (const history of this.histories.values()) {
+      for (const open of history.open) {
         if (!open.startsWith(`${broker} `)) continue;
-        story.open.delete(open);
-        story.tries++;
+        history.open.delete(open);
+        history.tries++;
       }
     }
   }
 
   /** A shard has a new owner, which may not know all leases of the former one. */
-  forgot(): void {
+  ownerChanged(): void {
     this.firsts.clear();
-    for (const story of this.stories.values()) story.lastDelivery = 0;
+    for (const history of this.histories.values()) history.lastDelivery = 0;
   }
 
   /** Call when it is no longer known who was attached, and so whom broadcasts must reach. */
-  unsettled(): void {
-    for (const story of this.stories.values()) story.reaches = [];
+  forgetRecipients(): void {
+    for (const history of this.histories.values()) history.reaches = [];
   }
 
   /** These mailboxes move. Brokers learn of it one after the other. */
@@ -1041,32 +1074,33 @@ export class Ledger implements Observer {
       this.scattered.add(mailbox);
       this.unordered.add(mailbox);
     }
-    for (const story of this.stories.values()) story.scattered ||= this.scattered.has(story.fields.to);
+    for (const history of this.histories.values())
+      history.scattered ||= this.scattered.has(history.fields.to);
   }
 
   /** Call when the log has lost acknowledged records, which voids the guarantees for everything so far. */
   lost(): void {
-    this.forgot();
+    this.ownerChanged();
     this.done.clear();
     this.lostAt = this.now;
     for (const lease of this.issued) this.voids.add(lease);
-    for (const story of this.stories.values()) story.scattered = story.purgeAsked = true;
+    for (const history of this.histories.values()) history.scattered = history.purgeAsked = true;
   }
 
   /** Call when a dead letter is redriven. */
-  reviving(story: Story): void {
-    story.revivals++;
-    story.revivedAt = this.now;
-    story.failures = 0;
-    story.notBefore = 0;
-    story.lastDelivery = 0;
+  redriving(history: TaskHistory): void {
+    history.redrives++;
+    history.redrivenAt = this.now;
+    history.failures = 0;
+    history.notBefore = 0;
+    history.lastDelivery = 0;
   }
 
   /**
    * The tasks held by sessions that the broker has no reason to doubt, except those of dead clients that can't be
    * notified that their leases have ended.
    */
-  *sound(): Generator<string> {
+  *trustedLeases(): Generator<string> {
     for (const [name, { connection }] of this.holdings)
       if (connection?.open && !connection.clogged) yield name;
   }
@@ -1087,40 +1121,40 @@ export class Ledger implements Observer {
     return this.options.clock.now();
   }
 
-  private known(connection: SimConnection): Known {
+  private sessionOf(connection: SimConnection): SessionState {
     return must(this.sessions.get(connection.session), 'the broker says welcome first');
   }
 
-  private storyOf(task: TaskFields, mailbox: string): Story {
+  private historyOf(task: TaskFields, mailbox: string): TaskHistory {
     const nonce = Buffer.from(task.payload).toString().split(' ', 1)[0]!;
-    const story = this.story(nonce);
-    if (story.fields.repeat) return this.find(story.fields.to, task.id);
-    if (story.fields.to !== '*') return story;
-    return this.copyOf(story, mailbox);
+    const history = this.history(nonce);
+    if (history.fields.repeat) return this.find(history.fields.to, task.id);
+    if (history.fields.to !== '*') return history;
+    return this.copyOf(history, mailbox);
   }
 
-  private runOf({ fields, purgeAsked }: Story, id: string): Story {
-    const run = new Story({ ...fields, id, repeat: undefined }, false, this.scattered.has(fields.to));
+  private runOf({ fields, purgeAsked }: TaskHistory, id: string): TaskHistory {
+    const run = new TaskHistory({ ...fields, id, repeat: undefined }, false, this.scattered.has(fields.to));
     run.purgeAsked = purgeAsked;
     run.tries = 1;
-    this.stories.set(keyOf(fields.to, id), run);
+    this.histories.set(keyOf(fields.to, id), run);
     return run;
   }
 
-  private copyOf(story: Story, mailbox: string): Story {
-    const key = keyOf(mailbox, story.id);
-    let copy = this.stories.get(key);
+  private copyOf(history: TaskHistory, mailbox: string): TaskHistory {
+    const key = keyOf(mailbox, history.id);
+    let copy = this.histories.get(key);
     if (!copy) {
-      copy = new Story({ ...story.fields, to: mailbox }, true, story.scattered);
-      copy.purgeAsked = story.purgeAsked;
-      copy.heardAt = story.heardAt;
-      copy.broadcast = story;
-      this.stories.set(key, copy);
+      copy = new TaskHistory({ ...history.fields, to: mailbox }, true, history.scattered);
+      copy.purgeAsked = history.purgeAsked;
+      copy.receivedAt = history.receivedAt;
+      copy.broadcast = history;
+      this.histories.set(key, copy);
     }
     return copy;
   }
 
-  private storyOfResult({ to, taskId }: Result): Story {
+  private historyOfResult({ to, taskId }: Result): TaskHistory {
     return this.find(to, taskId);
   }
 
@@ -1142,8 +1176,8 @@ function keyOf(to: string, id: string): string {
 }
 
 /** Returns `value`. @throws InvariantViolation if it is undefined. */
-export function must<T>(value: T | undefined, promise: string): T {
-  if (value === undefined) throw new Broken(promise);
+export function must<T>(value: T | undefined, invariant: string): T {
+  if (value === undefined) throw new InvariantViolation(invariant);
   return value;
 }
 
@@ -1154,25 +1188,26 @@ function isDefinite({ code }: Refusal): boolean {
 
 /** INTERNAL means a bug in the broker. */
 function refuseInternal(refused: readonly Refusal[]): void {
-  for (const { code, message } of refused) if (code === 13) throw new Broken(`the broker fails: ${message}`);
+  for (const { code, message } of refused)
+    if (code === 13) throw new InvariantViolation(`the broker fails: ${message}`);
 }
 
-function describe(saying: Saying): string {
-  switch (saying.kind) {
+function describe(op: ClientOp): string {
+  switch (op.kind) {
     case 'hello':
-      return `hello ${saying.sessionId} [${saying.inFlight.map(leaseName).join(' ')}]`;
+      return `hello ${op.sessionId} [${op.inFlight.map(leaseName).join(' ')}]`;
     case 'attach':
-      return `attach ${saying.attachment} ${saying.mailbox}${saying.listener ? ' as listener' : ''} (${saying.window})`;
+      return `attach ${op.attachment} ${op.mailbox}${op.listener ? ' as listener' : ''} (${op.window})`;
     case 'publish':
-      return `publish ${saying.batch} [${saying.nonces.join(' ')}]`;
+      return `publish ${op.batch} [${op.nonces.join(' ')}]`;
     case 'settle':
-      return `settle ${saying.batch} [${saying.items.map(({ lease, verdict }) => `${verdict} ${leaseName(lease)}`).join(', ')}]`;
+      return `settle ${op.batch} [${op.items.map(({ lease, verdict }) => `${verdict} ${leaseName(lease)}`).join(', ')}]`;
     case 'cancel':
-      return `cancel ${saying.call} ${saying.to} ${saying.id}`;
+      return `cancel ${op.call} ${op.to} ${op.id}`;
     case 'inFlight':
-      return `in flight [${saying.leases.map(leaseName).join(' ')}]`;
+      return `in flight [${op.leases.map(leaseName).join(' ')}]`;
     default:
-      return saying.kind;
+      return op.kind;
   }
 }
 

@@ -3,8 +3,8 @@ import type { Clock, Timer } from '../../../src/std/clock.ts';
 const NEVER: Timer = { cancel() {} };
 
 /** The clock of one process. After the process has died, none of its timers fire. */
-export class Life implements Clock {
-  over = false;
+export class ProcessClock implements Clock {
+  isDead = false;
   /** The skew of its wall clock, in milliseconds. */
   skewMs = 0;
   /** The same clock without the skew. */
@@ -31,10 +31,10 @@ export class Life implements Clock {
   }
 
   after(ms: number, run: () => void): Timer {
-    if (this.over) return NEVER;
+    if (this.isDead) return NEVER;
     let cancelled = false;
     const timer = this.clock.after(ms, () =>
-      this.live(() => {
+      this.runIfAlive(() => {
         if (!cancelled) run();
       }),
     );
@@ -47,12 +47,12 @@ export class Life implements Clock {
   }
 
   soon(run: () => void): void {
-    this.clock.soon(() => this.live(run));
+    this.clock.soon(() => this.runIfAlive(run));
   }
 
   /** Kills the process. */
   end(): void {
-    this.over = true;
+    this.isDead = true;
   }
 
   get paused(): boolean {
@@ -71,8 +71,8 @@ export class Life implements Clock {
     for (const run of held) this.soon(run);
   }
 
-  private live(run: () => void): void {
-    if (this.over) return;
+  private runIfAlive(run: () => void): void {
+    if (this.isDead) return;
     if (this.held) this.held.push(run);
     else run();
   }

@@ -8,7 +8,7 @@ import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
-import { ANYBODY, createAcceptor } from '../admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
@@ -17,7 +17,7 @@ import type { SeededRandom } from '../random.ts';
 import type { SimBus, SimBusEnd } from '../sim-bus.ts';
 import type { SimStore, SimStoreEnd } from '../sim-store.ts';
 import type { SimConnection } from './connection.ts';
-import { Life } from './life.ts';
+import { ProcessClock } from './life.ts';
 import type { ProcessOptions } from './process.ts';
 import type { ReplicatedLog, ReplicatedLogEnd } from './replicated-log.ts';
 
@@ -36,7 +36,7 @@ export interface NodeOptions {
   readonly log: ReplicatedLog;
   readonly broker: ProcessOptions['broker'];
   readonly session: SessionSettings;
-  readonly steering: AffinityMode;
+  readonly affinity: AffinityMode;
   /** The delay of messages to and from the log, in milliseconds, and whether the next one is lost. */
   readonly logDelayMs: () => number;
   readonly logLoss: () => boolean;
@@ -49,7 +49,7 @@ export interface NodeOptions {
 export class Node {
   readonly name: string;
   readonly id: string;
-  readonly life: Life;
+  readonly processClock: ProcessClock;
   readonly broker: Broker;
   readonly cluster: Membership;
   readonly bus: SimBusEnd;
@@ -57,8 +57,8 @@ export class Node {
   readonly log: ReplicatedLogEnd;
   stopping = false;
   private readonly options: NodeOptions;
-  private readonly door: SessionAcceptor;
-  private readonly helm: SessionBalancer;
+  private readonly acceptor: SessionAcceptor;
+  private readonly balancer: SessionBalancer;
   private readonly connections = new Set<SimConnection>();
 
   constructor(options: NodeOptions) {
@@ -66,58 +66,58 @@ export class Node {
     this.options = options;
     this.name = name;
     this.id = id;
-    const life = new Life(clock);
-    this.life = life;
-    this.bus = options.bus.end(id, life.steady);
-    this.store = options.store.end(life.steady);
+    const processClock = new ProcessClock(clock);
+    this.processClock = processClock;
+    this.bus = options.bus.end(id, processClock.steady);
+    this.store = options.store.end(processClock.steady);
     this.log = options.log.open({
       broker: id,
       clock,
-      life: life.steady,
+      processClock: processClock.steady,
       delayMs: options.logDelayMs,
       lost: options.logLoss,
       applied: (shard, sequence) => options.applied(this, shard, sequence),
     });
-    const parts = { bus: this.bus, clock: life, random, logger, self: id };
+    const parts = { bus: this.bus, clock: processClock, random, logger, self: id };
     this.cluster = new Membership({
       ...parts,
       store: this.store,
       member: { id, address: name, version: '1.0.0', level: FEATURE_LEVEL },
       shards: this.log.shards,
-      vitals: () => ({ ...this.broker.occupancy.vitals(), ...this.load() }),
+      loadReport: () => ({ ...this.broker.capacity.loadReport(), ...this.load() }),
     });
     this.broker = new Broker({
       ...options.broker,
       cluster: this.cluster,
-      links: (edge, owner) => new Links(parts, { edge, owner }),
+      links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
       log: this.log,
-      clock: life,
+      clock: processClock,
       random,
       logger,
-      metrics: new Metrics({ clock: life, taskTypes: 10 }),
+      metrics: new Metrics({ clock: processClock, taskTypes: 10 }),
       memory: () => 0,
       failed: (error) => options.ended(this, error),
     });
     const { broker } = this;
-    this.door = createAcceptor({
+    this.acceptor = createAcceptor({
       broker,
-      clock: life,
+      clock: processClock,
       random,
       settings: session,
       maxSessions: 1000,
     });
-    this.helm = new SessionBalancer({ broker, clock: life, random, mode: options.steering });
+    this.balancer = new SessionBalancer({ broker, clock: processClock, random, mode: options.affinity });
     broker.start(() => this.watch());
   }
 
   get ready(): boolean {
-    return !this.life.over && this.broker.phase === 'ready';
+    return !this.processClock.isDead && this.broker.phase === 'ready';
   }
 
   /** Whether it is ready, or drains. */
   get serves(): boolean {
-    return !this.life.over && (this.broker.phase === 'ready' || this.broker.phase === 'draining');
+    return !this.processClock.isDead && (this.broker.phase === 'ready' || this.broker.phase === 'draining');
   }
 
   *sessions(): Generator<Session> {
@@ -126,7 +126,8 @@ export class Node {
 
   /** Accepts a client's connection. Returns false if the broker is not listening. */
   accept(connection: SimConnection): boolean {
-    if (this.life.over || this.broker.phase === 'starting' || this.broker.phase === 'stopped') return false;
+    if (this.processClock.isDead || this.broker.phase === 'starting' || this.broker.phase === 'stopped')
+      return false;
     this.connections.add(connection);
     const transport = {
       peer: connection.client,
@@ -134,13 +135,13 @@ export class Node {
       write: (frame: Buffer) => connection.write(frame),
       end: (error?: HubError) => connection.end(error),
     };
-    connection.accepted(this.door.accept(transport, ANYBODY));
+    connection.accepted(this.acceptor.accept(transport, UNRESTRICTED_CALLER));
     return true;
   }
 
   /** Kills the process. */
   kill(clientsLearnMs: () => number): void {
-    this.life.end();
+    this.processClock.end();
     this.options.bus.leave(this.id);
     this.store.connect(false);
     this.options.log.forget(this.log);
@@ -149,7 +150,7 @@ export class Node {
 
   /** Breaks or restores its connection to NATS. */
   connect(connected: boolean): void {
-    if (this.life.over) return;
+    if (this.processClock.isDead) return;
     this.bus.connect(connected);
     this.store.connect(connected);
     this.log.connect(connected);
@@ -162,7 +163,7 @@ export class Node {
 
   /** Stops gracefully, like `RunningServer.stop`. */
   stop(deadlineMs: number): void {
-    const { broker, life, options } = this;
+    const { broker, processClock, options } = this;
     if (this.stopping || !this.serves) return;
     this.stopping = true;
     const until = options.clock.now() + deadlineMs;
@@ -170,9 +171,9 @@ export class Node {
     const end = (): void => {
       const isWorking = broker.leases() > 0 && broker.sessions.connected > 0;
       if ((broker.shardsToHandOver > 0 || isWorking || !broker.settled) && options.clock.now() < until)
-        return void life.after(STOP_CHECK_MS, end);
+        return void processClock.after(STOP_CHECK_MS, end);
       for (const session of this.sessions()) session.close();
-      life.after(100, () => {
+      processClock.after(100, () => {
         broker.stop();
         this.cluster.stop(() => options.ended(this, undefined));
       });
@@ -181,10 +182,10 @@ export class Node {
   }
 
   private watch(): void {
-    this.life.after(this.options.session.heartbeatMs, () => {
+    this.processClock.after(this.options.session.heartbeatMs, () => {
       if (this.broker.phase === 'stopped') return;
-      for (const session of this.sessions()) session.checkAlive(this.life.now());
-      this.helm.look();
+      for (const session of this.sessions()) session.checkAlive(this.processClock.now());
+      this.balancer.rebalance();
       this.watch();
     });
   }

@@ -22,15 +22,15 @@ export interface Plan {
   readonly admin: number;
   readonly clock: number;
   /** The probability that an append is delayed on its way to the log. */
-  readonly detour: number;
+  readonly delayedAppend: number;
   readonly tickMs: number;
-  readonly upkeepMs: number;
+  readonly maintenanceMs: number;
   readonly graceMs: number;
   /** Whether tasks, results and dead letters are kept for only fractions of a second. */
   readonly shortRetention: boolean;
   readonly mailboxDepth: number;
   readonly checkpointBytes: number;
-  readonly wasteBytes: number;
+  readonly garbageBytes: number;
   /** Compare the state after this many records. */
   readonly compareEvery: number;
 }
@@ -54,14 +54,14 @@ export function draw(random: SeededRandom): Plan {
     die: often(0.0005),
     diskFailure: often(0.002),
     admin: often(0.005),
-    detour: often(0.02),
+    delayedAppend: often(0.02),
     tickMs: random.below(4),
-    upkeepMs: 10 + random.below(40),
+    maintenanceMs: 10 + random.below(40),
     graceMs: 100 + random.below(200),
     shortRetention: random.chance(0.15),
     mailboxDepth: random.chance(0.3) ? 5 + random.below(10) : 10_000,
     checkpointBytes: 512 << random.below(5),
-    wasteBytes: 256 << random.below(5),
+    garbageBytes: 256 << random.below(5),
     compareEvery: random.chance(0.05) ? 1 : 20 + random.below(40),
     clock: random.chance(0.3) ? often(0.002) : 0,
   };

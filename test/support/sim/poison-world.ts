@@ -3,10 +3,10 @@ import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { SeededRandom } from '../random.ts';
 import { taskFields } from '../tasks.ts';
-import type { Job, Surroundings, Temper } from './client.ts';
+import type { Job, ClientEnvironment, ClientBehavior } from './client.ts';
 import { SimClient } from './client.ts';
-import { watchDecisions } from './decisions.ts';
-import { Broken } from './ledger.ts';
+import { watchGrants } from './decisions.ts';
+import { InvariantViolation } from './ledger.ts';
 import { DAY_MS, WorkerWorld } from './worker-world.ts';
 
 /** The parameters that are drawn from the seed. */
@@ -30,28 +30,33 @@ interface Plan {
 }
 
 function draw(random: SeededRandom): Plan {
-  const one = <T>(...list: readonly T[]): T => list[random.below(list.length)]!;
+  const pick = <T>(...list: readonly T[]): T => list[random.below(list.length)]!;
   return {
-    shards: one(1, 4),
+    shards: pick(1, 4),
     mailboxes: ['type:ocr', 'type:sum', 'ann'].slice(random.below(3)),
-    workers: one(1, 1, 2, 5),
-    window: one(1, 10, 100),
-    tasks: one(10, 100, 200),
-    poisons: one(1, 1, 2),
-    workMs: one(10, 1000, 20_000, 300_000),
-    killMs: one(1, 1000, 20_000),
-    silent: one(false, true),
-    pauseMs: one(0, 0, 500),
-    crash: one(0, 0, 0.005),
+    workers: pick(1, 1, 2, 5),
+    window: pick(1, 10, 100),
+    tasks: pick(10, 100, 200),
+    poisons: pick(1, 1, 2),
+    workMs: pick(10, 1000, 20_000, 300_000),
+    killMs: pick(1, 1000, 20_000),
+    silent: pick(false, true),
+    pauseMs: pick(0, 0, 500),
+    crash: pick(0, 0, 0.005),
   };
 }
 
 /** A worker process that poison tasks crash. */
-class Fragile extends SimClient {
+class CrashingWorker extends SimClient {
   private readonly poisoned: () => void;
 
-  constructor(name: string, temper: Temper, world: Surroundings, poisoned: (worker: Fragile) => void) {
-    super(name, temper, world);
+  constructor(
+    name: string,
+    behavior: ClientBehavior,
+    world: ClientEnvironment,
+    poisoned: (worker: CrashingWorker) => void,
+  ) {
+    super(name, behavior, world);
     this.poisoned = () => poisoned(this);
   }
 
@@ -64,7 +69,7 @@ class Fragile extends SimClient {
 /** A broker, and workers that are restarted after poison tasks crash them. All other tasks must succeed. */
 export class PoisonWorld extends WorkerWorld<Plan> {
   /** How many workers have crashed. */
-  deaths = 0;
+  crashes = 0;
   private readonly tasks: TaskFields[] = [];
 
   constructor(seed: number, trace?: (line: string) => void) {
@@ -74,7 +79,7 @@ export class PoisonWorld extends WorkerWorld<Plan> {
   /** @throws InvariantViolation */
   run(): void {
     const { clock, random, plan } = this;
-    watchDecisions((decision) => this.ledger.gave(decision));
+    watchGrants((decision) => this.ledger.granted(decision));
     for (let index = 0; index < plan.workers; index++) this.startWorker();
     const poisonous = new Set(Array.from({ length: plan.poisons }, () => random.below(plan.tasks)));
     for (let index = 0; index < plan.tasks; index++) {
@@ -83,15 +88,17 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     }
     const end = clock.now() + DAY_MS;
     while (!this.isOver()) {
-      if (clock.now() > end) throw new Broken('not all tasks have ended after a day');
+      if (clock.now() > end) throw new InvariantViolation('not all tasks have ended after a day');
       if (random.chance(plan.crash)) this.crash();
       clock.advance(1000);
-      if (this.ledger.broken) throw this.ledger.broken;
+      if (this.ledger.violation) throw this.ledger.violation;
     }
     for (const { id, to, type } of this.tasks) {
       const state = this.stateOf(to, id);
       if (state !== (type === 'poison' ? TaskState.DEAD : TaskState.SUCCEEDED))
-        throw new Broken(`${id}, ${type}, is in state ${state} after ${this.deaths} worker crashes`);
+        throw new InvariantViolation(
+          `${id}, ${type}, is in state ${state} after ${this.crashes} worker crashes`,
+        );
     }
   }
 
@@ -107,11 +114,11 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     const { clock, random, plan } = this;
     const { mailboxes, window, workMs } = plan;
     const subscriptions = mailboxes.map((mailbox) => ({ mailbox, window, types: [], listener: false }));
-    const temper = { subscriptions, actMs: Infinity, workMs, fails: 0, rejects: 0, releases: 0, stalls: 0 };
-    new Fragile(`worker ${this.deaths}`, temper, this, (worker) => {
+    const behavior = { subscriptions, actMs: Infinity, workMs, fails: 0, rejects: 0, releases: 0, stalls: 0 };
+    new CrashingWorker(`worker ${this.crashes}`, behavior, this, (worker) => {
       clock.after((0.75 + random.float() / 2) * plan.killMs, () => {
         if (!worker.alive) return;
-        this.deaths++;
+        this.crashes++;
         this.trace(`*** ${worker.name} dies`);
         worker.die(plan.silent ? undefined : 1);
         clock.after(500 + random.below(3000), () => this.startWorker());

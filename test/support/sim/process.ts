@@ -6,13 +6,13 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import type { Log } from '../../../src/log/log.ts';
-import { ANYBODY, createAcceptor } from '../admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Clock, Random } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import type { SimConnection } from './connection.ts';
-import { Life } from './life.ts';
+import { ProcessClock } from './life.ts';
 import type { Tap } from './shadows.ts';
 import { TappedLog } from './shadows.ts';
 
@@ -29,9 +29,12 @@ export interface ProcessOptions {
   >;
   readonly session: SessionSettings;
   /** Opens the log, or creates it. */
-  readonly open: (life: Life, done: (error: HubError | undefined, log: Log | undefined) => void) => void;
+  readonly open: (
+    processClock: ProcessClock,
+    done: (error: HubError | undefined, log: Log | undefined) => void,
+  ) => void;
   /** Called when the broker is ready. */
-  readonly ready: (life: Life) => void;
+  readonly ready: (processClock: ProcessClock) => void;
   /** Called when the broker has stopped, with an error or on request. */
   readonly ended: (error: HubError | undefined) => void;
 }
@@ -75,21 +78,21 @@ export function smallBroker(graceMs: number, keptMs: number) {
 
 /** A broker process, wired like `src/server`, but without ports. */
 export class Process {
-  readonly life: Life;
+  readonly processClock: ProcessClock;
   broker: Broker | undefined;
   log: Log | undefined;
-  private door: SessionAcceptor | undefined;
+  private acceptor: SessionAcceptor | undefined;
   private readonly options: ProcessOptions;
   private readonly connections = new Set<SimConnection>();
   private stopping = false;
 
   constructor(options: ProcessOptions) {
     this.options = options;
-    this.life = new Life(options.clock);
-    options.open(this.life, (error, log) => {
-      if (this.life.over) return;
+    this.processClock = new ProcessClock(options.clock);
+    options.open(this.processClock, (error, log) => {
+      if (this.processClock.isDead) return;
       if (!log) this.options.ended(error);
-      else this.start(new TappedLog(log, this.life, options.tap));
+      else this.start(new TappedLog(log, this.processClock, options.tap));
     });
   }
 
@@ -99,7 +102,7 @@ export class Process {
 
   private start(log: Log): void {
     const { random, logger, session, ready, ended } = this.options;
-    const clock = this.life;
+    const clock = this.processClock;
     this.log = log;
     this.broker = new Broker({
       ...this.options.broker,
@@ -124,7 +127,7 @@ export class Process {
       failed: ended,
     });
     const { broker } = this;
-    this.door = createAcceptor({
+    this.acceptor = createAcceptor({
       broker,
       clock,
       random,
@@ -133,13 +136,13 @@ export class Process {
     });
     broker.start(() => {
       this.watch();
-      ready(this.life);
+      ready(this.processClock);
     });
   }
 
   private watch(): void {
-    this.life.after(this.options.session.heartbeatMs, () => {
-      for (const session of this.sessions()) session.checkAlive(this.life.now());
+    this.processClock.after(this.options.session.heartbeatMs, () => {
+      for (const session of this.sessions()) session.checkAlive(this.processClock.now());
       this.watch();
     });
   }
@@ -150,7 +153,7 @@ export class Process {
 
   /** Accepts a client's connection. Returns false if the broker is not listening. */
   accept(connection: SimConnection): boolean {
-    if (!this.door || this.life.over || this.broker?.phase !== 'ready') return false;
+    if (!this.acceptor || this.processClock.isDead || this.broker?.phase !== 'ready') return false;
     this.connections.add(connection);
     const transport = {
       peer: connection.client,
@@ -158,19 +161,19 @@ export class Process {
       write: (frame: Buffer) => connection.write(frame),
       end: (error?: HubError) => connection.end(error),
     };
-    connection.accepted(this.door.accept(transport, ANYBODY));
+    connection.accepted(this.acceptor.accept(transport, UNRESTRICTED_CALLER));
     return true;
   }
 
   /** Kills the process. */
   kill(clientsLearnMs: () => number): void {
-    this.life.end();
+    this.processClock.end();
     for (const connection of this.connections) connection.orphan(clientsLearnMs());
   }
 
   /** Stops gracefully, like `RunningServer.stop`. */
   stop(deadlineMs: number): void {
-    const { broker, life, options } = this;
+    const { broker, processClock, options } = this;
     if (this.stopping || !broker || broker.phase !== 'ready') return;
     this.stopping = true;
     const until = options.clock.now() + deadlineMs;
@@ -178,7 +181,7 @@ export class Process {
     const end = (): void => {
       const isWorking = broker.leases() > 0 && broker.sessions.connected > 0;
       if ((isWorking || !broker.settled) && options.clock.now() < until)
-        return void life.after(STOP_CHECK_MS, end);
+        return void processClock.after(STOP_CHECK_MS, end);
       for (const session of this.sessions()) session.close();
       broker.stop();
       options.ended(undefined);

@@ -1,12 +1,20 @@
-import { closed, MAX_RECORD_BYTES, refusal } from '../../../src/log/append-errors.ts';
-import type { Given } from '../../../src/log/jetstream/reader.ts';
-import { OVERHEAD_BYTES, Stream } from '../../../src/log/jetstream/stream-state.ts';
-import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from '../../../src/log/log.ts';
+import { logClosedError, MAX_RECORD_BYTES, checkAppend } from '../../../src/log/append-errors.ts';
+import type { DeliveredRecord } from '../../../src/log/jetstream/reader.ts';
+import { OVERHEAD_BYTES, StreamView } from '../../../src/log/jetstream/stream-state.ts';
+import type {
+  Append,
+  Extent,
+  StoreUsage,
+  Log,
+  LogReader,
+  ReadHandle,
+  Subject,
+} from '../../../src/log/log.ts';
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
 /** The outcome of an unacknowledged append is unknown after this time, in milliseconds. */
-const ANSWER_MS = 2000;
+const ACK_TIMEOUT_MS = 2000;
 const HEARTBEAT_MS = 1000;
 const SILENCE_MS = 2500;
 const RETRY_MS = 200;
@@ -21,11 +29,11 @@ const IDS_MS = 30_000;
 /** The most batches that may be on their way to a reader. */
 const WINDOW = 8;
 /** Records in a batch. */
-const PIECE = 64;
+const BATCH_RECORDS = 64;
 
 type Done = Parameters<Log['append']>[2];
 
-interface Kept {
+interface StoredRecord {
   /** The broker that has written it. */
   readonly by: string;
   readonly subject: Subject;
@@ -37,12 +45,12 @@ interface Kept {
 }
 
 /** What the servers did with an append. */
-type Verdict = { readonly sequence: number } | 'fenced' | 'full';
+type AppendResult = { readonly sequence: number } | 'fenced' | 'full';
 
 /** The stream of a shard. */
-class Kind {
+class SimStream {
   first = 1;
-  records: Kept[] = [];
+  records: StoredRecord[] = [];
   bytes = 0;
   owner = 0;
   readonly ids = new Map<string, { readonly sequence: number; readonly at: number }>();
@@ -67,13 +75,13 @@ export class ReplicatedLog {
   readonly options: ReplicatedLogOptions;
   /** Whether the servers have no leader. Then nothing is stored or read. */
   leaderless = false;
-  readonly #streams: Kind[];
+  readonly #streams: SimStream[];
   readonly #ends = new Set<ReplicatedLogEnd>();
   #stamps = 0;
 
   constructor(options: ReplicatedLogOptions) {
     this.options = options;
-    this.#streams = Array.from({ length: options.shards }, () => new Kind());
+    this.#streams = Array.from({ length: options.shards }, () => new SimStream());
   }
 
   /** Opens one process's view of the log. */
@@ -92,17 +100,17 @@ export class ReplicatedLog {
     return { first, last: next - 1, bytes };
   }
 
-  record(shard: number, sequence: number): Kept | undefined {
+  record(shard: number, sequence: number): StoredRecord | undefined {
     const stream = this.#streams[shard]!;
     return stream.records[sequence - stream.first];
   }
 
-  lastOwner(shard: number): (Kept & { readonly sequence: number }) | undefined {
+  lastOwner(shard: number): (StoredRecord & { readonly sequence: number }) | undefined {
     const { owner } = this.#streams[shard]!;
     return owner === 0 ? undefined : { sequence: owner, ...this.record(shard, owner)! };
   }
 
-  store(by: string, shard: number, { subject, bytes, id, expectedOwner, settles }: Append): Verdict {
+  store(by: string, shard: number, { subject, bytes, id, expectedOwner, settles }: Append): AppendResult {
     const { clock, maxBytesPerShard, stored } = this.options;
     const stream = this.#streams[shard]!;
     const known = stream.ids.get(id);
@@ -110,8 +118,8 @@ export class ReplicatedLog {
     if (expectedOwner !== undefined && expectedOwner !== stream.owner) return 'fenced';
     const length = bytes.length + OVERHEAD_BYTES;
     // An append that settles tasks may exceed the limit.
-    const taken = stream.bytes + stream.records.length * OVERHEAD_BYTES;
-    if (settles !== true && taken + length > maxBytesPerShard) return 'full';
+    const usedBytes = stream.bytes + stream.records.length * OVERHEAD_BYTES;
+    if (settles !== true && usedBytes + length > maxBytesPerShard) return 'full';
     const sequence = stream.next;
     stream.records.push({ by, subject, bytes, id, at: clock.now(), stamp: ++this.#stamps });
     stream.bytes += bytes.length;
@@ -134,11 +142,11 @@ export class ReplicatedLog {
    * Simulates a power failure before a flush. Up to `max` acknowledged records are lost, and their sequence numbers are
    * reused.
    */
-  lose(shard: number, most: number): void {
+  lose(shard: number, max: number): void {
     const stream = this.#streams[shard]!;
     const { records, ids } = stream;
     const flushed = this.options.clock.now() - SYNC_MS;
-    for (let left = most; left > 0 && records.length > 0 && records.at(-1)!.at > flushed; left--) {
+    for (let left = max; left > 0 && records.length > 0 && records.at(-1)!.at > flushed; left--) {
       const { bytes, id } = records.pop()!;
       stream.bytes -= bytes.length;
       ids.delete(id);
@@ -154,7 +162,7 @@ export interface EndOptions {
   /** The clock of the servers, and of messages to them. */
   readonly clock: Clock;
   /** The clock of the process. Messages that arrive while it is suspended wait. */
-  readonly life: Clock;
+  readonly processClock: Clock;
   /** How long the next message takes, in milliseconds. */
   readonly delayMs: () => number;
   /** Whether the next message is lost. */
@@ -164,7 +172,7 @@ export interface EndOptions {
 }
 
 /** One direction of a connection: messages arrive in the order in which they were sent. */
-class Way {
+class OneWayChannel {
   readonly #clock: Clock;
   readonly #times: Clock;
   readonly #options: EndOptions;
@@ -215,12 +223,12 @@ export class ReplicatedLogEnd implements Log {
   readonly shards: number;
   readonly options: EndOptions;
   /** Whether messages are silently lost in both directions. */
-  deaf = false;
+  isBlackholed = false;
   readonly #log: ReplicatedLog;
-  readonly #streams: Stream[];
+  readonly #streams: StreamView[];
   readonly #readers: Set<EndReader>[];
-  readonly #up: Way;
-  readonly #down: Way;
+  readonly #up: OneWayChannel;
+  readonly #down: OneWayChannel;
   readonly #pending = new Set<Pending>();
   #connected = true;
   #closed = false;
@@ -230,14 +238,14 @@ export class ReplicatedLogEnd implements Log {
     this.#log = log;
     this.options = options;
     this.shards = log.options.shards;
-    const open = (): boolean => this.#connected && !this.deaf;
-    this.#up = new Way(options.clock, options, open);
-    this.#down = new Way(options.life, options, open);
+    const open = (): boolean => this.#connected && !this.isBlackholed;
+    this.#up = new OneWayChannel(options.clock, options, open);
+    this.#down = new OneWayChannel(options.processClock, options, open);
     this.#streams = Array.from({ length: this.shards }, (_, shard) => {
       const { first, last, bytes } = log.extent(shard);
       const state = { first_seq: first, last_seq: last, bytes } as never;
-      const stream = new Stream('sim', shard, { state } as never);
-      stream.catalog.owner = log.lastOwner(shard)?.sequence ?? 0;
+      const stream = new StreamView('sim', shard, { state } as never);
+      stream.index.owner = log.lastOwner(shard)?.sequence ?? 0;
       return stream;
     });
     this.#readers = this.#streams.map(({ readers }) => readers as unknown as Set<EndReader>);
@@ -254,27 +262,31 @@ export class ReplicatedLogEnd implements Log {
     this.#connected = connected;
     this.#up.drop();
     this.#down.drop();
-    this.options.life.soon(() => {
+    this.options.processClock.soon(() => {
       if (this.#connected !== connected) return;
       if (connected) for (const reader of this.#all()) reader.renew();
       else
         for (const pending of [...this.#pending])
-          this.#settle(pending, undecided('the connection is lost'), 0);
+          this.#settle(pending, outcomeUnknown('the connection is lost'), 0);
     });
   }
 
   append(shard: number, append: Append, done: Done): void {
-    const { life } = this.options;
-    const refused = this.#closed ? closed() : refusal(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES);
-    if (refused) return life.soon(() => done(refused, 0));
-    if (!this.#connected) return life.soon(() => done(undecided('there is no connection'), 0));
+    const { processClock } = this.options;
+    const refused = this.#closed
+      ? logClosedError()
+      : checkAppend(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES);
+    if (refused) return processClock.soon(() => done(refused, 0));
+    if (!this.#connected) return processClock.soon(() => done(outcomeUnknown('there is no connection'), 0));
     const pending: Pending = { shard, append, done, timer: undefined };
     this.#pending.add(pending);
-    pending.timer = life.after(ANSWER_MS, () => this.#settle(pending, undecided('there is no answer'), 0));
+    pending.timer = processClock.after(ACK_TIMEOUT_MS, () =>
+      this.#settle(pending, outcomeUnknown('there is no answer'), 0),
+    );
     this.#up.send(() => this.#arrive(pending));
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
     const stream = this.#streams[shard]!;
     const one = new EndReader(this, this.#log, stream, shard, from, reader, () =>
       this.#readers[shard]!.delete(one),
@@ -284,12 +296,12 @@ export class ReplicatedLogEnd implements Log {
   }
 
   truncate(shard: number, before: number): void {
-    const { catalog } = this.#streams[shard]!;
-    const cut = Math.min(before, catalog.owner > 0 ? catalog.owner : Infinity, catalog.next);
-    if (cut <= catalog.first) return;
-    catalog.drop(cut);
-    const { last } = this.#streams[shard]!.given;
-    this.options.life.after(this.flushedMs, () => this.#purge(shard, cut, last));
+    const { index } = this.#streams[shard]!;
+    const cut = Math.min(before, index.owner > 0 ? index.owner : Infinity, index.next);
+    if (cut <= index.first) return;
+    index.drop(cut);
+    const { last } = this.#streams[shard]!.lastDelivered;
+    this.options.processClock.after(this.flushedMs, () => this.#purge(shard, cut, last));
   }
 
   /**
@@ -300,7 +312,7 @@ export class ReplicatedLogEnd implements Log {
   }
 
   extent(shard: number): Extent {
-    const { first, next, bytes } = this.#streams[shard]!.catalog;
+    const { first, next, bytes } = this.#streams[shard]!.index;
     return { first, last: next - 1, bytes };
   }
 
@@ -311,7 +323,7 @@ export class ReplicatedLogEnd implements Log {
       if (open) done(error, sequence);
       open = false;
     };
-    const timer = this.options.life.after(ANSWER_MS, () => answer(silent(), 0));
+    const timer = this.options.processClock.after(ACK_TIMEOUT_MS, () => answer(silent(), 0));
     this.up(() => {
       if (this.#log.leaderless) return;
       const { last } = this.#log.extent(shard);
@@ -319,22 +331,22 @@ export class ReplicatedLogEnd implements Log {
     });
   }
 
-  room(): number {
+  freeBytes(): number {
     const { maxBytesPerShard } = this.#log.options;
     if (maxBytesPerShard === Infinity) return Infinity;
     let sum = 0;
-    let most = 0;
+    let max = 0;
     for (const { stored } of this.#streams) {
       sum += stored;
-      most = Math.max(most, stored);
+      max = Math.max(max, stored);
     }
-    const left = Math.max(0, maxBytesPerShard - most - OVERHEAD_BYTES);
-    return most === 0 ? left : left * (sum / most);
+    const left = Math.max(0, maxBytesPerShard - max - OVERHEAD_BYTES);
+    return max === 0 ? left : left * (sum / max);
   }
 
-  fill(shard: number): Fill {
-    const { taken } = this.#streams[shard]!;
-    return { taken, limit: this.#log.options.maxBytesPerShard };
+  usage(shard: number): StoreUsage {
+    const { usedBytes } = this.#streams[shard]!;
+    return { taken: usedBytes, limit: this.#log.options.maxBytesPerShard };
   }
 
   get shared(): boolean {
@@ -367,7 +379,7 @@ export class ReplicatedLogEnd implements Log {
     const { shard, append } = pending;
     const { broker, clock } = this.options;
     if (this.#log.leaderless) {
-      return this.down(() => this.#settle(pending, undecided('the stream has no leader'), 0));
+      return this.down(() => this.#settle(pending, outcomeUnknown('the stream has no leader'), 0));
     }
     const verdict = this.#log.store(broker, shard, append);
     if (verdict === 'full') this.down(() => this.#settle(pending, full(), 0));
@@ -398,7 +410,7 @@ export class ReplicatedLogEnd implements Log {
     else this.#streams[shard]!.appended(sequence, append.subject, append.bytes.length, done);
   }
 
-  #purge(shard: number, cut: number, reliesOn: Given | undefined): void {
+  #purge(shard: number, cut: number, reliesOn: DeliveredRecord | undefined): void {
     if (this.#closed) return;
     let done = false;
     this.up(() => {
@@ -408,14 +420,14 @@ export class ReplicatedLogEnd implements Log {
       if (isStored) this.#log.purge(shard, cut);
       this.down(() => (done = true));
     });
-    this.options.life.after(PURGE_RETRY_MS, () => {
+    this.options.processClock.after(PURGE_RETRY_MS, () => {
       if (!done) this.#purge(shard, cut, reliesOn);
     });
   }
 
   /** Asks for the extent of one stream after the other. */
   #refresh(): void {
-    this.options.life.after(REFRESH_MS, () => {
+    this.options.processClock.after(REFRESH_MS, () => {
       if (this.#closed) return;
       this.#turn = (this.#turn + 1) % this.shards;
       const stream = this.#streams[this.#turn]!;
@@ -425,7 +437,7 @@ export class ReplicatedLogEnd implements Log {
         const { first, last, bytes } = this.#log.extent(shard);
         this.down(() => {
           stream.stored = bytes + OVERHEAD_BYTES * (last - first + 1);
-          if (first > stream.catalog.first) stream.catalog.drop(first);
+          if (first > stream.index.first) stream.index.drop(first);
         });
       });
       this.#refresh();
@@ -438,22 +450,22 @@ export class ReplicatedLogEnd implements Log {
 }
 
 /** Like `StreamReader`: whenever it may have missed something, it starts again from where it was. */
-class EndReader implements Reading {
+class EndReader implements ReadHandle {
   next: number;
   caughtUp = false;
   readonly #end: ReplicatedLogEnd;
   readonly #log: ReplicatedLog;
-  readonly #stream: Stream;
+  readonly #stream: StreamView;
   readonly #shard: number;
   readonly #reader: LogReader;
   readonly #ended: () => void;
   #stopped = false;
   #attempt = 0;
   #target: number | undefined;
-  #last: Given | undefined;
+  #last: DeliveredRecord | undefined;
   /** The next record that the servers push; `undefined`: there is no consumer. */
   #cursor: number | undefined;
-  #coming = 0;
+  #inFlight = 0;
   #pushed = 0;
   #got = 0;
   #heardAt: number;
@@ -461,7 +473,7 @@ class EndReader implements Reading {
   constructor(
     end: ReplicatedLogEnd,
     log: ReplicatedLog,
-    stream: Stream,
+    stream: StreamView,
     shard: number,
     from: number,
     reader: LogReader,
@@ -494,44 +506,45 @@ class EndReader implements Reading {
   /** Pushes what there is, as long as the window allows it. */
   pump(): void {
     const attempt = this.#attempt;
-    while (this.#cursor !== undefined && this.#coming < WINDOW && !this.#log.leaderless) {
+    while (this.#cursor !== undefined && this.#inFlight < WINDOW && !this.#log.leaderless) {
       const { first, last } = this.#log.extent(this.#shard);
       const from = Math.max(this.#cursor, first);
       if (from > last) return;
-      const upTo = Math.min(last, from + PIECE - 1);
-      const piece: { readonly sequence: number; readonly kept: Kept }[] = [];
+      const upTo = Math.min(last, from + BATCH_RECORDS - 1);
+      const piece: { readonly sequence: number; readonly kept: StoredRecord }[] = [];
       for (let at = from; at <= upTo; at++)
         piece.push({ sequence: at, kept: this.#log.record(this.#shard, at)! });
       this.#cursor = upTo + 1;
-      this.#coming++;
+      this.#inFlight++;
       const number = ++this.#pushed;
       this.#end.down(() => {
         if (attempt !== this.#attempt || this.#stopped) return;
-        this.#coming--;
+        this.#inFlight--;
         if (number !== this.#got + 1) return this.renew();
         this.#got = number;
         this.#heardAt = this.#end.options.clock.now();
-        for (const { sequence, kept } of piece) this.#take(sequence, kept);
+        for (const { sequence, kept } of piece) this.#receive(sequence, kept);
         this.pump();
       });
     }
   }
 
   #open(): void {
-    const { life } = this.#end.options;
+    const { processClock } = this.#end.options;
     const attempt = ++this.#attempt;
     this.#cursor = undefined;
-    this.#coming = 0;
+    this.#inFlight = 0;
     this.#pushed = this.#got = 0;
-    const retry = life.after(RETRY_MS + this.#end.options.delayMs(), () => {
+    const retry = processClock.after(RETRY_MS + this.#end.options.delayMs(), () => {
       if (attempt === this.#attempt && this.#cursor === undefined) this.renew();
     });
-    const given = this.#stream.given.last;
+    const lastDelivered = this.#stream.lastDelivered.last;
     this.#end.up(() => {
       if (this.#log.leaderless) return;
       const { first, last } = this.#log.extent(this.#shard);
-      const known = given && this.#log.record(this.#shard, given.sequence);
-      const lost = given && given.sequence >= first && String(known?.stamp) !== given.storedAt;
+      const known = lastDelivered && this.#log.record(this.#shard, lastDelivered.sequence);
+      const lost =
+        lastDelivered && lastDelivered.sequence >= first && String(known?.stamp) !== lastDelivered.storedAt;
       this.#end.down(() => {
         if (attempt !== this.#attempt || this.#stopped) return;
         retry.cancel();
@@ -539,7 +552,7 @@ class EndReader implements Reading {
         if (lost) return this.#fail(new HubError('corrupt', 'the stream has lost acknowledged records'));
         if (this.#last && first > this.#last.sequence + 1) return this.#overtaken();
         this.#target = Math.min(this.#target ?? Infinity, last);
-        if (!this.#last) this.next = Math.max(this.next, first, this.#stream.catalog.first);
+        if (!this.#last) this.next = Math.max(this.next, first, this.#stream.index.first);
         this.#settle();
         this.#cursor = this.next;
         this.pump();
@@ -547,17 +560,17 @@ class EndReader implements Reading {
     });
   }
 
-  #take(sequence: number, { subject, bytes, stamp }: Kept): void {
+  #receive(sequence: number, { subject, bytes, stamp }: StoredRecord): void {
     if (this.#stopped) return;
     if (this.#last && sequence > this.#last.sequence + 1) return this.#overtaken();
     const isNext = sequence >= this.next;
     if (isNext) this.next = sequence + 1;
-    if (isNext && (this.#last || sequence >= this.#stream.catalog.first)) {
+    if (isNext && (this.#last || sequence >= this.#stream.index.first)) {
       this.#last = { sequence, storedAt: String(stamp) };
-      const { given } = this.#stream;
-      if (sequence > (given.last?.sequence ?? 0)) given.last = this.#last;
-      this.#stream.note(sequence, subject, bytes.length);
-      this.#reader.record(sequence, subject, Buffer.from(bytes));
+      const { lastDelivered } = this.#stream;
+      if (sequence > (lastDelivered.last?.sequence ?? 0)) lastDelivered.last = this.#last;
+      this.#stream.indexRecord(sequence, subject, bytes.length);
+      this.#reader.onRecord(sequence, subject, Buffer.from(bytes));
       if (!this.#stopped) this.#end.options.applied(this.#shard, sequence);
     }
     if (this.#stopped) return;
@@ -574,8 +587,8 @@ class EndReader implements Reading {
 
   /** Sends the consumer's heartbeats, and starts again when there are none. */
   #watch(): void {
-    const { life, clock } = this.#end.options;
-    life.after(HEARTBEAT_MS, () => {
+    const { processClock, clock } = this.#end.options;
+    processClock.after(HEARTBEAT_MS, () => {
       if (this.#stopped) return;
       const attempt = this.#attempt;
       const pushed = this.#pushed;
@@ -583,7 +596,7 @@ class EndReader implements Reading {
         this.#end.down(() => {
           if (attempt !== this.#attempt || this.#stopped) return;
           this.#heardAt = clock.now();
-          if (this.#got < pushed || (!this.caughtUp && this.#coming === 0)) this.renew();
+          if (this.#got < pushed || (!this.caughtUp && this.#inFlight === 0)) this.renew();
         });
       }
       if (clock.now() - this.#heardAt > SILENCE_MS) {
@@ -604,7 +617,7 @@ class EndReader implements Reading {
   }
 }
 
-function undecided(why: string): HubError {
+function outcomeUnknown(why: string): HubError {
   return new HubError('unavailable', `${why}; the outcome of the append is unknown: retry it`, {
     retryAfterMs: 100,
   });

@@ -11,14 +11,14 @@ import type { TaskFields } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { batchOf, taskBytes } from '../tasks.ts';
-import { Broken } from './ledger.ts';
+import { InvariantViolation } from './ledger.ts';
 import { Process, smallBroker } from './process.ts';
 import type { Tap } from './shadows.ts';
 import { Shadows } from './shadows.ts';
 
 const GRACE_MS = 200;
 /** A run must exist this long after its due time, unless the broker was down. */
-const PATIENCE_MS = 1500;
+const MAX_LATENESS_MS = 1500;
 const CRONS = ['* * * * * *', '*/3 * * * * *', '*/20 * * * * *', '0 * * * * *'];
 
 /** The parameters that are drawn from the seed. */
@@ -27,7 +27,7 @@ interface Plan {
   readonly schedules: number;
   readonly steps: number;
   /** The maximum latency of an append, in milliseconds. */
-  readonly wayMs: number;
+  readonly appendLatencyMs: number;
   /** The probabilities of what may happen in a step. */
   readonly crash: number;
   readonly cancel: number;
@@ -38,21 +38,21 @@ interface Plan {
 }
 
 function draw(random: SeededRandom): Plan {
-  const one = <T>(...list: readonly T[]): T => list[random.below(list.length)]!;
+  const pick = <T>(...list: readonly T[]): T => list[random.below(list.length)]!;
   return {
-    shards: one(1, 3),
-    schedules: one(1, 2, 5),
-    steps: one(200, 1000),
-    wayMs: one(0, 5, 100),
-    crash: one(0, 0.02, 0.2),
-    cancel: one(0, 0.01),
-    work: one(0.02, 0.2, 0.9),
-    keptMs: one(3000, 3_600_000),
+    shards: pick(1, 3),
+    schedules: pick(1, 2, 5),
+    steps: pick(200, 1000),
+    appendLatencyMs: pick(0, 5, 100),
+    crash: pick(0, 0.02, 0.2),
+    cancel: pick(0, 0.01),
+    work: pick(0.02, 0.2, 0.9),
+    keptMs: pick(3000, 3_600_000),
   };
 }
 
 /** A schedule, as its publisher knows it. */
-interface Story {
+interface ScheduleState {
   fields: Pick<TaskFields, 'id' | 'to'> & { readonly repeat: Repeat };
   /** `asked` means that a publish or cancellation has not been acknowledged yet. */
   phase: 'asked' | 'lives' | 'gone';
@@ -74,7 +74,7 @@ export class ScheduleWorld implements Tap {
   private readonly log: MemoryLog;
   private readonly shadows: Shadows;
   private readonly trace: (line: string) => void;
-  private readonly stories: Story[] = [];
+  private readonly scheduleStates: ScheduleState[] = [];
   /** The order of each run by its id. */
   private readonly runs = new Map<string, number>();
   /** Schedules with a run whose end was uncommitted at the last check. */
@@ -97,8 +97,8 @@ export class ScheduleWorld implements Tap {
 
   /** @throws InvariantViolation */
   run(): void {
-    const { clock, random, plan, stories } = this;
-    for (let index = 0; index < plan.schedules; index++) stories.push(this.begin(`s${index}`));
+    const { clock, random, plan, scheduleStates } = this;
+    for (let index = 0; index < plan.schedules; index++) scheduleStates.push(this.begin(`s${index}`));
     for (let step = 0; step < plan.steps; step++) {
       if (random.chance(plan.crash)) this.crash();
       clock.advance(random.float() * 200);
@@ -107,7 +107,7 @@ export class ScheduleWorld implements Tap {
       this.check();
       for (const owner of this.owners) this.work(owner);
       this.publish({ id: `n${this.noise++}`, to: 'noise', payload: 'x'.repeat(random.below(200)) });
-      if (random.chance(plan.cancel)) this.change(stories[random.below(stories.length)]!);
+      if (random.chance(plan.cancel)) this.change(scheduleStates[random.below(scheduleStates.length)]!);
     }
   }
 
@@ -121,54 +121,57 @@ export class ScheduleWorld implements Tap {
     const live = new Map<string, string[]>();
     this.ending.clear();
     for (const owner of this.owners) {
-      const { state, holders } = owner;
+      const { state, leaseTable } = owner;
       for (const slot of state.tasks.slots()) {
         const { id } = fieldsOf(state, slot);
         const [name = '', time] = id.split('@');
         if (time) this.ranOnce(id, state.tasks.order[slot]!);
-        if (!holders.isOver(slot)) live.set(name, [...(live.get(name) ?? []), id]);
+        if (!leaseTable.hasEnded(slot)) live.set(name, [...(live.get(name) ?? []), id]);
         else if (time && state.tasks.state[slot] !== State.dead) this.ending.add(name);
       }
       if (this.random.chance(0.03))
         this.shadows.check(owner.shard, state, this.log.extent(owner.shard).first);
     }
-    for (const story of this.stories) {
-      const { id } = story.fields;
+    for (const schedule of this.scheduleStates) {
+      const { id } = schedule.fields;
       const all = live.get(id) ?? [];
-      const schedules = all.filter((one) => one === id).length;
+      const schedules = all.filter((pick) => pick === id).length;
       const runs = all.length - schedules;
-      const recent = all.filter((one) => Date.parse(one.split('@')[1] ?? '') >= story.since).length;
-      if (schedules > 1 || recent > 1) throw new Broken(`duplicate schedules or runs: ${all.join()}`);
-      if (story.phase === 'lives' && schedules === 0) throw new Broken(`${id} does not repeat any more`);
-      if (story.phase === 'gone' && schedules > 0) throw new Broken(`${id} was cancelled, and repeats`);
-      if (story.phase === 'lives') this.inTime(story, runs > 0);
-      else if (story.phase === 'asked') this.ask(story);
+      const recent = all.filter((pick) => Date.parse(pick.split('@')[1] ?? '') >= schedule.since).length;
+      if (schedules > 1 || recent > 1)
+        throw new InvariantViolation(`duplicate schedules or runs: ${all.join()}`);
+      if (schedule.phase === 'lives' && schedules === 0)
+        throw new InvariantViolation(`${id} does not repeat any more`);
+      if (schedule.phase === 'gone' && schedules > 0)
+        throw new InvariantViolation(`${id} was cancelled, and repeats`);
+      if (schedule.phase === 'lives') this.checkOnTime(schedule, runs > 0);
+      else if (schedule.phase === 'asked') this.retryRequest(schedule);
     }
   }
 
   private ranOnce(id: string, order: number): void {
     const before = this.runs.get(id);
-    if (before !== undefined && before !== order) throw new Broken(`${id} was made twice`);
+    if (before !== undefined && before !== order) throw new InvariantViolation(`${id} was made twice`);
     if (before === undefined) this.trace(`${id} is there`);
     this.runs.set(id, order);
   }
 
   /** Checks that the last occurrence has a run, unless an earlier run was live then. */
-  private inTime(story: Story, isRunning: boolean): void {
-    const { fields, due } = story;
+  private checkOnTime(schedule: ScheduleState, isRunning: boolean): void {
+    const { fields, due } = schedule;
     const now = this.clock.now();
     const last = new CronSchedule(fields.repeat).last(now);
-    if (last > due) Object.assign(story, { due: last, missing: !story.wasRunning });
-    story.wasRunning = isRunning;
-    const name = new Date(story.due).toISOString().slice(0, 19);
-    if (isRunning || this.runs.has(`${fields.id}@${name}Z`)) story.missing = false;
-    if (story.missing && now - Math.max(this.readyAt, story.due) > PATIENCE_MS)
-      throw new Broken(`${fields.id} was due at ${name}, but has no run`);
+    if (last > due) Object.assign(schedule, { due: last, missing: !schedule.wasRunning });
+    schedule.wasRunning = isRunning;
+    const name = new Date(schedule.due).toISOString().slice(0, 19);
+    if (isRunning || this.runs.has(`${fields.id}@${name}Z`)) schedule.missing = false;
+    if (schedule.missing && now - Math.max(this.readyAt, schedule.due) > MAX_LATENESS_MS)
+      throw new InvariantViolation(`${fields.id} was due at ${name}, but has no run`);
   }
 
   // Clients
 
-  private begin(id: string, to = `worker${this.random.below(4)}`): Story {
+  private begin(id: string, to = `worker${this.random.below(4)}`): ScheduleState {
     const cron = CRONS[this.random.below(CRONS.length)]!;
     const fields = { id, to, repeat: { cron, timeZone: '' } };
     return {
@@ -183,33 +186,33 @@ export class ScheduleWorld implements Tap {
   }
 
   /** Cancels a schedule, changes its times, or publishes it again. */
-  private change(story: Story): void {
-    if (story.phase === 'asked') return;
-    const { fields, wanted, since } = story;
+  private change(schedule: ScheduleState): void {
+    if (schedule.phase === 'asked') return;
+    const { fields, wanted, since } = schedule;
     if (wanted && this.random.chance(0.5))
-      return void Object.assign(story, { wanted: false, phase: 'asked' });
-    Object.assign(story, this.begin(fields.id, fields.to));
+      return void Object.assign(schedule, { wanted: false, phase: 'asked' });
+    Object.assign(schedule, this.begin(fields.id, fields.to));
     // Nothing has changed.
-    if (wanted && story.fields.repeat.cron === fields.repeat.cron) story.since = since;
+    if (wanted && schedule.fields.repeat.cron === fields.repeat.cron) schedule.since = since;
   }
 
   /** Repeats an unacknowledged publish or cancellation. */
-  private ask(story: Story): void {
-    const { id, to } = story.fields;
-    this.trace(`${id} is ${story.wanted ? 'published' : 'cancelled'}`);
-    const answered = (phase: Story['phase']) => (): void => {
-      if (story.phase !== 'asked') return;
+  private retryRequest(schedule: ScheduleState): void {
+    const { id, to } = schedule.fields;
+    this.trace(`${id} is ${schedule.wanted ? 'published' : 'cancelled'}`);
+    const answered = (phase: ScheduleState['phase']) => (): void => {
+      if (schedule.phase !== 'asked') return;
       this.trace(`${id} ${phase}`);
-      story.phase = phase;
+      schedule.phase = phase;
       // The first time is after now.
-      story.due = this.clock.now();
-      story.since = Math.min(story.since, story.due);
+      schedule.due = this.clock.now();
+      schedule.since = Math.min(schedule.since, schedule.due);
     };
-    if (story.wanted) return this.publish(story.fields, answered('lives'));
+    if (schedule.wanted) return this.publish(schedule.fields, answered('lives'));
     const owner = this.process.broker!.servedHere(to);
     const { tasks } = owner.state;
     const slot = [...tasks.slots()].find(
-      (one) => tasks.kind[one] === Kind.schedule && fieldsOf(owner.state, one).id === id,
+      (pick) => tasks.kind[pick] === Kind.schedule && fieldsOf(owner.state, pick).id === id,
     );
     if (slot === undefined) answered('gone')();
     else owner.cancel(slot, '', answered('gone'));
@@ -217,14 +220,14 @@ export class ScheduleWorld implements Tap {
 
   private publish(fields: Partial<TaskFields>, accepted: () => void = () => {}): void {
     const { bytes, ranges } = batchOf(taskBytes(fields));
-    const ticket = new BatchAck(1, ({ refused }) => {
+    const ack = new BatchAck(1, ({ refused }) => {
       if (refused.length === 0) accepted();
     });
     this.process.broker!.ingress.publish(bytes, ranges, {
       origin: '',
       namespace: '',
       guard: () => undefined,
-      ticket,
+      ack,
       assigned() {},
       recipients() {},
     });
@@ -236,10 +239,10 @@ export class ScheduleWorld implements Tap {
     const { tasks } = owner.state;
     for (const slot of [...tasks.slots()]) {
       const isOpen = tasks.kind[slot] === Kind.task && tasks.state[slot] === State.queued;
-      if (!isOpen || owner.holders.isOver(slot) || !random.chance(plan.work)) continue;
+      if (!isOpen || owner.leaseTable.hasEnded(slot) || !random.chance(plan.work)) continue;
       const end = random.float();
-      if (end < 0.8) owner.endings.succeed(slot, '', undefined, clock.now());
-      else if (end < 0.9) owner.endings.deadLetter(slot, 'rejected', 'no luck', clock.now());
+      if (end < 0.8) owner.transitions.succeed(slot, '', undefined, clock.now());
+      else if (end < 0.9) owner.transitions.deadLetter(slot, 'rejected', 'no luck', clock.now());
       else owner.cancel(slot, '', () => {});
     }
   }
@@ -251,7 +254,7 @@ export class ScheduleWorld implements Tap {
     this.trace('*** the broker dies');
     this.process.kill(() => 0);
     // Those runs may not have ended after all.
-    for (const story of this.stories) story.wasRunning ||= this.ending.has(story.fields.id);
+    for (const schedule of this.scheduleStates) schedule.wasRunning ||= this.ending.has(schedule.fields.id);
     this.readyAt = Infinity;
     clock.advance(random.chance(0.2) ? random.below(10_000) : random.below(100));
     this.boot();
@@ -275,15 +278,15 @@ export class ScheduleWorld implements Tap {
           maxRunMs: 0,
           balance: 'round-robin',
         },
-        upkeepMs: 50,
+        maintenanceMs: 50,
         slotsPerSweep: 50,
-        thrift: { checkpointBytes: 2048, checkpointShare: 0, wasteBytes: 1024, partBytes: 300 },
+        compaction: { checkpointBytes: 2048, checkpointShare: 0, garbageBytes: 1024, partBytes: 300 },
       },
       session: settings.session,
       open: (_, done) => done(undefined, log),
       ready: () => {},
       ended: (error) => {
-        throw error ?? new Broken('the broker has ended');
+        throw error ?? new InvariantViolation('the broker has ended');
       },
     });
   }
@@ -296,7 +299,7 @@ export class ScheduleWorld implements Tap {
 
   caughtUp(): void {}
 
-  way(): { ms: number; lost: boolean } {
-    return { ms: this.random.float() * this.plan.wayMs, lost: false };
+  appendFault(): { ms: number; lost: boolean } {
+    return { ms: this.random.float() * this.plan.appendLatencyMs, lost: false };
   }
 }

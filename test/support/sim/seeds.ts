@@ -6,7 +6,7 @@ import { SIMULATIONS } from './simulations.ts';
 const TIMEOUT_MS = 600_000;
 
 /** The job of a thread that runs `live.ts`. */
-export interface Order {
+export interface SeedJob {
   readonly simulation: keyof typeof SIMULATIONS;
   readonly seeds: readonly number[];
 }
@@ -16,19 +16,19 @@ export interface Order {
  * the first hundred, `SEEDS=1001-2000` a range; by default the usual number. A simulation may be spread over `parts`
  * test files, of which this is number `part`.
  */
-export function simulate(simulation: Order['simulation'], part = 1, parts = 1): void {
-  const { who, usual, chunk }: Simulation = SIMULATIONS[simulation];
-  const { SEED, SEEDS = String(usual) } = process.env;
+export function simulate(simulation: SeedJob['simulation'], part = 1, parts = 1): void {
+  const { title, defaultSeeds, chunk }: Simulation = SIMULATIONS[simulation];
+  const { SEED, SEEDS = String(defaultSeeds) } = process.env;
   const [from, to] = SEED === undefined ? rangeOf(SEEDS) : [Number(SEED), Number(SEED)];
   const isMine = (seed: number): boolean => seed % parts === part - 1;
-  describe(who, () => {
+  describe(title, () => {
     if (from === to && !isMine(from)) return test.skip(`all invariants hold (seed ${from})`, () => {});
     for (let first = from; first <= to; first += chunk) {
       const last = Math.min(to, first + chunk - 1);
       const name = first === last ? `seed ${first}` : `seeds ${first} to ${last}, part ${part} of ${parts}`;
       const all = Array.from({ length: last - first + 1 }, (_, index) => first + index);
-      const order = { simulation, seeds: all.filter(isMine) };
-      test(`all invariants hold (${name})`, () => live(order), TIMEOUT_MS);
+      const job = { simulation, seeds: all.filter(isMine) };
+      test(`all invariants hold (${name})`, () => runInThread(job), TIMEOUT_MS);
     }
   });
 }
@@ -39,9 +39,9 @@ function rangeOf(text: string): [number, number] {
 }
 
 /** Runs seeds in a thread, because inside jest, with its own globals, they would take twice as long. */
-function live(order: Order): Promise<void> {
+function runInThread(job: SeedJob): Promise<void> {
   return new Promise((resolve, reject) => {
-    const thread = new Worker(new URL('live.ts', import.meta.url), { workerData: order });
+    const thread = new Worker(new URL('live.ts', import.meta.url), { workerData: job });
     thread.once('error', reject);
     thread.once('exit', (code) => {
       if (code === 0) resolve();

@@ -1,14 +1,22 @@
 import { Replayer } from '../../../src/broker/owner/replay.ts';
-import { IGNORED } from '../../../src/broker/owner/state-machine.ts';
+import { NO_LISTENER } from '../../../src/broker/owner/state-machine.ts';
 import { idKey } from '../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../src/core/shard/state.ts';
 import { NONE } from '../../../src/core/shard/task-table.ts';
-import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from '../../../src/log/log.ts';
+import type {
+  Append,
+  Extent,
+  StoreUsage,
+  Log,
+  LogReader,
+  ReadHandle,
+  Subject,
+} from '../../../src/log/log.ts';
 import { HubError } from '../../../src/std/errors.ts';
-import type { LeaseName } from '../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../src/wire/native/lease.ts';
 import { TextCache } from '../../../src/wire/codec/text-cache.ts';
-import { Broken } from './ledger.ts';
-import type { Life } from './life.ts';
+import { InvariantViolation } from './ledger.ts';
+import type { ProcessClock } from './life.ts';
 import { difference, snapshot } from './snapshot.ts';
 
 /** Any key will do, as only the broker uses the hashes of ids. */
@@ -24,28 +32,28 @@ class Shadow {
   readonly state: ShardState;
   readonly records = new Map<number, Stored>();
   private readonly shard: number;
-  private readonly applier: Replayer;
+  private readonly replayer: Replayer;
 
-  constructor(shard: number, shards: number, knownIds: number, texts: TextCache) {
+  constructor(shard: number, shards: number, dedupCapacity: number, texts: TextCache) {
     this.shard = shard;
-    this.state = new ShardState(shards, knownIds);
-    this.applier = new Replayer(this.state, texts, KEY);
-    this.applier.live(IGNORED);
+    this.state = new ShardState(shards, dedupCapacity);
+    this.replayer = new Replayer(this.state, texts, KEY);
+    this.replayer.goLive(NO_LISTENER);
   }
 
   /** Call when a reader of the log has received this record. */
   record(sequence: number, subject: Subject, bytes: Uint8Array): void {
     const last = this.state.sequence;
     if (sequence > last + 1)
-      throw new Broken(`shard ${this.shard} has lost the records ${last + 1} to ${sequence - 1}`);
+      throw new InvariantViolation(`shard ${this.shard} has lost the records ${last + 1} to ${sequence - 1}`);
     if (sequence <= last) {
       const known = this.records.get(sequence);
       const same = !known || (known.subject === subject && Buffer.compare(known.bytes, bytes) === 0);
-      if (!same) throw new Broken(`record ${sequence} of shard ${this.shard} has changed`);
+      if (!same) throw new InvariantViolation(`record ${sequence} of shard ${this.shard} has changed`);
       return;
     }
     this.records.set(sequence, { subject, bytes });
-    this.applier.apply(sequence, subject, bytes);
+    this.replayer.apply(sequence, subject, bytes);
   }
 }
 
@@ -53,15 +61,15 @@ class Shadow {
 export class Shadows {
   private readonly shadows: Shadow[];
   private readonly shards: number;
-  private readonly knownIds: number;
+  private readonly dedupCapacity: number;
   private readonly texts = new TextCache(1024);
 
-  constructor(shards: number, knownIds: number) {
+  constructor(shards: number, dedupCapacity: number) {
     this.shards = shards;
-    this.knownIds = knownIds;
+    this.dedupCapacity = dedupCapacity;
     this.shadows = Array.from(
       { length: shards },
-      (_, shard) => new Shadow(shard, shards, knownIds, this.texts),
+      (_, shard) => new Shadow(shard, shards, dedupCapacity, this.texts),
     );
   }
 
@@ -72,13 +80,13 @@ export class Shadows {
   /** The log has lost all records after `last`. */
   lose(shard: number, last: number): void {
     const { records } = this.shadows[shard]!;
-    const shadow = (this.shadows[shard] = new Shadow(shard, this.shards, this.knownIds, this.texts));
+    const shadow = (this.shadows[shard] = new Shadow(shard, this.shards, this.dedupCapacity, this.texts));
     for (const [sequence, { subject, bytes }] of records)
       if (sequence <= last) shadow.record(sequence, subject, bytes);
   }
 
   /** How often the task was delivered, according to the log; `undefined` if it has ended. */
-  deliveries(shard: number, { order, tag }: LeaseName): number | undefined {
+  deliveries(shard: number, { order, tag }: LeaseId): number | undefined {
     const { state } = this.shadows[shard]!;
     const slot = state.find(order, tag);
     // A kept result has the name of its task.
@@ -94,32 +102,32 @@ export class Shadows {
     const { sequence } = state;
     // The broker does not know yet that the log has lost these records.
     if (sequence > shadow.sequence) return;
-    const has = snapshot(state);
+    const actual = snapshot(state);
     if (sequence === shadow.sequence) {
-      const wrong = difference(snapshot(shadow), has);
+      const wrong = difference(snapshot(shadow), actual);
       if (wrong !== undefined)
-        throw new Broken(
+        throw new InvariantViolation(
           `shard ${shard} at ${sequence}: - the reference state, + the broker's state\n${wrong}`,
         );
     }
     if (first > sequence + 1) return;
     const replayed = this.replay(shard, first, sequence);
     if (replayed.sequence !== sequence) return;
-    const wrong = difference(has, snapshot(replayed));
+    const wrong = difference(actual, snapshot(replayed));
     if (wrong !== undefined)
-      throw new Broken(
+      throw new InvariantViolation(
         `shard ${shard} from ${first} to ${sequence}: - the broker's state, + after a replay\n${wrong}`,
       );
   }
 
   private replay(shard: number, first: number, last: number): ShardState {
     const { records } = this.shadows[shard]!;
-    const state = new ShardState(this.shards, this.knownIds);
-    const applier = new Replayer(state, this.texts, KEY);
+    const state = new ShardState(this.shards, this.dedupCapacity);
+    const replayer = new Replayer(state, this.texts, KEY);
     for (let sequence = first; sequence <= last; sequence++) {
       const record = records.get(sequence);
-      if (!record) throw new Broken(`record ${sequence} of shard ${shard} should be there`);
-      applier.apply(sequence, record.subject, record.bytes);
+      if (!record) throw new InvariantViolation(`record ${sequence} of shard ${shard} should be there`);
+      replayer.apply(sequence, record.subject, record.bytes);
     }
     return state;
   }
@@ -134,7 +142,7 @@ export interface Tap {
   /** The broker has applied all records that existed when it began to read. */
   caughtUp(shard: number): void;
   /** The latency of the next append, in milliseconds, and whether it gets lost. */
-  way(): { readonly ms: number; readonly lost: boolean };
+  appendFault(): { readonly ms: number; readonly lost: boolean };
 }
 
 /** One process's view of a log that outlives it. */
@@ -144,12 +152,12 @@ export class TappedLog implements Log {
   readonly shards: number;
   readonly truncateEveryMs: number | undefined;
   private readonly log: Log;
-  private readonly life: Life;
+  private readonly processClock: ProcessClock;
   private readonly tap: Tap;
 
-  constructor(log: Log, life: Life, tap: Tap) {
+  constructor(log: Log, processClock: ProcessClock, tap: Tap) {
     this.log = log;
-    this.life = life;
+    this.processClock = processClock;
     this.tap = tap;
     this.durability = log.durability;
     this.shards = log.shards;
@@ -158,53 +166,53 @@ export class TappedLog implements Log {
   }
 
   append(shard: number, append: Append, done: (error: HubError | undefined, sequence: number) => void): void {
-    const { log, life } = this;
-    if (life.over) return;
-    const { ms, lost } = this.tap.way();
+    const { log, processClock } = this;
+    if (processClock.isDead) return;
+    const { ms, lost } = this.tap.appendFault();
     const go = (): void => {
       if (lost) return done(new HubError('unavailable', 'the append was lost on its way'), 0);
       log.append(shard, append, (error, sequence) => {
-        if (!life.over) done(error, sequence);
+        if (!processClock.isDead) done(error, sequence);
       });
     };
-    if (ms > 0 || lost) life.after(ms, go);
+    if (ms > 0 || lost) processClock.after(ms, go);
     else go();
   }
 
-  read(shard: number, from: number, reader: LogReader): Reading {
-    const { life, tap } = this;
+  read(shard: number, from: number, reader: LogReader): ReadHandle {
+    const { processClock, tap } = this;
     return this.log.read(shard, from, {
-      record(sequence, subject, bytes) {
-        if (life.over) return;
+      onRecord(sequence, subject, bytes) {
+        if (processClock.isDead) return;
         tap.record(shard, sequence, subject, bytes);
-        reader.record(sequence, subject, bytes);
+        reader.onRecord(sequence, subject, bytes);
         tap.applied(shard);
       },
       caughtUp() {
-        if (life.over) return;
+        if (processClock.isDead) return;
         tap.caughtUp(shard);
         reader.caughtUp();
       },
       failed(error) {
-        if (!life.over) reader.failed(error);
+        if (!processClock.isDead) reader.failed(error);
       },
     });
   }
 
   truncate(shard: number, before: number): void {
-    if (!this.life.over) this.log.truncate(shard, before);
+    if (!this.processClock.isDead) this.log.truncate(shard, before);
   }
 
   extent(shard: number): Extent {
     return this.log.extent(shard);
   }
 
-  room(): number {
-    return this.log.room();
+  freeBytes(): number {
+    return this.log.freeBytes();
   }
 
-  fill(shard: number): Fill {
-    return this.log.fill(shard);
+  usage(shard: number): StoreUsage {
+    return this.log.usage(shard);
   }
 
   get shared(): boolean {

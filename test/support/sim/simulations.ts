@@ -2,24 +2,24 @@ import type { ClusterPlan, Fault } from './cluster-plan.ts';
 import { FAULTS } from './cluster-plan.ts';
 
 /** Runs one seed. `trace` gets a line for every event. @throws InvariantViolation */
-export type Live = (seed: number, trace?: (line: string) => void) => void;
+export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
 
 /** A simulation that is run with many seeds. */
 export interface Simulation {
   /** The title of its tests. */
-  readonly who: string;
+  readonly title: string;
   /** How many seeds are run by default. */
-  readonly usual: number;
+  readonly defaultSeeds: number;
   /** How many seeds make up one test: few enough to show progress, and enough to keep the list short. */
   readonly chunk: number;
-  readonly load: () => Promise<Live>;
+  readonly load: () => Promise<RunSeed>;
 }
 
 /** All simulations. The names of their test files begin with these names. */
 export const SIMULATIONS = {
   worlds: {
-    who: 'one broker with faults of its process, disk and clients',
-    usual: 2000,
+    title: 'one broker with faults of its process, disk and clients',
+    defaultSeeds: 2000,
     chunk: 2000,
     load: async () => {
       const { World } = await import('./world.ts');
@@ -27,32 +27,32 @@ export const SIMULATIONS = {
     },
   },
   clusters: {
-    who: 'a cluster with faults of every kind',
-    usual: 2000,
+    title: 'a cluster with faults of every kind',
+    defaultSeeds: 2000,
     chunk: 2000,
     load: () => clusters({}),
   },
   'full-logs': {
-    who: 'a cluster whose logs fill up before any worker attaches',
-    usual: 50,
+    title: 'a cluster whose logs fill up before any worker attaches',
+    defaultSeeds: 50,
     chunk: 50,
-    load: () => clusters({ heaps: true }),
+    load: () => clusters({ fullLogs: true }),
   },
   'lost-tails': {
-    who: 'a cluster whose NATS servers lose unflushed records',
-    usual: 50,
+    title: 'a cluster whose NATS servers lose unflushed records',
+    defaultSeeds: 50,
     chunk: 50,
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
   duplicates: {
-    who: 'a cluster with faults, whose acks report duplicates',
-    usual: 50,
+    title: 'a cluster with faults, whose acks report duplicates',
+    defaultSeeds: 50,
     chunk: 50,
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
   throttles: {
-    who: 'a throttled broker whose workers are slow to stop after an abort',
-    usual: 100,
+    title: 'a throttled broker whose workers are slow to stop after an abort',
+    defaultSeeds: 100,
     chunk: 100,
     load: async () => {
       const { ThrottleWorld } = await import('./throttle-world.ts');
@@ -60,8 +60,8 @@ export const SIMULATIONS = {
     },
   },
   poison: {
-    who: 'a broker whose workers crash on poison tasks',
-    usual: 100,
+    title: 'a broker whose workers crash on poison tasks',
+    defaultSeeds: 100,
     chunk: 100,
     load: async () => {
       const { PoisonWorld } = await import('./poison-world.ts');
@@ -69,14 +69,14 @@ export const SIMULATIONS = {
     },
   },
   watched: {
-    who: 'a broker with faults that must behave the same when its mailboxes are watched',
-    usual: 50,
+    title: 'a broker with faults that must behave the same when its mailboxes are watched',
+    defaultSeeds: 50,
     chunk: 50,
     load: async () => (await import('./watched-world.ts')).runWatched,
   },
   schedules: {
-    who: 'a broker with schedules that crashes repeatedly',
-    usual: 50,
+    title: 'a broker with schedules that crashes repeatedly',
+    defaultSeeds: 50,
     chunk: 50,
     load: async () => {
       const { ScheduleWorld } = await import('./schedule-world.ts');
@@ -90,7 +90,7 @@ const LOSSES = Object.fromEntries(FAULTS.map((fault) => [fault, fault === 'lost 
   number
 >;
 
-async function clusters(options: { heaps?: boolean; plan?: Partial<ClusterPlan> }): Promise<Live> {
+async function clusters(options: { fullLogs?: boolean; plan?: Partial<ClusterPlan> }): Promise<RunSeed> {
   const { ClusterWorld } = await import('./cluster-world.ts');
   return (seed, trace) => new ClusterWorld(seed, { ...options, ...(trace && { trace }) }).run();
 }

@@ -7,12 +7,12 @@ import { NONE, State } from '../../../src/core/shard/task-table.ts';
  * same lines, whatever internal ids they use.
  */
 export function snapshot(state: ShardState): string[] {
-  const { tasks, mailboxes, types, sessions, batches, deaths, dedup, outbox, awaiting } = state;
+  const { tasks, mailboxes, types, sessions, batches, deadLetters, dedup, outbox, pendingReplies } = state;
   const lines: string[] = [];
   const held = new Map<string, string>();
   for (const slot of tasks.slots()) {
     const leased = tasks.state[slot] === State.leased;
-    const death = deaths.get(slot);
+    const death = deadLetters.get(slot);
     const mailbox = mailboxes.name(tasks.mailbox[slot]!);
     const offset = tasks.offset[slot]!;
     const length = tasks.length[slot]!;
@@ -58,14 +58,14 @@ export function snapshot(state: ShardState): string[] {
   const ring = dedup.exportRing();
   lines.push(`ids ${dedup.size} ${ring.length} ${crc32(ring)}`);
   for (const [order, tag] of state.undropped) lines.push(`undropped ${order} ${tag}`);
-  for (const [id, { mailbox, type, requester }] of awaiting.entries())
+  for (const [id, { mailbox, type, requester }] of pendingReplies.entries())
     lines.push(`awaited ${id} ${mailbox} ${type} ${requester}`);
   const oldest = batches.oldest();
   lines.push(
     `oldest ${oldest === NONE ? '-' : batches.sequence(oldest)} cut ${state.truncationPoint()} bytes ${state.bytes}`,
   );
   lines.push(`epoch ${state.epoch.revision}.${state.epoch.counter}`);
-  lines.push(`sequence ${state.sequence} owner ${state.ownerSequence} checkpoint ${state.checkpointCut}`);
+  lines.push(`sequence ${state.sequence} owner ${state.ownerSequence} checkpoint ${state.checkpointFloor}`);
   return lines.sort();
 }
 

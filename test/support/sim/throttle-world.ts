@@ -1,10 +1,10 @@
 import { Throttles } from '../../../src/core/throttles.ts';
 import type { SeededRandom } from '../random.ts';
 import { taskFields } from '../tasks.ts';
-import type { Job, Temper } from './client.ts';
+import type { Job, ClientBehavior } from './client.ts';
 import { SimClient } from './client.ts';
-import { watchDecisions } from './decisions.ts';
-import { Broken } from './ledger.ts';
+import { watchGrants } from './decisions.ts';
+import { InvariantViolation } from './ledger.ts';
 import { DAY_MS, WorkerWorld } from './worker-world.ts';
 
 const MAILBOX = 'type:generate';
@@ -30,7 +30,7 @@ function draw(random: SeededRandom): Plan {
   const limit = 1 + random.below(3);
   return {
     shards: 1,
-    throttles: new Throttles([{ mailboxes: MAILBOX, most: limit, perMs: 0 }]),
+    throttles: new Throttles([{ mailboxes: MAILBOX, max: limit, perMs: 0 }]),
     limit,
     workers: 1 + random.below(3),
     tasks: 10 + random.below(20),
@@ -49,8 +49,8 @@ interface Handler {
 class UninterruptibleWorker extends SimClient {
   private readonly throttled: ThrottleWorld;
 
-  constructor(name: string, temper: Temper, world: ThrottleWorld) {
-    super(name, temper, world);
+  constructor(name: string, behavior: ClientBehavior, world: ThrottleWorld) {
+    super(name, behavior, world);
     this.throttled = world;
   }
 
@@ -80,7 +80,7 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
   /** By lease. */
   readonly handlers = new Map<string, Handler>();
   private starts = 0;
-  private failure: Broken | undefined;
+  private failure: InvariantViolation | undefined;
 
   constructor(seed: number, trace?: (line: string) => void) {
     super(seed, draw, trace);
@@ -89,9 +89,9 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
   /** @throws InvariantViolation */
   run(): void {
     const { clock, random, plan } = this;
-    watchDecisions((decision) => this.ledger.gave(decision));
+    watchGrants((decision) => this.ledger.granted(decision));
     const subscriptions = [{ mailbox: MAILBOX, window: 10, types: [], listener: false }];
-    const temper = {
+    const behavior = {
       subscriptions,
       actMs: Infinity,
       workMs: 0,
@@ -101,7 +101,7 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
       stalls: 0,
     };
     for (let index = 0; index < plan.workers; index++)
-      new UninterruptibleWorker(`worker ${index}`, temper, this);
+      new UninterruptibleWorker(`worker ${index}`, behavior, this);
     for (let index = 0; index < plan.tasks; index++) {
       const id = `t${index}`;
       const maxRunMs = random.chance(0.3) ? 1 + random.below(plan.workMs) : 0;
@@ -110,15 +110,15 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     const end = clock.now() + DAY_MS / 24;
     let wasUnused = false;
     do {
-      if (clock.now() > end) throw new Broken('after an hour, not all tasks have ended');
+      if (clock.now() > end) throw new InvariantViolation('after an hour, not all tasks have ended');
       if (random.chance(0.05)) this.cancelOne();
       const { starts } = this;
       clock.advance(LAG_MS);
-      const broken = this.failure ?? this.ledger.broken;
+      const broken = this.failure ?? this.ledger.violation;
       if (broken) throw broken;
       const isUnused = this.hasReadyTask() && this.running(ABORT_GRACE_MS + LAG_MS) < plan.limit;
       if (isUnused && wasUnused && this.starts === starts)
-        throw new Broken('a task waits, although the throttle has a free slot');
+        throw new InvariantViolation('a task waits, although the throttle has a free slot');
       wasUnused = isUnused;
     } while (!this.isOver());
   }
@@ -129,7 +129,9 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     this.handlers.set(lease, { id, abortedAt: Infinity });
     const running = this.running(ABORT_GRACE_MS - LAG_MS);
     if (running > this.plan.limit)
-      this.failure ??= new Broken(`${running} handlers run, and the throttle allows ${this.plan.limit}`);
+      this.failure ??= new InvariantViolation(
+        `${running} handlers run, and the throttle allows ${this.plan.limit}`,
+      );
   }
 
   /** Number of handlers that run, without those that were aborted more than `graceMs` ago. */
@@ -148,7 +150,7 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     const handler = handlers[this.random.below(handlers.length)];
     if (!handler) return;
     this.trace(`*** ${handler.id} is cancelled`);
-    this.ledger.story(handler.id).cancelAsked = true;
+    this.ledger.history(handler.id).cancelAsked = true;
     this.process.broker!.cancel(MAILBOX, handler.id, '', () => {});
   }
 }

@@ -1,12 +1,12 @@
 import type { Clock } from '../../../src/std/clock.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { SeededRandom } from '../random.ts';
-import type { Composed, Subscription, Temper } from './client.ts';
-import type { Ledger, Story } from './ledger.ts';
+import type { GeneratedTask, Subscription, ClientBehavior } from './client.ts';
+import type { Ledger, TaskHistory } from './ledger.ts';
 
 const AGENTS = ['ann', 'bob', 'cid', 'dee'];
 /** An agent whose workers accept only some types, so that its tasks overtake each other. */
-const PICKY = 'dee';
+const FILTERED_AGENT = 'dee';
 export const CAPABILITIES: readonly string[] = ['ocr', 'sum'];
 const REQUESTERS = ['eve', 'fay'];
 
@@ -21,9 +21,9 @@ export interface TrafficOptions {
   readonly random: SeededRandom;
   readonly ledger: Ledger;
   /** How many times slower everything is than in the single-broker simulation. */
-  readonly pace: number;
+  readonly slowdown: number;
   /** Whether tasks are large, and no client works on them. */
-  readonly heaps?: boolean;
+  readonly fullLogs?: boolean;
   /** Whether some tasks repeat. */
   readonly repeats?: boolean;
 }
@@ -35,34 +35,34 @@ export class Traffic {
 
   constructor(options: TrafficOptions) {
     this.options = options;
-    options.ledger.unordered.add(PICKY);
+    options.ledger.unordered.add(FILTERED_AGENT);
   }
 
   /** A new task, or one that was published before. */
-  compose(): Composed {
-    const { random, clock, pace } = this.options;
+  generateTask(): GeneratedTask {
+    const { random, clock, slowdown } = this.options;
     const nonce = `n${++this.tasks}`;
     const now = clock.now();
-    const large = random.chance(this.options.heaps ? 0.7 : 0.1);
+    const large = random.chance(this.options.fullLogs ? 0.7 : 0.1);
     const padding = large ? random.below(2000) : random.below(60);
     const payload = `${nonce} ${'.'.repeat(padding)}`;
     const known = random.chance(0.1) ? this.pick() : undefined;
     // The runs of a task that repeats are published by brokers alone.
     if (known && !known.copy && !known.fields.repeat && !known.id.includes('@'))
       return { fields: { ...known.fields, payload }, nonce };
-    const everybody = random.chance(0.04);
-    const named = everybody || random.chance(0.95);
+    const isBroadcast = random.chance(0.04);
+    const named = isBroadcast || random.chance(0.95);
     const fields: TaskFields = {
       id: named ? `t${this.tasks}` : '',
-      to: everybody ? '*' : this.one(MAILBOXES),
+      to: isBroadcast ? '*' : this.one(MAILBOXES),
       type: random.chance(0.2) ? '' : this.one(CAPABILITIES),
       requester: named && random.chance(0.6) ? this.one(REQUESTERS) : '',
       priority: random.chance(0.7) ? 0 : 1 + random.below(5),
-      deadlineMs: random.chance(0.1) ? Math.ceil(now + random.below(300 * pace)) : 0,
-      notBeforeMs: random.chance(0.08) ? Math.ceil(now + random.below(150 * pace)) : 0,
+      deadlineMs: random.chance(0.1) ? Math.ceil(now + random.below(300 * slowdown)) : 0,
+      notBeforeMs: random.chance(0.08) ? Math.ceil(now + random.below(150 * slowdown)) : 0,
       maxAttempts: random.chance(0.3) ? 1 + random.below(3) : 0,
       backoffMs: random.chance(0.3) ? 1 + random.below(40) : 0,
-      maxRunMs: random.chance(0.1) ? (5 + random.below(60)) * pace : 0,
+      maxRunMs: random.chance(0.1) ? (5 + random.below(60)) * slowdown : 0,
       contentType: '',
       headers: undefined,
       contextId: '',
@@ -71,7 +71,7 @@ export class Traffic {
       ttlMs: 0,
       keepResult: this.tasks % 3 === 0,
     };
-    if (this.options.repeats && named && !everybody && this.tasks % 16 === 0)
+    if (this.options.repeats && named && !isBroadcast && this.tasks % 16 === 0)
       return { fields: { ...fields, deadlineMs: 0, notBeforeMs: 0, repeat: EVERY_SECOND }, nonce };
     // Half of the tasks with an absolute time also have a relative one, which takes precedence.
     const delayMs = fields.notBeforeMs % 2 === 1 ? Math.ceil((fields.notBeforeMs - now) / 2) : 0;
@@ -80,25 +80,25 @@ export class Traffic {
   }
 
   /** A recent task, to ask about it. */
-  pick(): Story | undefined {
-    const { stories } = this.options.ledger;
-    let skip = this.options.random.below(Math.min(stories.size, 40));
-    for (const story of [...stories.values()].slice(-40)) {
-      if (skip-- === 0) return story.id === '' ? undefined : story;
+  pick(): TaskHistory | undefined {
+    const { histories } = this.options.ledger;
+    let skip = this.options.random.below(Math.min(histories.size, 40));
+    for (const history of [...histories.values()].slice(-40)) {
+      if (skip-- === 0) return history.id === '' ? undefined : history;
     }
     return undefined;
   }
 
-  temper(): Temper {
-    const { random, pace, heaps } = this.options;
+  drawBehavior(): ClientBehavior {
+    const { random, slowdown, fullLogs } = this.options;
     const subscriptions: Subscription[] = [];
-    for (const mailbox of heaps ? [] : [...MAILBOXES, ...REPLIES]) {
+    for (const mailbox of fullLogs ? [] : [...MAILBOXES, ...REPLIES]) {
       if (random.chance(0.5)) subscriptions.push(this.subscription(mailbox));
     }
     return {
       subscriptions,
-      actMs: random.chance(0.8) ? (2 + random.below(30)) * pace : Infinity,
-      workMs: [1, 10, 50, 150][random.below(4)]! * pace,
+      actMs: random.chance(0.8) ? (2 + random.below(30)) * slowdown : Infinity,
+      workMs: [1, 10, 50, 150][random.below(4)]! * slowdown,
       fails: random.chance(0.5) ? random.float() * 0.5 : 0.05,
       rejects: random.float() * 0.05,
       releases: random.float() * 0.1,
@@ -111,7 +111,7 @@ export class Traffic {
     return {
       mailbox,
       window: random.chance(0.2) ? 0 : 1 + random.below(6),
-      types: mailbox === PICKY && random.chance(0.7) ? [this.one(CAPABILITIES)] : [],
+      types: mailbox === FILTERED_AGENT && random.chance(0.7) ? [this.one(CAPABILITIES)] : [],
       listener: random.chance(0.1),
     };
   }

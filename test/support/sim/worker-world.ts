@@ -10,9 +10,9 @@ import type { TaskFields } from '../../../src/wire/native/task.ts';
 import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
-import type { SimClient, Surroundings } from './client.ts';
+import type { SimClient, ClientEnvironment } from './client.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
-import { Broken, Ledger, NOTHING_BETWEEN } from './ledger.ts';
+import { InvariantViolation, Ledger, SINGLE_BROKER } from './ledger.ts';
 import { Process, smallBroker } from './process.ts';
 import type { Tap } from './shadows.ts';
 import { Shadows } from './shadows.ts';
@@ -29,11 +29,11 @@ interface BrokerPlan {
 }
 
 /** The base of simulations with one broker on a memory log, whose only clients are workers. */
-export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundings, Tap {
+export abstract class WorkerWorld<Plan extends BrokerPlan> implements ClientEnvironment, Tap {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
-  readonly calm = false;
+  readonly faultsStopped = false;
   readonly immediate = false;
   readonly plan: Plan;
   protected readonly trace: (line: string) => void;
@@ -55,7 +55,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
       ...BACKOFF,
       shortRetention: false,
       durability: DURABILITY.indexOf('memory') + 1,
-      between: NOTHING_BETWEEN,
+      cluster: SINGLE_BROKER,
       trace: (line) => this.trace(line()),
     });
     this.boot();
@@ -63,12 +63,12 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
 
   /** Whether all tasks have ended. */
   protected isOver(): boolean {
-    return this.process.broker!.owners.every(({ state }) => state.tasks.count === state.deaths.size);
+    return this.process.broker!.owners.every(({ state }) => state.tasks.count === state.deadLetters.size);
   }
 
   dial(client: SimClient): SimConnection | undefined {
     const { clock, random, ledger, process } = this;
-    const { life } = process;
+    const { processClock } = process;
     const end: ConnectionOptions = {
       clock,
       random,
@@ -76,7 +76,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
       stallMs: 0,
       observer: ledger,
       broker: 'sim',
-      life,
+      processClock,
     };
     const connection = new SimConnection(client.name, client, end);
     return process.accept(connection) ? connection : undefined;
@@ -86,8 +86,8 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
   protected submit(fields: TaskFields): void {
     const { ledger } = this;
     const { id } = fields;
-    ledger.tries(fields, id);
-    ledger.got(id);
+    ledger.publishing(fields, id);
+    ledger.receivedTask(id);
     const writer = new ByteWriter(1024);
     const ranges = new Ranges();
     writeTask(writer, fields);
@@ -96,7 +96,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
       origin: '',
       namespace: '',
       guard: () => undefined,
-      ticket: new BatchAck(1, () => ledger.answered(id, undefined)),
+      ack: new BatchAck(1, () => ledger.answered(id, undefined)),
       assigned: () => {},
       recipients: () => {},
     });
@@ -129,7 +129,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
       open: (_, done) => done(undefined, log),
       ready: () => {},
       ended: (error) => {
-        throw error ?? new Broken('the broker has ended');
+        throw error ?? new InvariantViolation('the broker has ended');
       },
     });
     clock.run(() => this.process.ready);
@@ -145,19 +145,19 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
     this.shadows.check(shard, this.process.broker!.shards.at(shard)!.state);
   }
 
-  way(): { ms: number; lost: boolean } {
+  appendFault(): { ms: number; lost: boolean } {
     return { ms: 0, lost: false };
   }
 
   // Actions that these clients never take
 
-  compose(): never {
-    throw new Broken('workers publish nothing');
+  generateTask(): never {
+    throw new InvariantViolation('workers publish nothing');
   }
 
   pick(): undefined {}
 
   publish(): void {}
 
-  look(): void {}
+  lookUp(): void {}
 }

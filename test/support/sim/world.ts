@@ -18,13 +18,13 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { SimStorage } from '../sim-storage.ts';
-import type { Composed, Surroundings } from './client.ts';
+import type { GeneratedTask, ClientEnvironment } from './client.ts';
 import { SimClient } from './client.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
-import { watchDecisions } from './decisions.ts';
-import type { Look, Story } from './ledger.ts';
-import { Broken, Ledger, NOTHING_BETWEEN } from './ledger.ts';
-import type { Life } from './life.ts';
+import { watchGrants } from './decisions.ts';
+import type { LookupResult, TaskHistory } from './ledger.ts';
+import { InvariantViolation, Ledger, SINGLE_BROKER } from './ledger.ts';
+import type { ProcessClock } from './life.ts';
 import type { Plan } from './plan.ts';
 import { draw } from './plan.ts';
 import type { ProcessOptions } from './process.ts';
@@ -35,16 +35,16 @@ import { MAILBOXES, REPLIES, Traffic } from './traffic.ts';
 
 const MAX_ATTEMPTS = 3;
 const BACKOFF = { backoffInitialMs: 10, backoffMaxMs: 60 };
-const KNOWN_IDS = 65_536;
+const DEDUP_CAPACITY = 65_536;
 const LONG_MS = 3_600_000;
 /** The virtual time in which a simulation without faults must converge. */
-const PATIENCE_MS = 15_000;
+const CONVERGENCE_MS = 15_000;
 
 /** How far the clock may be off, in milliseconds. */
 const SKEW_MS = 300;
 
 /** More callbacks than this at one instant count as a livelock. */
-const BUSY = 50_000;
+const MAX_CALLS_PER_INSTANT = 50_000;
 
 /** Options that a seed does not decide. */
 export interface WorldOptions {
@@ -55,12 +55,12 @@ export interface WorldOptions {
 }
 
 /** A deterministic simulation of one broker with its disk, its clients and faults. */
-export class World implements Surroundings, Tap {
+export class World implements ClientEnvironment, Tap {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
   readonly plan: Plan;
-  calm = false;
+  faultsStopped = false;
   readonly immediate = true;
   private readonly options: WorldOptions;
   private readonly disk: SimStorage;
@@ -87,21 +87,21 @@ export class World implements Surroundings, Tap {
       delayMs: () => (plan.diskMs === 0 || random.chance(0.3) ? 0 : random.float() * plan.diskMs),
     });
     if (plan.log === 'memory') this.memory = new MemoryLog({ clock, shards: plan.shards });
-    this.shadows = new Shadows(plan.shards, KNOWN_IDS);
+    this.shadows = new Shadows(plan.shards, DEDUP_CAPACITY);
     this.ledger = new Ledger({
       clock,
       maxAttempts: MAX_ATTEMPTS,
       ...BACKOFF,
       shortRetention: plan.shortRetention,
       durability: DURABILITY.indexOf(this.durability) + 1,
-      between: { ...NOTHING_BETWEEN, skewMs: plan.clock > 0 ? 2 * SKEW_MS : 0 },
+      cluster: { ...SINGLE_BROKER, skewMs: plan.clock > 0 ? 2 * SKEW_MS : 0 },
       trace: (line) => this.trace(line),
     });
-    this.traffic = new Traffic({ clock, random, ledger: this.ledger, pace: 1 });
+    this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: 1 });
     this.trace(() => JSON.stringify(plan));
     this.boot();
     for (let index = 0; index < plan.clients; index++) {
-      this.clients.push(new SimClient(`client ${index}`, this.traffic.temper(), this));
+      this.clients.push(new SimClient(`client ${index}`, this.traffic.drawBehavior(), this));
     }
   }
 
@@ -112,29 +112,30 @@ export class World implements Surroundings, Tap {
 
   /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
   run(): void {
-    watchDecisions((decision) => this.ledger.gave(decision));
-    this.trouble();
+    watchGrants((decision) => this.ledger.granted(decision));
+    this.injectFaults();
     this.heal();
-    this.reckon();
-    this.fade();
+    this.checkOutcomes();
+    this.checkCompaction();
   }
 
   // Fault injection
 
-  private trouble(): void {
+  private injectFaults(): void {
     const { plan, random } = this;
     for (let step = 0; step < plan.steps; step++) {
       this.step();
       const chance = random.float();
-      let least = 0;
-      const happens = (probability: number): boolean => chance >= least && chance < (least += probability);
+      let threshold = 0;
+      const happens = (probability: number): boolean =>
+        chance >= threshold && chance < (threshold += probability);
       if (happens(plan.crash)) this.crash();
       else if (happens(plan.stop)) this.process?.stop(random.below(200));
-      else if (happens(plan.cut)) this.cut();
-      else if (happens(plan.die)) this.die();
+      else if (happens(plan.cut)) this.breakConnection();
+      else if (happens(plan.die)) this.killClient();
       else if (happens(plan.diskFailure)) this.failDisk();
       else if (happens(plan.admin)) this.administer();
-      else if (happens(plan.clock)) this.turnClock();
+      else if (happens(plan.clock)) this.skewClock();
     }
   }
 
@@ -143,9 +144,9 @@ export class World implements Surroundings, Tap {
     const before = clock.now();
     clock.step();
     this.calls = clock.now() > before ? 0 : this.calls + 1;
-    if (this.calls > BUSY) throw new Broken('livelock: time does not advance');
-    const broken = this.failure ?? this.ledger.broken;
-    if (broken !== undefined) throw broken;
+    if (this.calls > MAX_CALLS_PER_INSTANT) throw new InvariantViolation('livelock: time does not advance');
+    const violation = this.failure ?? this.ledger.violation;
+    if (violation !== undefined) throw violation;
     this.options.stepped?.(this.owners);
   }
 
@@ -153,11 +154,11 @@ export class World implements Surroundings, Tap {
   private crash(): void {
     const power = this.plan.sync === 'always' && this.random.chance(0.5);
     this.trace(() => (power ? '*** the power fails' : '*** the broker dies'));
-    this.bury(power);
+    this.killProcess(power);
     this.bootLater();
   }
 
-  private bury(power: boolean): void {
+  private killProcess(power: boolean): void {
     const { process, random } = this;
     if (!process) return;
     this.check();
@@ -206,13 +207,13 @@ export class World implements Surroundings, Tap {
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
-        tickDecisions: 4,
-        upkeepMs: plan.upkeepMs,
+        tickTransitions: 4,
+        maintenanceMs: plan.maintenanceMs,
         slotsPerSweep: 50,
-        thrift: {
+        compaction: {
           checkpointBytes: plan.checkpointBytes,
           checkpointShare: 0,
-          wasteBytes: plan.wasteBytes,
+          garbageBytes: plan.garbageBytes,
           copyBytes: 2048,
           partBytes: 400,
         },
@@ -229,24 +230,27 @@ export class World implements Surroundings, Tap {
         taskBytes: 64 * 1024,
         batchTasks: 100,
       },
-      open: (life, done) => this.openLog(life, done),
+      open: (processClock, done) => this.openLog(processClock, done),
       // Broadcasts of a former process wait until all sessions may have reconnected, which is checked at this interval.
-      ready: (life) => {
-        life.after(plan.graceMs, () => this.ledger.sessionsBack());
-        life.after(2 * plan.graceMs, () => this.ledger.fannedOut());
+      ready: (processClock) => {
+        processClock.after(plan.graceMs, () => this.ledger.sessionsBack());
+        processClock.after(2 * plan.graceMs, () => this.ledger.fannedOut());
       },
       ended: (error) => this.processEnded(error),
     };
     this.process = new Process(options);
   }
 
-  private openLog(life: Life, done: (error: HubError | undefined, log: Log | undefined) => void): void {
+  private openLog(
+    processClock: ProcessClock,
+    done: (error: HubError | undefined, log: Log | undefined) => void,
+  ): void {
     const { plan, memory } = this;
     if (memory) return done(undefined, memory);
     FileLog.recover(
       {
         storage: this.disk,
-        clock: life,
+        clock: processClock,
         logger: this.logger,
         shards: plan.shards,
         generation: '0123456789abcdef0123456789abcdef',
@@ -260,12 +264,12 @@ export class World implements Surroundings, Tap {
 
   private processEnded(error: HubError | undefined): void {
     this.trace(() => `*** the broker has ended: ${error ? error.message : 'as it was told'}`);
-    if (error?.code === 'corrupt') throw new Broken(`the log is damaged: ${error.message}`);
-    this.bury(false);
+    if (error?.code === 'corrupt') throw new InvariantViolation(`the log is damaged: ${error.message}`);
+    this.killProcess(false);
     this.bootLater();
   }
 
-  private cut(): void {
+  private breakConnection(): void {
     const { random } = this;
     const open = this.connections.filter((connection) => connection.open);
     const connection = open[random.below(open.length)];
@@ -275,19 +279,19 @@ export class World implements Surroundings, Tap {
     connection.break(random.float() * 60, brokerLearns);
   }
 
-  private die(): void {
+  private killClient(): void {
     const client = this.clients[this.random.below(this.clients.length)]!;
     this.trace(() => `*** ${client.name} dies`);
     client.die();
   }
 
   /** Sets the wall clock of the broker's machine forward or back. */
-  private turnClock(): void {
+  private skewClock(): void {
     const { process, random } = this;
     const skew = (random.float() * 2 - 1) * SKEW_MS;
     if (!process) return;
     this.trace(() => `*** the clock is off by ${Math.round(skew)} ms`);
-    process.life.skewMs = skew;
+    process.processClock.skewMs = skew;
   }
 
   private failDisk(): void {
@@ -314,16 +318,16 @@ export class World implements Surroundings, Tap {
       const { tasks } = owner.state;
       for (const slot of tasks.slots()) {
         if (tasks.state[slot] !== State.dead || random.chance(0.5)) continue;
-        const story = this.storyAt(owner, slot);
-        if (!story) continue;
+        const history = this.historyAt(owner, slot);
+        if (!history) continue;
         if (random.chance(0.3)) {
-          if (owner.endings.purge(slot, this.clock.now())) story.purgeAsked = true;
-        } else if (owner.endings.redrive(slot)) this.ledger.reviving(story);
+          if (owner.transitions.purge(slot, this.clock.now())) history.purgeAsked = true;
+        } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
       }
     }
   }
 
-  private storyAt(owner: Owner, slot: number): Story | undefined {
+  private historyAt(owner: Owner, slot: number): TaskHistory | undefined {
     const mailbox = sourceMailbox(owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!));
     const { id } = fieldsOf(owner.state, slot);
     return id.startsWith('t') ? this.ledger.find(mailbox, id) : undefined;
@@ -345,9 +349,9 @@ export class World implements Surroundings, Tap {
     this.shadows.check(shard, this.process!.broker!.shards.at(shard)!.state);
   }
 
-  way(): { ms: number; lost: boolean } {
+  appendFault(): { ms: number; lost: boolean } {
     const { random, plan } = this;
-    if (this.calm || !random.chance(plan.detour)) return { ms: 0, lost: false };
+    if (this.faultsStopped || !random.chance(plan.delayedAppend)) return { ms: 0, lost: false };
     return { ms: random.float() * (random.chance(0.2) ? 1000 : 100), lost: random.chance(0.3) };
   }
 
@@ -372,7 +376,7 @@ export class World implements Surroundings, Tap {
     const stallMs = random.chance(0.05) ? random.float() * 200 : 0;
     const { process } = this;
     if (!process) return undefined;
-    const { life } = process;
+    const { processClock } = process;
     const end: ConnectionOptions = {
       clock,
       random,
@@ -380,7 +384,7 @@ export class World implements Surroundings, Tap {
       stallMs,
       observer: ledger,
       broker: 'sim',
-      life,
+      processClock,
     };
     const connection = new SimConnection(client.name, client, end);
     if (!process.accept(connection)) return undefined;
@@ -389,25 +393,25 @@ export class World implements Surroundings, Tap {
     return connection;
   }
 
-  compose(): Composed {
-    return this.traffic.compose();
+  generateTask(): GeneratedTask {
+    return this.traffic.generateTask();
   }
 
-  pick(): Story | undefined {
+  pick(): TaskHistory | undefined {
     return this.traffic.pick();
   }
 
-  publish(tasks: readonly Composed[]): void {
+  publish(tasks: readonly GeneratedTask[]): void {
     this.call((answer) => {
       const writer = new ByteWriter(1024);
       const ranges = new Ranges();
       for (const { fields, nonce } of tasks) {
-        this.ledger.got(nonce);
+        this.ledger.receivedTask(nonce);
         const start = writer.length;
         writeTask(writer, fields);
         ranges.add(start, writer.length);
       }
-      const ticket = new BatchAck(tasks.length, ({ refused }) =>
+      const ack = new BatchAck(tasks.length, ({ refused }) =>
         answer(() => {
           tasks.forEach(({ nonce }, index) => {
             const refusal = refused.find((one) => one.index === index);
@@ -419,20 +423,20 @@ export class World implements Surroundings, Tap {
         origin: '',
         namespace: '',
         guard: () => undefined,
-        ticket,
+        ack,
         assigned: () => {},
         recipients: () => {},
       });
     });
   }
 
-  look(story: Story): void {
+  lookUp(history: TaskHistory): void {
     this.call(() => {
-      this.ledger.looked(story, this.lookAt(this.process!.broker!, story));
+      this.ledger.checkLookup(history, this.lookUpAt(this.process!.broker!, history));
     });
   }
 
-  private lookAt(broker: Broker, { fields: { to, id } }: Story): Look {
+  private lookUpAt(broker: Broker, { fields: { to, id } }: TaskHistory): LookupResult {
     const found = findTaskIn([broker.servedHere(to)], to, id);
     if (!found) return undefined;
     const { state } = viewTask(broker, found, id, to, this.clock.now(), false);
@@ -457,7 +461,7 @@ export class World implements Surroundings, Tap {
   /** Stops all faults, and runs until all tasks have ended. */
   private heal(): void {
     this.trace(() => '*** faults stop');
-    this.calm = true;
+    this.faultsStopped = true;
     this.until('the broker serves', () => this.process?.ready === true);
     const all = [...MAILBOXES, ...REPLIES];
     const subscriptions = all.map((mailbox) => ({ mailbox, window: 8, types: [], listener: false }));
@@ -471,12 +475,12 @@ export class World implements Surroundings, Tap {
         if (!client.serves(mailbox)) client.attach({ mailbox, window: 4, types: [], listener: false });
       }
     }
-    this.until('all is done', () => this.atRest());
+    this.until('all is done', () => this.hasConverged());
     this.check();
   }
 
-  private atRest(): boolean {
-    if (!this.process?.ready || !this.clients.every((client) => client.quiet)) return false;
+  private hasConverged(): boolean {
+    if (!this.process?.ready || !this.clients.every((client) => client.isIdle)) return false;
     return this.owners.every(({ state, journal }) => {
       if (!journal.idle || state.outbox.size > 0) return false;
       for (const slot of state.tasks.slots()) if (state.tasks.state[slot] !== State.dead) return false;
@@ -485,18 +489,19 @@ export class World implements Surroundings, Tap {
   }
 
   private until(what: string, done: () => boolean): void {
-    const end = this.clock.now() + PATIENCE_MS;
+    const end = this.clock.now() + CONVERGENCE_MS;
     while (!done()) {
       for (let calls = this.random.below(30); calls >= 0; calls--) this.step();
-      if (this.clock.now() > end) throw new Broken(`timed out waiting until ${what}: ${this.restless()}`);
+      if (this.clock.now() > end)
+        throw new InvariantViolation(`timed out waiting until ${what}: ${this.convergenceProblems()}`);
     }
   }
 
-  private restless(): string {
+  private convergenceProblems(): string {
     const why: string[] = [];
     if (!this.process?.ready) why.push('the broker does not serve');
     for (const client of this.clients) {
-      if (!client.quiet)
+      if (!client.isIdle)
         why.push(
           `${client.name} (${client.sessionId}) holds ${client.held.size} and waits: ${client.waiting}`,
         );
@@ -509,7 +514,7 @@ export class World implements Surroundings, Tap {
         if (state.tasks.state[slot] === State.dead) continue;
         const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
         why.push(
-          `${shard}/${state.tasks.order[slot]}/${state.tasks.tag[slot]} in ${mailbox} is ${state.tasks.state[slot] === State.leased ? `leased by ${owner.holders.holderOf(slot)}` : 'queued'} (decided ${owner.decisions.decided[slot]}, ready ${owner.ready.has(slot)}, kind ${state.tasks.kind[slot]})`,
+          `${shard}/${state.tasks.order[slot]}/${state.tasks.tag[slot]} in ${mailbox} is ${state.tasks.state[slot] === State.leased ? `leased by ${owner.leaseTable.holderOf(slot)}` : 'queued'} (decided ${owner.uncommitted.transition[slot]}, ready ${owner.ready.has(slot)}, kind ${state.tasks.kind[slot]})`,
         );
       }
     }
@@ -517,23 +522,25 @@ export class World implements Surroundings, Tap {
   }
 
   /** Checks the guarantees for every task that was ever published. */
-  private reckon(): void {
+  private checkOutcomes(): void {
     const { ledger, process } = this;
     const broker = process!.broker!;
-    for (const name of ledger.sound()) throw new Broken(`${name} is still leased after all tasks have ended`);
+    for (const name of ledger.trustedLeases())
+      throw new InvariantViolation(`${name} is still leased after all tasks have ended`);
     for (const session of process!.sessions()) {
       const { inFlightLeases: left } = session;
-      if (left !== 0) throw new Broken(`${session.session} counts ${left} leases after all tasks have ended`);
+      if (left !== 0)
+        throw new InvariantViolation(`${session.session} counts ${left} leases after all tasks have ended`);
     }
-    for (const story of ledger.stories.values()) {
-      if (story.fields.to === '*') ledger.closeBroadcast(story);
-      if (story.id === '' || story.fields.to === '*') continue;
-      ledger.close(story, this.lookAt(broker, story));
+    for (const history of ledger.histories.values()) {
+      if (history.fields.to === '*') ledger.closeBroadcast(history);
+      if (history.id === '' || history.fields.to === '*') continue;
+      ledger.close(history, this.lookUpAt(broker, history));
     }
   }
 
   /** Checks that neither dead letters nor the records of ended tasks stay forever. */
-  private fade(): void {
+  private checkCompaction(): void {
     const { plan } = this;
     if (plan.shortRetention) {
       this.until('nothing is left', () => this.owners.every(({ state }) => state.tasks.count === 0));
@@ -543,13 +550,13 @@ export class World implements Surroundings, Tap {
     );
     this.until('the log is short', () =>
       this.owners.every(({ shard, state }) => {
-        const live = state.bytes + 17 * state.dedup.size + plan.wasteBytes + plan.checkpointBytes;
+        const live = state.bytes + 17 * state.dedup.size + plan.garbageBytes + plan.checkpointBytes;
         return this.process!.log!.extent(shard).bytes < 4 * live + 4096;
       }),
     );
-    this.bury(false);
+    this.killProcess(false);
     this.bootLater();
-    this.until('the broker serves again', () => this.atRest());
+    this.until('the broker serves again', () => this.hasConverged());
   }
 
   // Helpers
@@ -559,7 +566,8 @@ export class World implements Surroundings, Tap {
       this.trace(() => `    ${message} ${describe(fields)}`);
     const error = (fields: object, message: string): void => {
       log(fields, message);
-      if (message.includes('skipped')) this.failure ??= new Broken(`${message} ${describe(fields)}`);
+      if (message.includes('skipped'))
+        this.failure ??= new InvariantViolation(`${message} ${describe(fields)}`);
     };
     const logger: Logger = { debug: log, info: log, warn: log, error, child: () => logger };
     return logger;

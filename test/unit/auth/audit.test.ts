@@ -4,7 +4,7 @@ import { Metrics } from '../../../src/obs/metrics.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { doorOf } from '../../support/ingress-fixture.ts';
+import { accessControlOf } from '../../support/ingress-fixture.ts';
 
 const ACTOR = { who: 'token:ops', peer: '192.0.2.7:1' };
 
@@ -82,7 +82,7 @@ test('a denial names the namespace, because principals in different namespaces c
   const token = 'token-of-the-operator';
   const shown = { authorization: `Bearer ${token}`, address: undefined, certificate: () => undefined };
   const enter = (action: string, namespace?: string): void =>
-    doorOf({ adminTokens: [token] }, undefined, logger).authenticate(
+    accessControlOf({ adminTokens: [token] }, undefined, logger).authenticate(
       { ...shown, peer: 'here', action, namespace },
       (_error, admission) => {
         expect(() => admission?.require({ verb: 'be', resource: 'acme\u001fplanner' }, '')).toThrow(

@@ -1,25 +1,25 @@
 import { describe, expect, test } from '@jest/globals';
-import { guardListen } from '../../../src/auth/authenticator.ts';
+import { checkListenAddress } from '../../../src/auth/authenticator.ts';
 import type { Credentials } from '../../../src/auth/authenticator.ts';
 import type { Caller } from '../../../src/auth/access-control.ts';
 import { addressOfPeer, isLocalPeer } from '../../../src/transport/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
-import { hashedToken, holderOf, readTokens } from '../../../src/auth/tokens.ts';
-import type { LockSettings } from '../../support/ingress-fixture.ts';
-import { doorOf, lockOf } from '../../support/ingress-fixture.ts';
+import { hashedToken, principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
+import type { AuthenticatorSettings } from '../../support/ingress-fixture.ts';
+import { accessControlOf, authenticatorOf } from '../../support/ingress-fixture.ts';
 
 const AGENT = 'agent-token-0123456';
 const ADMIN = 'admin-token-0123456';
 
-const OPEN: LockSettings = {};
-const AGENTS: LockSettings = { ...OPEN, tokens: ['another-token-01234', AGENT] };
-const ADMINS: LockSettings = { ...OPEN, adminTokens: [ADMIN] };
-const BOTH: LockSettings = { ...AGENTS, adminTokens: [ADMIN] };
-const INSECURE: LockSettings = { ...OPEN, insecure: true };
+const OPEN: AuthenticatorSettings = {};
+const AGENTS: AuthenticatorSettings = { ...OPEN, tokens: ['another-token-01234', AGENT] };
+const ADMINS: AuthenticatorSettings = { ...OPEN, adminTokens: [ADMIN] };
+const BOTH: AuthenticatorSettings = { ...AGENTS, adminTokens: [ADMIN] };
+const INSECURE: AuthenticatorSettings = { ...OPEN, insecure: true };
 
-const HERE = '127.0.0.1';
+const LOCAL = '127.0.0.1';
 const SIDECAR = '127.0.0.6';
-const AWAY = '192.0.2.7';
+const REMOTE = '192.0.2.7';
 const certificate = (): undefined => undefined;
 
 function outcome(run: () => unknown): unknown {
@@ -34,58 +34,58 @@ function outcome(run: () => unknown): unknown {
 describe('authentication', () => {
   const admin = (source: string) => ({ role: 'admin', source });
   const agent = (source: string) => ({ role: 'agent', source });
-  const nobody = 'unauthenticated';
+  const rejected = 'unauthenticated';
 
-  test.each<[string, LockSettings, string | undefined, string | undefined, unknown]>([
-    ['nothing configured, local', OPEN, undefined, HERE, admin('loopback')],
-    ['nothing configured, remote', OPEN, undefined, AWAY, nobody],
-    ['nothing configured, unknown address', OPEN, undefined, undefined, nobody],
-    ['nothing configured, an unneeded token, local', OPEN, `Bearer ${AGENT}`, HERE, admin('loopback')],
-    ['agent tokens, local, no token', AGENTS, undefined, HERE, admin('loopback')],
-    ['agent tokens, through a sidecar, no token', AGENTS, undefined, SIDECAR, nobody],
+  test.each<[string, AuthenticatorSettings, string | undefined, string | undefined, unknown]>([
+    ['nothing configured, local', OPEN, undefined, LOCAL, admin('loopback')],
+    ['nothing configured, remote', OPEN, undefined, REMOTE, rejected],
+    ['nothing configured, unknown address', OPEN, undefined, undefined, rejected],
+    ['nothing configured, an unneeded token, local', OPEN, `Bearer ${AGENT}`, LOCAL, admin('loopback')],
+    ['agent tokens, local, no token', AGENTS, undefined, LOCAL, admin('loopback')],
+    ['agent tokens, through a sidecar, no token', AGENTS, undefined, SIDECAR, rejected],
     ['insecure, through a sidecar', INSECURE, undefined, SIDECAR, agent('anonymous')],
-    ['agent tokens, remote, no token', AGENTS, undefined, AWAY, nobody],
-    ['agent tokens, remote, a valid token', AGENTS, `Bearer ${AGENT}`, AWAY, agent('token')],
-    ['agent tokens, local, a wrong token', AGENTS, 'Bearer wrong', HERE, nobody],
-    ['admin tokens, local, no token', ADMINS, undefined, HERE, agent('loopback')],
-    ['admin tokens, remote, no token', ADMINS, undefined, AWAY, nobody],
-    ['admin tokens, remote, a valid token', ADMINS, `Bearer ${ADMIN}`, AWAY, admin('token')],
-    ['both, local, no token', BOTH, undefined, HERE, nobody],
-    ['both, remote, an agent token', BOTH, `Bearer ${AGENT}`, AWAY, agent('token')],
-    ['both, remote, an admin token', BOTH, `Bearer ${ADMIN}`, AWAY, admin('token')],
-    ['both, remote, an almost valid token', BOTH, `Bearer ${ADMIN}x`, AWAY, nobody],
-    ['both, no known scheme', BOTH, `Basic ${ADMIN}`, AWAY, nobody],
-    ['both, no scheme', BOTH, ADMIN, AWAY, nobody],
-    ['both, an empty header', BOTH, '', HERE, nobody],
-    ['both, the scheme in another case', BOTH, `bearer ${AGENT}`, AWAY, agent('token')],
-    ['both, a huge token', BOTH, `Bearer ${'x'.repeat(1_000_000)}`, AWAY, nobody],
-    ['insecure, remote', INSECURE, undefined, AWAY, agent('anonymous')],
-    ['insecure, local', INSECURE, undefined, HERE, admin('loopback')],
-    ['insecure with agent tokens, remote', { ...BOTH, insecure: true }, undefined, AWAY, nobody],
+    ['agent tokens, remote, no token', AGENTS, undefined, REMOTE, rejected],
+    ['agent tokens, remote, a valid token', AGENTS, `Bearer ${AGENT}`, REMOTE, agent('token')],
+    ['agent tokens, local, a wrong token', AGENTS, 'Bearer wrong', LOCAL, rejected],
+    ['admin tokens, local, no token', ADMINS, undefined, LOCAL, agent('loopback')],
+    ['admin tokens, remote, no token', ADMINS, undefined, REMOTE, rejected],
+    ['admin tokens, remote, a valid token', ADMINS, `Bearer ${ADMIN}`, REMOTE, admin('token')],
+    ['both, local, no token', BOTH, undefined, LOCAL, rejected],
+    ['both, remote, an agent token', BOTH, `Bearer ${AGENT}`, REMOTE, agent('token')],
+    ['both, remote, an admin token', BOTH, `Bearer ${ADMIN}`, REMOTE, admin('token')],
+    ['both, remote, an almost valid token', BOTH, `Bearer ${ADMIN}x`, REMOTE, rejected],
+    ['both, no known scheme', BOTH, `Basic ${ADMIN}`, REMOTE, rejected],
+    ['both, no scheme', BOTH, ADMIN, REMOTE, rejected],
+    ['both, an empty header', BOTH, '', LOCAL, rejected],
+    ['both, the scheme in another case', BOTH, `bearer ${AGENT}`, REMOTE, agent('token')],
+    ['both, a huge token', BOTH, `Bearer ${'x'.repeat(1_000_000)}`, REMOTE, rejected],
+    ['insecure, remote', INSECURE, undefined, REMOTE, agent('anonymous')],
+    ['insecure, local', INSECURE, undefined, LOCAL, admin('loopback')],
+    ['insecure with agent tokens, remote', { ...BOTH, insecure: true }, undefined, REMOTE, rejected],
     [
       'insecure with admin tokens, remote',
       { ...ADMINS, insecure: true },
       undefined,
-      AWAY,
+      REMOTE,
       agent('anonymous'),
     ],
   ])(
     'the caller gets the documented role or is rejected: %s',
     (_, options, authorization, address, expected) => {
-      expect(enter(options, { authorization, address, certificate })).toEqual(expected);
+      expect(authenticate(options, { authorization, address, certificate })).toEqual(expected);
     },
   );
 
-  test.each<[string, LockSettings, string | undefined, string, string | undefined]>([
-    ['an agent with a token', BOTH, `Bearer ${AGENT}`, AWAY, 'permission'],
-    ['an agent on this machine', ADMINS, undefined, HERE, 'permission'],
-    ['an anonymous caller', INSECURE, undefined, AWAY, 'permission'],
-    ['an unauthenticated caller', BOTH, undefined, AWAY, 'unauthenticated'],
-    ['an administrator', BOTH, `Bearer ${ADMIN}`, AWAY, undefined],
-    ['a local caller', OPEN, undefined, HERE, undefined],
+  test.each<[string, AuthenticatorSettings, string | undefined, string, string | undefined]>([
+    ['an agent with a token', BOTH, `Bearer ${AGENT}`, REMOTE, 'permission'],
+    ['an agent on this machine', ADMINS, undefined, LOCAL, 'permission'],
+    ['an anonymous caller', INSECURE, undefined, REMOTE, 'permission'],
+    ['an unauthenticated caller', BOTH, undefined, REMOTE, 'unauthenticated'],
+    ['an administrator', BOTH, `Bearer ${ADMIN}`, REMOTE, undefined],
+    ['a local caller', OPEN, undefined, LOCAL, undefined],
   ])('an administrative action is decided by role for %s', (_, options, authorization, address, expected) => {
     let outcome: string | undefined = 'nothing';
-    doorOf(options).authenticate(
+    accessControlOf(options).authenticate(
       { authorization, address, certificate, peer: '', action: 'drain' },
       (error, admission) => {
         outcome = error ? error.code : refusalOf(admission, 'drain');
@@ -97,9 +97,9 @@ describe('authentication', () => {
   test('a tokens file gives each token or hash its name and groups', () => {
     const file = `# of the team\n${AGENT} planner planners\n\n${hashedToken(ADMIN)} ops\n`;
     const tokens = readTokens(file, 'agent', 'the file');
-    expect(holderOf(tokens, AGENT)).toMatchObject({ name: 'token:planner', groups: ['planners'] });
-    expect(holderOf(tokens, ADMIN)).toMatchObject({ name: 'token:ops', role: 'agent' });
-    expect(holderOf(tokens, 'another-token-01234')).toBeUndefined();
+    expect(principalOfToken(tokens, AGENT)).toMatchObject({ name: 'token:planner', groups: ['planners'] });
+    expect(principalOfToken(tokens, ADMIN)).toMatchObject({ name: 'token:ops', role: 'agent' });
+    expect(principalOfToken(tokens, 'another-token-01234')).toBeUndefined();
     expect(JSON.stringify([...tokens])).not.toContain(AGENT);
   });
 
@@ -109,10 +109,10 @@ describe('authentication', () => {
   });
 
   test('neither the authenticator nor its errors reveal a token', () => {
-    const lock = lockOf(BOTH);
+    const lock = authenticatorOf(BOTH);
     expect(JSON.stringify(lock)).not.toContain('token');
     let said = '';
-    const shown = { authorization: 'Bearer my-own-secret', address: AWAY, certificate };
+    const shown = { authorization: 'Bearer my-own-secret', address: REMOTE, certificate };
     lock.authenticate(shown, (...[error]) => {
       said = String(error);
     });
@@ -122,30 +122,30 @@ describe('authentication', () => {
 });
 
 test('with client certificates enabled, the error mentions them, because the caller may have an expired one', () => {
-  const shown = { authorization: undefined, address: AWAY, certificate };
-  lockOf({ ...BOTH, certificates: 'cn' }).authenticate(shown, (...[error]) => {
+  const shown = { authorization: undefined, address: REMOTE, certificate };
+  authenticatorOf({ ...BOTH, certificates: 'cn' }).authenticate(shown, (...[error]) => {
     expect(error?.message).toContain('a valid client certificate');
   });
   expect.assertions(1);
 });
 
-function enter(options: LockSettings, credentials: Credentials): unknown {
+function authenticate(options: AuthenticatorSettings, credentials: Credentials): unknown {
   let outcome: unknown;
-  lockOf(options).authenticate(credentials, (error, principal) => {
+  authenticatorOf(options).authenticate(credentials, (error, principal) => {
     outcome = error ? error.code : { role: principal.role, source: principal.source };
   });
   return outcome;
 }
 
-function refusalOf({ permissions: rights }: Caller, verb: string): string | undefined {
-  return rights.refusal({ verb: 'admin', resource: verb }, '')?.code;
+function refusalOf({ permissions }: Caller, verb: string): string | undefined {
+  return permissions.refusal({ verb: 'admin', resource: verb }, '')?.code;
 }
 
 describe('listening', () => {
   test.each(['127.0.0.1', '127.9.9.9', '::1', 'localhost', '::ffff:127.0.0.1'])(
     'listening on %s needs no credentials',
     (host) => {
-      expect(outcome(() => guardListen(host, 'grpc.host', true))).toBeUndefined();
+      expect(outcome(() => checkListenAddress(host, 'grpc.host', true))).toBeUndefined();
     },
   );
 
@@ -161,7 +161,7 @@ describe('listening', () => {
   ])('listening on %j without credentials is refused, and the error names three remedies', (host) => {
     expect.assertions(6);
     try {
-      guardListen(host, 'grpc.host', true);
+      checkListenAddress(host, 'grpc.host', true);
     } catch (error) {
       if (!(error instanceof HubError)) throw error;
       expect(error.code).toBe('invalid');
@@ -173,7 +173,7 @@ describe('listening', () => {
   });
 
   test('any address is allowed if callers must authenticate', () => {
-    expect(outcome(() => guardListen('0.0.0.0', 'grpc.host', false))).toBeUndefined();
+    expect(outcome(() => checkListenAddress('0.0.0.0', 'grpc.host', false))).toBeUndefined();
   });
 });
 

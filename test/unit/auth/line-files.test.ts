@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { Throttles } from '../../../src/core/throttles.ts';
 import { openThrottles } from '../../../src/server/throttles.ts';
-import { holderOf, readTokens } from '../../../src/auth/tokens.ts';
+import { principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -13,7 +13,7 @@ const TOKEN = 'agent-token-0123456';
 const OTHER = 'other-token-0123456';
 
 function holder(text: string, token = TOKEN) {
-  return holderOf(readTokens(text, 'agent', 'the file'), token);
+  return principalOfToken(readTokens(text, 'agent', 'the file'), token);
 }
 
 test.each([
@@ -64,8 +64,8 @@ test.each(['\n', '\r\n', '\r'])('%j ends a line, and its comment, in a throttles
   try {
     expect(openThrottles({ throttles: [], throttlesFile }, parts).current()).toEqual(
       new Throttles([
-        { mailboxes: 'type:a', most: 5, perMs: 0 },
-        { mailboxes: 'type:b', most: 60, perMs: 60_000 },
+        { mailboxes: 'type:a', max: 5, perMs: 0 },
+        { mailboxes: 'type:b', max: 60, perMs: 60_000 },
       ]),
     );
   } finally {

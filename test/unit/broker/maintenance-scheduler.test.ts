@@ -6,30 +6,30 @@ import { VirtualClock } from '../../support/clock.ts';
 
 const RETENTION = { taskMs: 1, resultMs: 1, deadLetterMs: 1, deadPerMailbox: 1, resultsPerMailbox: 1 };
 
-function upkeepsOf(clock: VirtualClock, turned: () => void): MaintenanceScheduler {
+function createScheduler(clock: VirtualClock, onStep: () => void): MaintenanceScheduler {
   return new MaintenanceScheduler({
     log: new MemoryLog({ clock, shards: 4 }),
     clock,
     shards: { count: 4, owner: () => undefined } as unknown as ShardManager,
     retention: RETENTION,
-    thrift: undefined,
+    compaction: undefined,
     everyMs: 1000,
-    turned,
+    onStep,
   });
 }
 
 test('each shard gets one maintenance step per interval', () => {
   const clock = new VirtualClock();
-  let turns = 0;
-  upkeepsOf(clock, () => turns++).start();
+  let steps = 0;
+  createScheduler(clock, () => steps++).start();
   clock.advance(3000);
-  expect(turns).toBe(3 * 4);
+  expect(steps).toBe(3 * 4);
 });
 
 test('no further step is scheduled after a stop in the middle of a step', () => {
   const clock = new VirtualClock();
-  const upkeeps = upkeepsOf(clock, () => upkeeps.stop());
-  upkeeps.start();
+  const maintenance = createScheduler(clock, () => maintenance.stop());
+  maintenance.start();
   clock.advance(3000);
   expect(clock.pending).toBe(0);
 });

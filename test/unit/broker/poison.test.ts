@@ -14,22 +14,22 @@ interface Task {
 }
 
 /** Three brokers with a mailbox each, and workers at the first broker that serve all three mailboxes. */
-class Scene {
+class PoisonClusterFixture {
   readonly world = new SimBrokers(12);
   readonly mailboxes: readonly string[];
-  private readonly edge: SimBroker;
+  private readonly gateway: SimBroker;
   private batch = 0n;
 
   constructor() {
     const brokers = this.world.start('a', 'b', 'c');
     const names = Array.from({ length: 100 }, (_, index) => `agent-${index}`);
     this.mailboxes = brokers.map((broker) => names.find((name) => this.world.ownerOf(name) === broker)!);
-    this.edge = brokers[0]!;
+    this.gateway = brokers[0]!;
   }
 
   publish(tasks: readonly Task[]): void {
-    const publisher = this.edge.connect({ hello: { incarnation: 1 } });
-    publisher.say({ publish: [{ batch: 1n, tasks: [...tasks] }] });
+    const publisher = this.gateway.connect({ hello: { incarnation: 1 } });
+    publisher.send({ publish: [{ batch: 1n, tasks: [...tasks] }] });
     this.world.clock.advance(STEP_MS);
   }
 
@@ -48,16 +48,16 @@ class Scene {
   work(enough: () => boolean): void {
     const { clock } = this.world;
     const attach = this.mailboxes.map((mailbox, index) => ({ attachment: index + 1, mailbox, window: 100 }));
-    const worker = this.edge.connect({ hello: { incarnation: 1 }, attach });
+    const worker = this.gateway.connect({ hello: { incarnation: 1 }, attach });
     const since = new Map<Uint8Array, number>();
     while (!enough() && !hasPoison(worker)) {
       clock.advance(STEP_MS);
       const { deliveries } = worker;
       for (const { lease } of deliveries) if (!since.has(lease)) since.set(lease, clock.now());
       const done = deliveries.filter(({ lease }) => clock.now() - since.get(lease)! === WORK_MS);
-      if (done.length > 0) worker.say({ settle: [{ batch: ++this.batch, settlements: done.map(leaseOf) }] });
+      if (done.length > 0) worker.send({ settle: [{ batch: ++this.batch, settlements: done.map(leaseOf) }] });
     }
-    worker.cut();
+    worker.disconnect();
     clock.advance(1000);
   }
 }
@@ -73,18 +73,18 @@ function hasPoison({ deliveries }: SimClient): boolean {
 test.each([0, 1, 2])(
   'a poison task at broker %d does not get innocent tasks from other brokers dead-lettered',
   (at) => {
-    const scene = new Scene();
-    const poison = { id: 'poison', to: scene.mailboxes[at]! };
-    const others = scene.mailboxes.flatMap((to) =>
+    const fixture = new PoisonClusterFixture();
+    const poison = { id: 'poison', to: fixture.mailboxes[at]! };
+    const others = fixture.mailboxes.flatMap((to) =>
       Array.from({ length: 5 }, (_, index) => ({ id: `${to}/${index}`, to })),
     );
-    scene.publish([poison, ...others]);
-    const isOver = (task: Task): boolean => scene.isDone(task) || scene.isDead(task);
+    fixture.publish([poison, ...others]);
+    const isOver = (task: Task): boolean => fixture.isDone(task) || fixture.isDead(task);
     let workers = 0;
     while (![poison, ...others].every(isOver)) {
       expect(++workers).toBeLessThan(10);
-      scene.work(() => [poison, ...others].every(isOver));
+      fixture.work(() => [poison, ...others].every(isOver));
     }
-    expect([poison, ...others].filter((task) => scene.isDead(task))).toEqual([poison]);
+    expect([poison, ...others].filter((task) => fixture.isDead(task))).toEqual([poison]);
   },
 );

@@ -6,28 +6,28 @@ import type { SimClient } from '../../support/sim-brokers.ts';
 import { GRACE_MS, SimBrokers } from '../../support/sim-brokers.ts';
 
 /** Three brokers; a session at one of them holds a task of a mailbox that another one serves. */
-function scene({ shards = 6 } = {}) {
+function setUp({ shards = 6 } = {}) {
   const world = new SimBrokers(shards);
   world.start('a', 'b', 'c');
   const owner = world.ownerOf('clerk');
-  const edge = world.otherThan(owner);
-  const third = world.otherThan(owner, edge);
-  const former = edge.connect({
+  const gateway = world.otherThan(owner);
+  const third = world.otherThan(owner, gateway);
+  const former = gateway.connect({
     hello: { incarnation: 1 },
     attach: [{ attachment: 1, mailbox: 'clerk', window: 10 }],
   });
   world.clock.advance(100);
-  former.say({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
+  former.send({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
   world.clock.advance(100);
   const { lease } = former.deliveries[0]!;
   const sessionId = former.welcome!.sessionId;
   const resumed = { hello: { incarnation: 2, sessionId, inFlight: [lease] } };
   const attached = { ...resumed, attach: [{ attachment: 1, mailbox: 'clerk', window: 10 }] };
-  return { world, owner, edge, third, former, lease, resumed, attached };
+  return { world, owner, gateway, third, former, lease, resumed, attached };
 }
 
 /** Sends heartbeats with these leases, more often than the broker tolerates a mismatch. */
-function beat(world: SimBrokers, client: SimClient, ...leases: Uint8Array[]): void {
+function sendHeartbeats(world: SimBrokers, client: SimClient, ...leases: Uint8Array[]): void {
   let hash = 0;
   for (const bytes of leases) {
     const lease = new Lease();
@@ -35,52 +35,52 @@ function beat(world: SimBrokers, client: SimClient, ...leases: Uint8Array[]): vo
     hash ^= leaseHash(lease.shard, lease.order, lease.tag, lease.delivery);
   }
   for (let times = 0; times < 4; times++) {
-    client.say({ heartbeat: { inFlight: leases.length, hash: hash >>> 0 } });
+    client.send({ heartbeat: { inFlight: leases.length, hash: hash >>> 0 } });
     world.clock.advance(1000);
   }
 }
 
 describe('resuming a session', () => {
-  test.each(['owner', 'third', 'edge'] as const)(
+  test.each(['owner', 'third', 'gateway'] as const)(
     'a session that resumes at the %s keeps its leases, and both sides agree on them',
     (where) => {
-      const scenery = scene();
-      const { world, former, lease, attached } = scenery;
-      former.cut();
-      const client = scenery[where].connect(attached);
+      const fixture = setUp();
+      const { world, former, lease, attached } = fixture;
+      former.disconnect();
+      const client = fixture[where].connect(attached);
       world.clock.advance(500);
       expect(client.welcome).toMatchObject({ resumed: true, sessionId: attached.hello.sessionId });
-      beat(world, client, lease);
-      expect(client.counted?.inFlight).toBe(1);
-      expect(client.told.some(({ listInFlight }) => listInFlight)).toBe(false);
-      client.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+      sendHeartbeats(world, client, lease);
+      expect(client.lastHeartbeat?.inFlight).toBe(1);
+      expect(client.received.some(({ listInFlight }) => listInFlight)).toBe(false);
+      client.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
       world.clock.advance(500);
       expect(client.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
-      beat(world, client);
-      expect(client.counted?.inFlight).toBe(0);
+      sendHeartbeats(world, client);
+      expect(client.lastHeartbeat?.inFlight).toBe(0);
       expect(client.aborted).toEqual([]);
       expect(client.deliveries).toEqual([]);
     },
   );
 
-  test.each(['owner', 'third', 'edge'] as const)(
+  test.each(['owner', 'third', 'gateway'] as const)(
     'a session that resumes at the %s keeps its leases in mailboxes from which it has detached',
     (where) => {
-      const scenery = scene();
-      const { world, former, lease, resumed } = scenery;
-      former.say({ detach: [{ attachment: 1 }] });
+      const fixture = setUp();
+      const { world, former, lease, resumed } = fixture;
+      former.send({ detach: [{ attachment: 1 }] });
       world.clock.advance(100);
-      former.cut();
-      const client = scenery[where].connect(resumed);
+      former.disconnect();
+      const client = fixture[where].connect(resumed);
       world.clock.advance(500);
-      beat(world, client, lease);
-      expect(client.counted?.inFlight).toBe(1);
-      client.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+      sendHeartbeats(world, client, lease);
+      expect(client.lastHeartbeat?.inFlight).toBe(1);
+      client.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
       world.clock.advance(500);
       expect(client.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
-      beat(world, client);
-      expect(client.counted?.inFlight).toBe(0);
-      expect(client.told.some(({ listInFlight }) => listInFlight)).toBe(false);
+      sendHeartbeats(world, client);
+      expect(client.lastHeartbeat?.inFlight).toBe(0);
+      expect(client.received.some(({ listInFlight }) => listInFlight)).toBe(false);
       expect(client.aborted).toEqual([]);
     },
   );
@@ -88,26 +88,26 @@ describe('resuming a session', () => {
   test.each([
     ['owner', false],
     ['third', false],
-    ['edge', false],
-    ['edge', true],
+    ['gateway', false],
+    ['gateway', true],
   ] as const)(
     'a session that resumes at the %s after its grace period keeps an undelivered task as the same attempt (new owner: %s)',
     (where, moves) => {
-      const scenery = scene();
-      const { world, owner, third, former, lease, attached } = scenery;
-      former.cut();
+      const fixture = setUp();
+      const { world, owner, third, former, lease, attached } = fixture;
+      former.disconnect();
       world.clock.advance(2 * GRACE_MS);
       if (moves) third.broker.cluster.move(owner.broker.shardOf('clerk'), third.broker.id, () => {});
       world.clock.advance(GRACE_MS);
       expect(third.broker.ownerOf('clerk') !== undefined).toBe(moves);
-      const client = scenery[where].connect(attached);
+      const client = fixture[where].connect(attached);
       world.clock.advance(500);
-      beat(world, client, lease);
-      expect(client.counted?.inFlight).toBe(1);
-      expect(client.told.some(({ listInFlight }) => listInFlight)).toBe(false);
+      sendHeartbeats(world, client, lease);
+      expect(client.lastHeartbeat?.inFlight).toBe(1);
+      expect(client.received.some(({ listInFlight }) => listInFlight)).toBe(false);
       expect([client.aborted, client.deliveries]).toEqual([[], []]);
       const failed = { case: 'failed', value: { error: 'no luck', retryable: true } } as const;
-      client.say({ settle: [{ batch: 1n, settlements: [{ lease, verdict: failed }] }] });
+      client.send({ settle: [{ batch: 1n, settlements: [{ lease, verdict: failed }] }] });
       world.clock.advance(1000);
       expect(client.deliveries).toMatchObject([{ attempt: 2 }]);
     },
@@ -119,23 +119,23 @@ describe('resuming a session', () => {
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
     const former = broker!.connect({ hello: { incarnation: 1 }, attach });
     const tasks = ['fails', 'runs'].map((id) => ({ id, type: id, to: 'clerk', maxAttempts: 2 }));
-    former.say({ publish: [{ batch: 1n, tasks }] });
+    former.send({ publish: [{ batch: 1n, tasks }] });
     world.clock.advance(100);
     const inFlight = former.deliveries.map(({ lease }) => lease);
-    former.cut();
+    former.disconnect();
     world.clock.advance(2 * GRACE_MS);
-    const { recorder } = broker!.broker.ownerOf('clerk')!;
+    const { watchBuffer } = broker!.broker.ownerOf('clerk')!;
     const watched = { mailbox: 'clerk', types: ['runs'] };
-    const { next } = recorder.read(create(WatchTasksRequestSchema, watched));
+    const { next } = watchBuffer.read(create(WatchTasksRequestSchema, watched));
     const failed = { case: 'failed', value: { error: 'no luck', retryable: true } } as const;
     const client = broker!.connect({
       hello: { incarnation: 2, sessionId: former.welcome!.sessionId, inFlight },
       attach,
       settle: [{ batch: 1n, settlements: [{ lease: inFlight[0]!, verdict: failed }] }],
     });
-    const { events } = recorder.read(create(WatchTasksRequestSchema, { ...watched, after: next }));
+    const { events } = watchBuffer.read(create(WatchTasksRequestSchema, { ...watched, after: next }));
     expect(events).toMatchObject([{ id: 'runs', state: TaskState.RUNNING, attempt: 1 }]);
-    client.say({ cancel: [{ call: 1n, mailbox: 'clerk', taskId: 'runs' }] });
+    client.send({ cancel: [{ call: 1n, mailbox: 'clerk', taskId: 'runs' }] });
     world.clock.advance(1000);
     expect(client.aborted).toMatchObject([{ lease: inFlight[1], reason: 'cancelled' }]);
     expect(client.deliveries).toMatchObject([{ task: { id: 'fails' }, attempt: 2 }]);
@@ -146,13 +146,13 @@ describe('resuming a session', () => {
     const [broker] = world.start('a');
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
     const former = broker!.connect({ hello: { incarnation: 1 }, attach });
-    former.say({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
+    former.send({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
     world.clock.advance(100);
     const { lease } = former.deliveries[0]!;
     const { append } = world.log;
     const withheld: (() => void)[] = [];
     world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
-    former.cut();
+    former.disconnect();
     world.clock.advance(2 * GRACE_MS);
     expect(withheld).not.toEqual([]);
     const hello = { incarnation: 2, sessionId: former.welcome!.sessionId, inFlight: [lease] };
@@ -161,28 +161,28 @@ describe('resuming a session', () => {
     for (const write of withheld) write();
     world.clock.advance(1000);
     const failed = { case: 'failed', value: { error: 'no luck', retryable: true } } as const;
-    client.say({ settle: [{ batch: 1n, settlements: [{ lease, verdict: failed }] }] });
+    client.send({ settle: [{ batch: 1n, settlements: [{ lease, verdict: failed }] }] });
     world.clock.advance(1000);
     expect(client.aborted).toEqual([]);
     expect(client.deliveries).toMatchObject([{ attempt: 2 }]);
   });
 
   test('a session keeps its lease while the shard moves to its broker and away again', () => {
-    const { world, owner, edge, third, former, lease } = scene();
+    const { world, owner, gateway, third, former, lease } = setUp();
     const shard = owner.broker.shardOf('clerk');
-    for (const next of [edge, third]) {
-      edge.broker.cluster.move(shard, next.broker.id, () => {});
+    for (const next of [gateway, third]) {
+      gateway.broker.cluster.move(shard, next.broker.id, () => {});
       world.until(() => next.broker.ownerOf('clerk') !== undefined);
       world.clock.advance(1000);
-      beat(world, former, lease);
-      expect(former.counted?.inFlight).toBe(1);
+      sendHeartbeats(world, former, lease);
+      expect(former.lastHeartbeat?.inFlight).toBe(1);
     }
-    former.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+    former.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
     world.clock.advance(500);
     expect(former.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
-    beat(world, former);
-    expect(former.counted?.inFlight).toBe(0);
-    expect(former.told.some(({ listInFlight }) => listInFlight)).toBe(false);
+    sendHeartbeats(world, former);
+    expect(former.lastHeartbeat?.inFlight).toBe(0);
+    expect(former.received.some(({ listInFlight }) => listInFlight)).toBe(false);
     expect(former.deliveries).toHaveLength(1);
   });
 
@@ -195,7 +195,7 @@ describe('resuming a session', () => {
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
     const former = owner.connect({ hello: { incarnation: 1 }, attach });
     const tasks = ['done', 'held'].map((id) => ({ id, to: 'clerk' }));
-    former.say({ publish: [{ batch: 1n, tasks }] });
+    former.send({ publish: [{ batch: 1n, tasks }] });
     world.clock.advance(100);
     const [done, held] = former.deliveries.map(({ lease }) => lease) as [Uint8Array, Uint8Array];
 
@@ -203,7 +203,7 @@ describe('resuming a session', () => {
     const { append } = world.log;
     const withheld: (() => void)[] = [];
     world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
-    former.say({ settle: [{ batch: 1n, settlements: [{ lease: done }] }] });
+    former.send({ settle: [{ batch: 1n, settlements: [{ lease: done }] }] });
     next.broker.cluster.move(shard, next.broker.id, () => {});
     world.until(() => owner.broker.shards.isLeaving(shard));
     const hello = { sessionId: former.welcome!.sessionId, inFlight: [held] };
@@ -214,20 +214,20 @@ describe('resuming a session', () => {
     for (const write of withheld) write();
 
     world.until(() => next.broker.ownerOf('clerk') !== undefined);
-    beat(world, client, held);
-    expect(client.counted?.inFlight).toBe(1);
-    client.say({ settle: [{ batch: 1n, settlements: [{ lease: held }] }] });
-    beat(world, client);
-    expect(client.counted?.inFlight).toBe(0);
+    sendHeartbeats(world, client, held);
+    expect(client.lastHeartbeat?.inFlight).toBe(1);
+    client.send({ settle: [{ batch: 1n, settlements: [{ lease: held }] }] });
+    sendHeartbeats(world, client);
+    expect(client.lastHeartbeat?.inFlight).toBe(0);
   });
 
   test('a session can resume at a broker that has had no news of it since a shard moved away', () => {
-    const { world, owner, edge, third, former, lease, attached } = scene();
+    const { world, owner, gateway, third, former, lease, attached } = setUp();
     third.broker.cluster.move(owner.broker.shardOf('clerk'), third.broker.id, () => {});
     world.until(() => third.broker.ownerOf('clerk') !== undefined);
-    world.bus.cut(owner.broker.id, edge.broker.id);
-    for (let since = 0; since < 2 * GRACE_MS; since += 4000) beat(world, former, lease);
-    former.cut();
+    world.bus.cut(owner.broker.id, gateway.broker.id);
+    for (let since = 0; since < 2 * GRACE_MS; since += 4000) sendHeartbeats(world, former, lease);
+    former.disconnect();
     const client = owner.connect(attached);
     world.clock.advance(500);
     expect(client.welcome?.resumed).toBe(true);
@@ -243,7 +243,7 @@ describe('resuming a session', () => {
     const elsewhere = ['ann', 'bob', 'cid', 'dee', 'eve', 'fay'].find((name) => third.broker.ownerOf(name))!;
     const attach = ['clerk', elsewhere].map((mailbox, at) => ({ attachment: at + 1, mailbox, window: 10 }));
     const client = former.connect({ hello: { incarnation: 1 }, attach });
-    client.say({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
+    client.send({ publish: [{ batch: 1n, tasks: [{ id: 't', to: 'clerk' }] }] });
     world.clock.advance(100);
     expect(client.deliveries).toHaveLength(1);
     world.bus.cut(former.broker.id, next.broker.id);
@@ -258,22 +258,22 @@ describe('resuming a session', () => {
 });
 
 test('a relayed settlement that a fenced local owner did not commit is applied by the next owner', () => {
-  const { world, owner, edge, third, former, lease } = scene();
+  const { world, owner, gateway, third, former, lease } = setUp();
   const shard = owner.broker.shardOf('clerk');
   const { append } = world.log;
   const withheld: (() => void)[] = [];
   world.log.append = (to, record, done) => {
     const write = (): void => append.call(world.log, to, record, done);
-    if (to === shard && record.subject === 'owner' && edge.broker.ownerOf('clerk')) withheld.push(write);
+    if (to === shard && record.subject === 'owner' && gateway.broker.ownerOf('clerk')) withheld.push(write);
     else write();
   };
-  world.bus.cut(edge.broker.id, owner.broker.id);
-  former.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
-  third.broker.cluster.move(shard, edge.broker.id, () => {});
-  world.until(() => edge.broker.ownerOf('clerk') !== undefined && withheld.length > 0);
+  world.bus.cut(gateway.broker.id, owner.broker.id);
+  former.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+  third.broker.cluster.move(shard, gateway.broker.id, () => {});
+  world.until(() => gateway.broker.ownerOf('clerk') !== undefined && withheld.length > 0);
   expect(former.settleAcks).toEqual([]);
   world.log.append = append;
-  world.bus.isolate(edge.broker.id);
+  world.bus.isolate(gateway.broker.id);
   world.until(
     () => third.broker.ownerOf('clerk') !== undefined || owner.broker.ownerOf('clerk') !== undefined,
   );
@@ -293,7 +293,7 @@ describe('a disconnected session whose shard moves to another broker', () => {
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
     const worker = former.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
-    worker.cut();
+    worker.disconnect();
     next.broker.cluster.move(former.broker.shardOf('clerk'), next.broker.id, () => {});
     world.until(() => next.broker.ownerOf('clerk') !== undefined);
     world.clock.advance(500);
@@ -327,17 +327,17 @@ test('a task that a worker releases during a hand-over is redelivered at once, w
   const next = world.otherThan(former);
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
   const worker = former.connect({ hello: { incarnation: 1 }, attach });
-  worker.say({ publish: [{ batch: 1n, tasks: ['done', 'held'].map((id) => ({ id, to: 'clerk' })) }] });
+  worker.send({ publish: [{ batch: 1n, tasks: ['done', 'held'].map((id) => ({ id, to: 'clerk' })) }] });
   world.clock.advance(100);
 
   const shard = former.broker.shardOf('clerk');
   const { append } = world.log;
   const withheld: (() => void)[] = [];
   world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
-  worker.say({ settle: [{ batch: 1n, settlements: [{ lease: worker.deliveries[0]!.lease }] }] });
+  worker.send({ settle: [{ batch: 1n, settlements: [{ lease: worker.deliveries[0]!.lease }] }] });
   next.broker.cluster.move(shard, next.broker.id, () => {});
   world.until(() => former.broker.shards.isLeaving(shard));
-  worker.say({ goodbye: true });
+  worker.send({ goodbye: true });
   world.clock.advance(20);
   world.log.append = append;
   for (const write of withheld) write();

@@ -11,7 +11,7 @@ test('an owner stops when another broker claims its shard in a later epoch, and 
   const owner = {
     shard: 0,
     serving: true,
-    begun: { revision: 3, counter: 7 },
+    currentEpoch: { revision: 3, counter: 7 },
     follow: (caughtUp: () => void) => caughtUp(),
     begin: (_revision: number, serving: () => void) => serving(),
     stop: (error?: HubError) => stops.push(error?.code),
@@ -30,21 +30,21 @@ test('an owner stops when another broker claims its shard in a later epoch, and 
     cluster: cluster as unknown as Cluster,
     clock: new VirtualClock(),
     count: () => 1,
-    make: () => owner as unknown as Owner,
-    served() {},
-    left() {},
+    createOwner: () => owner as unknown as Owner,
+    onShardServed() {},
+    onShardReleased() {},
     failed() {},
   });
-  shards.review();
+  shards.sync();
   for (const [revision, counter] of [
     [2, 9],
     [3, 7],
   ] as const) {
     claim = { broker: 'b', epoch: { revision, counter } };
-    shards.outranked(0);
+    shards.stopIfFenced(0);
   }
   expect(stops).toEqual([]);
   claim = { broker: 'b', epoch: { revision: 3, counter: 8 } };
-  shards.outranked(0);
+  shards.stopIfFenced(0);
   expect(stops).toEqual(['aborted']);
 });

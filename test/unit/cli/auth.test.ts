@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { holderOf, readTokens } from '../../../src/auth/tokens.ts';
+import { principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
 import { TestTerminal } from '../../support/terminal.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-auth-'));
@@ -26,7 +26,10 @@ test('auth token creates a random token, and a matching line for the tokens file
   expect(code).toBe(0);
   expect(line).not.toContain(token);
   const tokens = readTokens(line, 'agent', 'the file');
-  expect(holderOf(tokens, token)).toMatchObject({ name: 'token:planner', groups: ['planners', 'all'] });
+  expect(principalOfToken(tokens, token)).toMatchObject({
+    name: 'token:planner',
+    groups: ['planners', 'all'],
+  });
   const { stdout: other } = await agenthub('token', 'planner', '-o', 'json');
   expect((JSON.parse(other) as { token: string }).token).not.toBe(token);
 });
@@ -50,7 +53,9 @@ test('auth hash prints the hash that the tokens file accepts, and never echoes a
   const terminal = new TestTerminal({}, 'token-of-the-planner\n');
   const { stdout } = await terminal.run('auth', 'hash', '-o', 'json');
   const { hash } = JSON.parse(stdout) as { hash: string };
-  expect(holderOf(readTokens(`${hash} p`, 'agent', 'f'), 'token-of-the-planner')?.name).toBe('token:p');
+  expect(principalOfToken(readTokens(`${hash} p`, 'agent', 'f'), 'token-of-the-planner')?.name).toBe(
+    'token:p',
+  );
   const refused = await new TestTerminal({}, 'short').run('auth', 'hash');
   expect(refused.code).toBe(2);
   expect(refused.stderr).not.toContain('short');

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { Ledger } from '../../../src/cli/bench/ledger.ts';
 import { due, dueAt, SCENARIOS } from '../../../src/cli/bench/plan.ts';
-import { verdictOf } from '../../../src/cli/bench/report.ts';
+import { describeFaults } from '../../../src/cli/bench/report.ts';
 import { readStamp, STAMP_BYTES, writeStamp } from '../../../src/cli/bench/stamp.ts';
 import { drawAll } from '../../../src/cli/bench/svg.ts';
 import { Timeline } from '../../../src/cli/bench/timeline.ts';
@@ -66,7 +66,7 @@ describe('a timeline', () => {
     [3100, 3000],
     [4000, 3000],
   ])
-    timeline.note(now!, due!);
+    timeline.record(now!, due!);
 
   test('the timeline records the throughput and latency of each complete second', () => {
     expect(timeline.seconds.map(({ at, ended, max }) => [at, ended, Math.round(max)])).toEqual([
@@ -84,7 +84,7 @@ describe('a timeline', () => {
     short.end();
     expect(short.seconds).toEqual([]);
     short.begin(900);
-    short.note(1000, 990);
+    short.record(1000, 990);
     short.end();
     expect(short.seconds).toMatchObject([{ at: 1, ended: 1 }]);
   });
@@ -100,7 +100,7 @@ describe('a timeline', () => {
   test('a timeline of several days can be drawn', () => {
     const long = new Timeline();
     long.begin(0);
-    long.note(2 * 86_400_000, 2 * 86_400_000 - 1);
+    long.record(2 * 86_400_000, 2 * 86_400_000 - 1);
     expect(drawAll(long.charts())).toContain('<polyline');
   });
 });
@@ -110,10 +110,10 @@ describe('the ledger', () => {
     const ledger = new Ledger(1, 1, false, 5);
     // By priority: 4 9, 0 5, 3 8.
     for (const task of [4, 9, 0, 5, 3, 8]) ledger.deliver(0, task, 0);
-    expect(ledger.sums().disordered).toBe(0);
+    expect(ledger.totals().disordered).toBe(0);
     ledger.deliver(0, 17, 0);
     ledger.deliver(0, 12, 0);
-    expect(ledger.sums().disordered).toBe(1);
+    expect(ledger.totals().disordered).toBe(1);
   });
 
   test('the ledger reports no faults for a correct run', () => {
@@ -125,12 +125,12 @@ describe('the ledger', () => {
       // The ack may come last.
       ledger.accept(publisher, 0);
     }
-    expect(ledger.open).toBe(0);
-    expect(ledger.sums()).toEqual({
+    expect(ledger.inFlight).toBe(0);
+    expect(ledger.totals()).toEqual({
       ...{ accepted: 2, ended: 2, lost: 0 },
       ...{ refused: 0, undecided: 0, redelivered: 0, doubled: 0, disordered: 0 },
     });
-    expect(verdictOf(ledger.sums())).toBe('');
+    expect(describeFaults(ledger.totals())).toBe('');
   });
 
   test('the ledger counts lost, duplicated and reordered tasks', () => {
@@ -144,12 +144,12 @@ describe('the ledger', () => {
     ledger.deliver(0, 3998, 1);
     ledger.complete(0, 4000);
     ledger.complete(0, 4000);
-    expect(ledger.open).toBe(4999);
-    expect(ledger.sums()).toMatchObject({
+    expect(ledger.inFlight).toBe(4999);
+    expect(ledger.totals()).toMatchObject({
       ...{ accepted: 5000, ended: 1, lost: 4999 },
       ...{ redelivered: 1, doubled: 1, disordered: 1 },
     });
-    expect(verdictOf(ledger.sums())).toBe(
+    expect(describeFaults(ledger.totals())).toBe(
       '4,999 accepted tasks lost, 1 results duplicated, 1 tasks out of order',
     );
   });
@@ -158,21 +158,21 @@ describe('the ledger', () => {
     const ledger = new Ledger(1, 1, true);
     ledger.send(3);
     ledger.refuse(0, 0);
-    ledger.doubt(0, 1);
-    ledger.doubt(0, 2);
+    ledger.markUndecided(0, 1);
+    ledger.markUndecided(0, 2);
     ledger.complete(0, 2);
-    expect(ledger.open).toBe(0);
-    expect(ledger.sums()).toMatchObject({ accepted: 0, refused: 1, undecided: 2, ended: 1, lost: 0 });
+    expect(ledger.inFlight).toBe(0);
+    expect(ledger.totals()).toMatchObject({ accepted: 0, refused: 1, undecided: 2, ended: 1, lost: 0 });
   });
 
   test('without results, a task ends with its delivery', () => {
     const ledger = new Ledger(1, 1, false);
     ledger.send(1);
     ledger.accept(0, 0);
-    expect(ledger.sums().lost).toBe(1);
+    expect(ledger.totals().lost).toBe(1);
     ledger.deliver(0, 0, 0);
-    expect(ledger.open).toBe(0);
-    expect(ledger.sums()).toMatchObject({ ended: 1, lost: 0 });
+    expect(ledger.inFlight).toBe(0);
+    expect(ledger.totals()).toMatchObject({ ended: 1, lost: 0 });
   });
 });
 

@@ -21,7 +21,7 @@ test.each([
   ['work', 'alice', '--exec', 'cat'],
 ])('%s %s exits on the first Ctrl-C, even while no broker owns the mailbox', async (...args) => {
   const { broker, terminal, cli } = await connected();
-  broker.manners.attached = false;
+  broker.autoReplies.attached = false;
   const code = run(args, cli);
   await broker.pass(1_000);
   terminal.interrupt();
@@ -41,11 +41,11 @@ test('task result --follow reports the error that closed its session', async () 
 
 test('the --wait of task result starts when the mailbox is attached', async () => {
   const { broker, terminal, cli } = await connected();
-  broker.manners.attached = false;
+  broker.autoReplies.attached = false;
   const code = run(['task', 'result', 'alice', '--wait', '1s'], cli);
   // The shard of the mailbox is moving.
   await broker.pass(2_500);
-  broker.link.say({ attached: [{ attachment: 1 }] });
+  broker.link.send({ attached: [{ attachment: 1 }] });
   await broker.pass(500);
   broker.link.deliverResult(1, leaseNo(1), { taskId: 'a', to: 'x', outcome: Outcome.SUCCEEDED });
   await broker.pass(2_000);

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { sentenceOf } from '../../../src/cli/commands/task-why.ts';
+import { explainTask } from '../../../src/cli/commands/task-why.ts';
 import { TaskInfo } from '../../../src/client/task-query.ts';
 import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 
@@ -10,5 +10,5 @@ test.each([
 ])('%p tasks ahead are shown as %s, because the broker caps the count', (ahead, said) => {
   const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner' }));
   const wait = create(TaskWaitSchema, { cause: WaitCause.TURN, mailbox: 'planner', ahead });
-  expect(sentenceOf(info, wait, 0)).toContain(`tasks ahead of it: ${said}`);
+  expect(explainTask(info, wait, 0)).toContain(`tasks ahead of it: ${said}`);
 });

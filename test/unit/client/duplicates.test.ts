@@ -9,7 +9,7 @@ import { FakeBroker } from '../../support/fake-broker.ts';
 /** A client whose publishes the test acknowledges. */
 async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
   const broker = new FakeBroker();
-  broker.manners.published = false;
+  broker.autoReplies.published = false;
   return { broker, hub: await broker.connected() };
 }
 
@@ -28,7 +28,7 @@ describe('the duplicate check', () => {
       const published = publish(hub);
       await broker.settle();
       expect(broker.link.publishes).toMatchObject([{ checkDuplicates: [1, 2, 3], tasks: [{}, {}, {}, {}] }]);
-      broker.link.say({ publishAck: [{ batch: 1n, duplicates: [1], created: [2] }] });
+      broker.link.send({ publishAck: [{ batch: 1n, duplicates: [1], created: [2] }] });
       expect((await published).map(({ duplicate }) => duplicate)).toEqual([false, true, false, undefined]);
     },
   );
@@ -41,7 +41,7 @@ describe('the duplicate check', () => {
     await broker.settle();
     expect(checksOf(broker)).toEqual([[0]]);
     const refused = [{ index: 1, code: ERRORS.permission.grpc }];
-    broker.link.say({ publishAck: [{ batch: 1n, duplicates: [0], refused }] });
+    broker.link.send({ publishAck: [{ batch: 1n, duplicates: [0], refused }] });
     expect((await published).outcomes.map(({ duplicate }) => duplicate)).toEqual([
       undefined,
       true,
@@ -69,7 +69,7 @@ describe('the duplicate check', () => {
       void hub.publish({ to: 'x', id: 'a' });
       await broker.settle();
       const refused = [{ index: 0, code: ERRORS[code].grpc, retryAfterMs: 10 }];
-      broker.link.say({ publishAck: [{ batch: 1n, refused }] });
+      broker.link.send({ publishAck: [{ batch: 1n, refused }] });
       await broker.pass(10);
       expect(checksOf(broker)).toEqual([[0], checks]);
     },
@@ -92,7 +92,7 @@ describe('a request for an id that another session may have published', () => {
     broker.link.answer = running(0);
     const result = hub.request(kept, options);
     await broker.settle();
-    broker.link.say({ publishAck: [{ batch: 1n, ...ack }] });
+    broker.link.send({ publishAck: [{ batch: 1n, ...ack }] });
     await broker.settle();
     return { broker, result };
   }
@@ -119,7 +119,7 @@ describe('a request for an id that another session may have published', () => {
     const { broker } = await asked({ onProgress: ({ percent }) => seen.push(percent) }, {});
     broker.link.answer = running(20);
     await broker.pass(100);
-    broker.link.say({ progress: [10, 20, 30].map(report) });
+    broker.link.send({ progress: [10, 20, 30].map(report) });
     await broker.pass(100);
     broker.link.answer = running(30);
     await broker.pass(100);
@@ -156,7 +156,7 @@ describe('a request for an id that another session may have published', () => {
     const { broker, hub } = await connected();
     for (const task of [kept, { to: 'x' }]) void hub.request(task, { onProgress: () => {} });
     await broker.settle();
-    broker.link.say({ publishAck: [{ batch: 1n, created: [0] }] });
+    broker.link.send({ publishAck: [{ batch: 1n, created: [0] }] });
     await broker.pass(900);
     expect(broker.link.calls).toEqual([]);
   });

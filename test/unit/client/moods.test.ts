@@ -1,12 +1,12 @@
 import { expect, test } from '@jest/globals';
-import { MoodyProgram } from '../../support/moody-program.ts';
+import { RandomProgram } from '../../support/moody-program.ts';
 
 const SEEDS = 50;
 
 test('under random faults every promise settles, nothing is done twice, and nothing leaks', async () => {
   const faults: string[] = [];
   for (let seed = 0; seed < SEEDS; seed++) {
-    for (const fault of await new MoodyProgram(seed).run()) faults.push(`seed ${seed}: ${fault}`);
+    for (const fault of await new RandomProgram(seed).run()) faults.push(`seed ${seed}: ${fault}`);
   }
   expect(faults).toEqual([]);
 });

@@ -26,13 +26,13 @@ describe('publishing', () => {
 
   test('a publish resolves only after the acknowledgement', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     let done = false;
     const published = hub.publish(task()).then(() => (done = true));
     await broker.pass(20_000);
     expect(done).toBe(false);
-    broker.link.say({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 2 }] });
+    broker.link.send({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 2 }] });
     await published;
   });
 
@@ -151,14 +151,14 @@ describe('publishing', () => {
 describe('refusals', () => {
   const refuse = (broker: FakeBroker, refusal: object): void => {
     const { batch } = broker.link.publishes.at(-1)!;
-    broker.link.say({
+    broker.link.send({
       publishAck: [{ batch, durability: 4, refused: [{ index: 1, message: 'why', ...refusal }] }],
     });
   };
 
   test('a refusal fails only the task that it names, with its limit and delay', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = ['a', 'b', 'c'].map((id) => hub.publish(task(id), { retry: false }));
     const settled = Promise.allSettled(published);
@@ -176,13 +176,13 @@ describe('refusals', () => {
 
   test('a temporary refusal is retried after its delay, with the same id', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = [hub.publish(task('a')), hub.publish(task('b'))];
     await broker.settle();
     refuse(broker, { code: 8, limit: 'limits.mailboxDepth', retryAfterMs: 250 });
     await published[0];
-    broker.manners.published = true;
+    broker.autoReplies.published = true;
     await broker.pass(249);
     expect(broker.link.publishes).toHaveLength(1);
     await broker.pass(1);
@@ -192,7 +192,7 @@ describe('refusals', () => {
 
   test('a temporary refusal becomes the error if it outlasts the timeout', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = Promise.allSettled([hub.publish(task('a')), hub.publish(task('b'))]);
     await broker.settle();
@@ -202,7 +202,7 @@ describe('refusals', () => {
 
   test('the timeout of a retry names the earlier refusal', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = Promise.allSettled([hub.publish(task('a')), hub.publish(task('b'))]);
     await broker.settle();
@@ -215,7 +215,7 @@ describe('refusals', () => {
 
   test('a retried task keeps its own timeout in a batch with newer tasks', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = [hub.publish(task('a')), hub.publish(task('b'))];
     await broker.settle();
@@ -237,7 +237,7 @@ describe('refusals', () => {
     { code: 8, limit: 'limits.batchTasks' },
   ])('a permanent refusal is not retried: %j', async (refusal) => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const published = Promise.allSettled([hub.publish(task('a')), hub.publish(task('b'))]);
     await broker.settle();
@@ -250,7 +250,7 @@ describe('refusals', () => {
 describe('publish timeouts', () => {
   test('the timeout error says that the task may have been accepted', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const single = hub.publish(task());
     single.catch(() => {});
@@ -269,8 +269,8 @@ describe('publish timeouts', () => {
   ])('a publish times out on schedule while the broker %s', async (_how, trouble) => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 1_000_000, timeoutMs: 2_000 } });
-    broker.manners.welcome = false;
-    broker.manners.published = false;
+    broker.autoReplies.welcome = false;
+    broker.autoReplies.published = false;
     trouble(broker);
     // Only a write reveals that the peer has stopped reading.
     hub.publish(task()).catch(() => {});
@@ -284,7 +284,7 @@ describe('publish timeouts', () => {
     'a publish times out on schedule if the clock jumps by %i ms',
     async (ms) => {
       const broker = new FakeBroker();
-      broker.manners.published = false;
+      broker.autoReplies.published = false;
       const hub = await broker.connected();
       let answer: unknown;
       hub.publish(task()).catch((error: unknown) => (answer = error));
@@ -307,7 +307,7 @@ describe('publish timeouts', () => {
 describe('publishBatch', () => {
   test('each task of a batch has its own outcome', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const batch = hub.publishBatch([
       task('a'),
@@ -318,7 +318,7 @@ describe('publishBatch', () => {
     await broker.settle();
     const [publish] = broker.link.publishes;
     expect(publish!.tasks.map(({ id }) => id)).toEqual(['a', 'c', 'd']);
-    broker.link.say({
+    broker.link.send({
       publishAck: [
         {
           batch: publish!.batch,
@@ -381,7 +381,7 @@ describe('backpressure', () => {
 
   test('publishing waits, in order, while too many bytes are unacknowledged', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 10_000, timeoutMs: 30_000 } });
     const payload = new Uint8Array(6_000);
     const done: string[] = [];
@@ -396,7 +396,7 @@ describe('backpressure', () => {
     expect(said()).toEqual(ids);
     let answered = 0;
     while (answered < broker.link.publishes.length) {
-      broker.link.say({ publishAck: [{ batch: broker.link.publishes[answered++]!.batch, durability: 4 }] });
+      broker.link.send({ publishAck: [{ batch: broker.link.publishes[answered++]!.batch, durability: 4 }] });
       await broker.settle();
     }
     expect(said()).toEqual([...ids, 'g', 'h', 'i']);
@@ -405,7 +405,7 @@ describe('backpressure', () => {
 
   test('close waits for publishes that are blocked by backpressure', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 10_000, timeoutMs: 30_000 } });
     const payload = new Uint8Array(20_000);
     const first = hub.publish({ ...task('a'), payload });
@@ -417,8 +417,8 @@ describe('backpressure', () => {
     ];
     const closed = hub.close();
     await broker.settle();
-    broker.manners.published = true;
-    broker.link.say({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 4 }] });
+    broker.autoReplies.published = true;
+    broker.link.send({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 4 }] });
     await broker.settle();
     await Promise.all([first, ...others, closed]);
     expect(broker.link.publishes.flatMap(({ tasks }) => tasks.map(({ id }) => id))).toEqual([...'abcd']);
@@ -451,7 +451,7 @@ describe('backpressure', () => {
     const singles = numbers.map((n) => hub.publish({ ...task(`${n}`), payload }));
     await broker.settle();
     await Promise.all([worker, batch, ...singles]);
-    broker.link.say({ delivery: numbers.map((n) => ({ attachment: 1, lease: leaseNo(n), task: {} })) });
+    broker.link.send({ delivery: numbers.map((n) => ({ attachment: 1, lease: leaseNo(n), task: {} })) });
     await broker.settle();
     const { frames, publishes, settlements } = broker.link;
     expect(publishes.flatMap(({ tasks }) => tasks)).toHaveLength(100);
@@ -479,10 +479,10 @@ describe('random failures', () => {
             if (step === 'publish') answers.push(hub.publish(next()));
             else if (step === 'batch') answers.push(hub.publishBatch([next(), next()]));
             else if (step === 'pass') await broker.pass(700);
-            else if (step === 'mute') broker.manners.published = !broker.manners.published;
+            else if (step === 'mute') broker.autoReplies.published = !broker.autoReplies.published;
             else broker.link.break(new HubError('unavailable', 'cut'));
           }
-          broker.manners.published = true;
+          broker.autoReplies.published = true;
           broker.link.break(new HubError('unavailable', 'cut'));
           await broker.pass(10_000);
           await Promise.all(answers);

@@ -134,13 +134,13 @@ describe('Hub.request', () => {
 
   test('a request that times out on a full mailbox names the refusal, and stops publishing', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const request = hub.request({ to: 'x', id: 'a' }, { timeoutMs: 3_100 });
     request.catch(() => {});
     const refuse = (): void => {
       const refusal = { code: 8, message: 'x is full', limit: 'limits.mailboxDepth', retryAfterMs: 1_000 };
-      broker.link.say({ publishAck: [{ batch: broker.link.publishes.at(-1)!.batch, refused: [refusal] }] });
+      broker.link.send({ publishAck: [{ batch: broker.link.publishes.at(-1)!.batch, refused: [refusal] }] });
     };
     await broker.settle();
     for (let second = 0; second < 5; second++) {
@@ -164,7 +164,7 @@ describe('Hub.request', () => {
     await expect(request).rejects.toThrow(/its task is being cancelled/);
     const cancels = () => broker.link.frames.flatMap(({ cancel }) => cancel);
     const answer = (code: number) =>
-      broker.link.say({ cancel: [{ call: cancels()[0]!.call, refusal: { code, message: 'not served' } }] });
+      broker.link.send({ cancel: [{ call: cancels()[0]!.call, refusal: { code, message: 'not served' } }] });
     for (let times = 1; times < 10; times++) {
       expect(cancels()).toHaveLength(times);
       answer(14);
@@ -262,7 +262,7 @@ describe('Hub.request', () => {
       ['b', 20],
       ['a', 30],
     ] as const) {
-      broker.link.say({ progress: [{ taskId, to: 'x', requester: 'planner', percent }] });
+      broker.link.send({ progress: [{ taskId, to: 'x', requester: 'planner', percent }] });
     }
     expect(heard).toEqual([10, 30]);
     const seen = [];
@@ -287,7 +287,7 @@ describe('Hub.request', () => {
       { onProgress: (progress) => progress.json<{ left: number }>()!.left },
     );
     await broker.settle();
-    broker.link.say({ progress: [{ taskId: 'a', to: 'x', requester: 'planner', percent: 10 }] });
+    broker.link.send({ progress: [{ taskId: 'a', to: 'x', requester: 'planner', percent: 10 }] });
     broker.link.deliverResult(1, leaseNo(1), of('a'));
     await request;
     expect(hub.state).toBe('connected');
@@ -295,22 +295,22 @@ describe('Hub.request', () => {
 
   test('a request fails if its task or its reply mailbox is refused', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
     const { batch } = broker.link.publishes[0]!;
-    broker.link.say({ publishAck: [{ batch, refused: [{ code: 3, message: 'bad', field: 'task.to' }] }] });
+    broker.link.send({ publishAck: [{ batch, refused: [{ code: 3, message: 'bad', field: 'task.to' }] }] });
     await expect(request).rejects.toMatchObject({ code: 'invalid', field: 'task.to' });
     await expect(hub.request({ to: '*' })).rejects.toMatchObject({ code: 'invalid', field: 'task.to' });
 
-    broker.manners.attached = false;
+    broker.autoReplies.attached = false;
     const other = hub.request({ to: 'x', requester: 'other' });
     other.catch(() => {});
     await broker.settle();
-    broker.link.say({ attached: [{ attachment: 2, refusal: { code: 7, message: 'not yours' } }] });
+    broker.link.send({ attached: [{ attachment: 2, refusal: { code: 7, message: 'not yours' } }] });
     await expect(other).rejects.toMatchObject({ code: 'permission' });
     // The result could not be received, so the task is cancelled.
-    broker.link.say({ publishAck: [{ batch: broker.link.publishes.at(-1)!.batch, durability: 4 }] });
+    broker.link.send({ publishAck: [{ batch: broker.link.publishes.at(-1)!.batch, durability: 4 }] });
     await broker.settle();
     const { id: taskId } = broker.link.publishes.at(-1)!.tasks[0]!;
     expect(broker.link.frames.flatMap(({ cancel }) => cancel)).toMatchObject([{ mailbox: 'x', taskId }]);
@@ -318,12 +318,12 @@ describe('Hub.request', () => {
 
   test('a request without an agent gets the advice to name one if a policy refuses it', async () => {
     const broker = new FakeBroker();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const hub = await broker.connected({ agent: '' });
     const [request] = await requested(broker, hub, 'a');
     const { batch, tasks } = broker.link.publishes[0]!;
     const message = `you may not be ${tasks[0]!.requester}`;
-    broker.link.say({ publishAck: [{ batch, refused: [{ code: 7, message }] }] });
+    broker.link.send({ publishAck: [{ batch, refused: [{ code: 7, message }] }] });
     await expect(request).rejects.toMatchObject({
       code: 'permission',
       message: `name the requester: --requester, --agent for mcp, or the option agent in the SDK (${message})`,
@@ -334,10 +334,10 @@ describe('Hub.request', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
-    broker.manners.attached = false;
+    broker.autoReplies.attached = false;
     broker.link.break(new HubError('unavailable', 'cut'));
     await broker.pass(1_000);
-    broker.link.say({ attached: [{ attachment: 1, refusal: { code: 7, message: 'not yours' } }] });
+    broker.link.send({ attached: [{ attachment: 1, refusal: { code: 7, message: 'not yours' } }] });
     await expect(request).rejects.toMatchObject({ code: 'permission' });
     void (await requested(broker, hub, 'b'));
     broker.link.deliverResult(2, leaseNo(1), of('a'));
@@ -349,7 +349,7 @@ describe('Hub.request', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
-    broker.manners.resumed = false;
+    broker.autoReplies.resumed = false;
     broker.link.break(new HubError('unavailable', 'cut'));
     await broker.pass(1_000);
     broker.link.deliverResult(1, leaseNo(1), of('a'));
@@ -453,7 +453,7 @@ describe('Hub.request', () => {
     const hub = await broker.connected();
     void (await requested(broker, hub, 'a'));
     const delivery = { attachment: 1, lease: leaseNo(1), attempt: 20, result: of('b') };
-    broker.link.say({ delivery: [delivery] });
+    broker.link.send({ delivery: [delivery] });
     await broker.settle();
     const { verdict } = broker.link.settlements[0]!;
     const [request] = await requested(broker, hub, 'b');
@@ -626,7 +626,7 @@ describe('Hub.results', () => {
       lease: leaseNo(n),
       result: of(`old${n}`),
     }));
-    broker.link.say({ delivery: stale });
+    broker.link.send({ delivery: stale });
     await broker.settle();
     expect(broker.link.frames.flatMap((frame) => frame.window)).toMatchObject([
       { attachment: 1, window: window * 2 },

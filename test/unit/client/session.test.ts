@@ -35,7 +35,7 @@ describe('connecting', () => {
 
   test('connect retries until its timeout, and then fails with advice', async () => {
     const broker = new FakeBroker();
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     const open = broker.client().open();
     open.catch(() => {});
     for (let dial = 0; dial < 100 && broker.states.at(-1) !== 'closed'; dial++) {
@@ -51,13 +51,13 @@ describe('connecting', () => {
 
   test('the client tries its addresses in turn, also after it has lost a broker', async () => {
     const broker = new FakeBroker();
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     const open = broker.client({ address: 'broker:1,broker:2' }).open();
     broker.link.break(broken());
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     await broker.pass(1_000);
     await open;
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     for (let attempt = 1; attempt <= 2; attempt++) {
       broker.link.break(broken());
       await broker.pass(1_000);
@@ -72,7 +72,7 @@ describe('connecting', () => {
 
   test('connect fails at once if the broker refuses the client', async () => {
     const broker = new FakeBroker();
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     const open = broker.client().open();
     broker.link.break(new HubError('unauthenticated', 'give a token'));
     await expect(open).rejects.toMatchObject({ code: 'unauthenticated' });
@@ -81,10 +81,10 @@ describe('connecting', () => {
 
   test('a connection attempt without a welcome times out', async () => {
     const broker = new FakeBroker();
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     const open = broker.client().open();
     await broker.pass(5_000);
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     await broker.pass(1_000);
     await open;
     expect(broker.links).toHaveLength(2);
@@ -113,7 +113,7 @@ test('an unreachable broker is logged once, and a permanent refusal is logged as
   await broker.pass(1_000);
   expect(warn).not.toHaveBeenCalled();
 
-  broker.manners.welcome = false;
+  broker.autoReplies.welcome = false;
   broker.link.break(broken());
   await broker.pass(60_000);
   expect(warn.mock.calls).toEqual([[expect.anything(), expect.stringContaining('did not answer')]]);
@@ -126,7 +126,7 @@ test('the log and onStateChange get a readable reason for a failed connection', 
   const warn = jest.fn();
   const onStateChange = jest.fn();
   await broker.connected({ logger: { ...silent, warn }, onStateChange });
-  broker.manners.welcome = false;
+  broker.autoReplies.welcome = false;
   const refused = new HubError(
     'unavailable',
     'No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: ',
@@ -143,7 +143,7 @@ test('a new reason for a failed connection is logged again', async () => {
   const broker = new FakeBroker();
   const warn = jest.fn();
   await broker.connected({ logger: { ...silent, warn } });
-  broker.manners.welcome = false;
+  broker.autoReplies.welcome = false;
   for (const sign of ['ECONNREFUSED', 'ECONNREFUSED', 'Protocol error', 'ECONNREFUSED', 'Protocol error']) {
     broker.link.break(new HubError('unavailable', `No connection established. Last error: ${sign}`));
     await broker.pass(5_000);
@@ -163,8 +163,8 @@ describe('reconnecting', () => {
     });
     await broker.settle();
     await worker;
-    broker.manners.published = false;
-    broker.manners.settled = false;
+    broker.autoReplies.published = false;
+    broker.autoReplies.settled = false;
     const published = [];
     for (const id of ['a', 'b', 'c']) {
       published.push(hub.publish({ to: 'x', type: 't', id }));
@@ -176,8 +176,8 @@ describe('reconnecting', () => {
     await broker.pass(PROBE_MS);
     expect(first!.settlements.map(({ lease }) => lease)).toEqual([Buffer.from(leaseNo(2))]);
 
-    broker.manners.published = true;
-    broker.manners.settled = true;
+    broker.autoReplies.published = true;
+    broker.autoReplies.settled = true;
     first!.break(broken());
     expect(hub.state).toBe('reconnecting');
     await broker.pass(1_000);
@@ -216,7 +216,7 @@ describe('reconnecting', () => {
       broker.link.deliver(1, leaseNo(index + 1), { id });
     await broker.pass(PROBE_MS);
 
-    broker.manners.resumed = false;
+    broker.autoReplies.resumed = false;
     broker.link.break(broken());
     await broker.pass(1_000);
     expect(signals.map(({ aborted }) => aborted)).toEqual([true, true]);
@@ -242,17 +242,17 @@ describe('reconnecting', () => {
     await broker.settle();
     await working;
     broker.link.deliver(1, leaseNo(1), { id: 'a' });
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const published = hub.publish({ to: 'x', id: 'b' });
     await broker.settle();
 
-    broker.manners.published = true;
-    broker.manners.welcome = false;
+    broker.autoReplies.published = true;
+    broker.autoReplies.welcome = false;
     broker.link.break(broken());
     await broker.pass(1_000);
     const refused = broker.link;
     expect(refused.hello.sessionId).toBe('s1');
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     refused.break(new HubError('permission', 'not yours; open a new one', { field: 'hello.session_id' }));
     await broker.pass(2_000);
     expect(broker.link.hello).toMatchObject({ sessionId: '' });
@@ -292,7 +292,7 @@ describe('reconnecting', () => {
     await broker.pass(1_000);
     await published;
     await worker;
-    broker.link.say({
+    broker.link.send({
       cancel: [{ call: broker.link.frames.flatMap(({ cancel }) => cancel)[0]!.call, outcome: 1 }],
     });
     expect(await cancelled).toBe('cancelled');
@@ -308,7 +308,7 @@ describe('liveness', () => {
       broker,
       hub.work('planner', () => void (asked = hub.getTask({ id: 'a' }))),
     );
-    broker.link.say({
+    broker.link.send({
       delivery: [{ attachment: 1, lease: leaseNo(1), task: {} }],
       goAway: { reason: 'another one is better', address: 'broker:2' },
     });
@@ -341,7 +341,7 @@ describe('liveness', () => {
     expect(broker.link.frames.flatMap(({ heartbeat }) => heartbeat ?? [])).toMatchObject([
       { inFlight: 2, hash },
     ]);
-    broker.link.say({ listInFlight: true });
+    broker.link.send({ listInFlight: true });
     await broker.settle();
     expect(
       broker.link.frames
@@ -357,9 +357,9 @@ describe('liveness', () => {
     const worker = hub.work('planner', () => 'done');
     await broker.settle();
     await worker;
-    broker.manners.settled = false;
+    broker.autoReplies.settled = false;
     broker.link.deliver(1, leaseNo(1), { id: 'quick' });
-    broker.link.say({ listInFlight: true });
+    broker.link.send({ listInFlight: true });
     await broker.settle();
     expect(broker.link.settlements).toHaveLength(1);
     const list = broker.link.frames.findLast(({ inFlight }) => inFlight !== undefined);
@@ -368,15 +368,15 @@ describe('liveness', () => {
 
   test('the dial timeout grows for a broker that is slow to welcome its clients', async () => {
     const broker = new FakeBroker();
-    broker.manners.heartbeat = false;
+    broker.autoReplies.heartbeat = false;
     const hub = await broker.connected();
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     broker.link.break(new HubError('unavailable', 'killed'));
     await broker.pass(60_000);
     const dials = broker.links.length;
     await broker.pass(15_000);
     expect(broker.links.length - dials).toBeLessThanOrEqual(1);
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     await broker.pass(25_000);
     expect(hub.state).toBe('connected');
   });
@@ -384,7 +384,7 @@ describe('liveness', () => {
   test('the client reconnects after three missed heartbeats', async () => {
     const broker = new FakeBroker();
     await broker.connected();
-    broker.manners.heartbeat = false;
+    broker.autoReplies.heartbeat = false;
     await broker.pass(11_900);
     expect(broker.links).toHaveLength(1);
     await broker.pass(1_000);
@@ -411,11 +411,11 @@ describe('GoAway', () => {
     await broker.settle();
     await worker;
     broker.link.deliver(1, leaseNo(1), { id: 'a' });
-    broker.link.say({ goAway: { reason: 'balance', address: 'other:2', deadlineMs: 5_000 } });
+    broker.link.send({ goAway: { reason: 'balance', address: 'other:2', deadlineMs: 5_000 } });
     await broker.pass(1_000);
     expect(broker.link.address).toBe('other:2');
     expect(broker.link.hello.inFlight).toEqual([Buffer.from(leaseNo(1))]);
-    broker.manners.welcome = false;
+    broker.autoReplies.welcome = false;
     broker.link.break(broken());
     await broker.pass(200);
     broker.link.break(broken());
@@ -427,20 +427,20 @@ describe('GoAway', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const elsewhere = { goAway: { reason: 'balance', address: 'pod-7.inside:1' } };
-    broker.manners.welcome = false;
-    broker.link.say(elsewhere);
+    broker.autoReplies.welcome = false;
+    broker.link.send(elsewhere);
     await broker.pass(200);
     expect(broker.link.address).toBe('pod-7.inside:1');
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     broker.link.break(broken());
     await broker.pass(1_000);
     expect(broker.link.address).toBe('broker:1');
-    broker.link.say(elsewhere);
+    broker.link.send(elsewhere);
     await broker.pass(1_000);
     expect(hub.state).toBe('connected');
     expect(broker.links).toHaveLength(3);
     await broker.pass(600_000);
-    broker.link.say(elsewhere);
+    broker.link.send(elsewhere);
     await broker.pass(1_000);
     expect(broker.link.address).toBe('pod-7.inside:1');
   });
@@ -448,11 +448,11 @@ describe('GoAway', () => {
   test('the client returns to its own address if the redirect target refuses it', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    broker.manners.welcome = false;
-    broker.link.say({ goAway: { reason: 'balance', address: '10.0.0.7:1' } });
+    broker.autoReplies.welcome = false;
+    broker.link.send({ goAway: { reason: 'balance', address: '10.0.0.7:1' } });
     await broker.pass(200);
     expect(broker.link.address).toBe('10.0.0.7:1');
-    broker.manners.welcome = true;
+    broker.autoReplies.welcome = true;
     broker.link.break(new HubError('permission', 'RBAC: access denied'));
     await broker.pass(1_000);
     expect(broker.link.address).toBe('broker:1');
@@ -468,7 +468,7 @@ describe('GoAway', () => {
     await worker;
     const [first] = broker.links;
     first!.deliver(1, leaseNo(1), { id: 'a' });
-    first!.say({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
+    first!.send({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
     expect(hub.state).toBe('draining');
     const published = hub.publish({ to: 'x', type: 't' });
     await broker.settle();
@@ -485,7 +485,7 @@ describe('GoAway', () => {
   test('publishes that a draining broker refuses are sent to the next broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const worker = hub.work('planner', never);
     await broker.settle();
     await worker;
@@ -493,13 +493,13 @@ describe('GoAway', () => {
     first!.deliver(1, leaseNo(1), { id: 'keeps the connection' });
     const published = [hub.publish({ to: 'x' }), hub.publishBatch([{ to: 'y' }, { to: 'z' }])] as const;
     await broker.settle();
-    first!.say({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
+    first!.send({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
     for (const { batch, tasks } of first!.publishes) {
       // Other tasks of the batch may already have reached the log through an earlier connection.
       const refused = [{ index: tasks.length - 1, code: 14, message: 'draining' }];
-      first!.say({ publishAck: [{ batch, refused }] });
+      first!.send({ publishAck: [{ batch, refused }] });
     }
-    broker.manners.published = true;
+    broker.autoReplies.published = true;
     await broker.pass(10_000);
     const [, batch] = await Promise.all(published);
     expect(batch.outcomes.map(({ error }) => error)).toEqual([undefined, undefined]);
@@ -516,13 +516,13 @@ describe('GoAway', () => {
   ])('a refusal in the frame of the GoAway is retried (next: "$address", first: $first)', async (given) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const published = hub.publishBatch([{ to: 'y' }, { to: 'z' }]);
     await broker.settle();
     const first = broker.link;
     const { batch, tasks } = first.publishes[0]!;
     const refused = tasks.map((_task, index) => ({ index, code: 14, message: 'draining' }));
-    broker.manners.published = true;
+    broker.autoReplies.published = true;
     const { address } = given;
     const parts = [
       { publishAck: [{ batch, refused }] },
@@ -542,7 +542,7 @@ describe('GoAway', () => {
     await working;
     broker.link.deliver(1, leaseNo(1), { id: 'long' });
     for (const deadlineMs of [60_000, 10_000])
-      broker.link.say({ goAway: { reason: 'stopping', deadlineMs, draining: true } });
+      broker.link.send({ goAway: { reason: 'stopping', deadlineMs, draining: true } });
     await broker.pass(9_000);
     expect(broker.links).toHaveLength(2);
     await broker.pass(60_000);
@@ -556,7 +556,7 @@ describe('GoAway', () => {
     await broker.settle();
     await worker;
     broker.link.deliver(1, leaseNo(1), { id: 'a' });
-    broker.link.say({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
+    broker.link.send({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
     await broker.pass(7_900);
     expect(broker.links).toHaveLength(1);
     await broker.pass(1_100);
@@ -594,7 +594,7 @@ describe('closing', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [leaving] = await resolved(broker, Promise.all([hub.work('a', () => {}), hub.work('b', () => {})]));
-    broker.manners.settled = false;
+    broker.autoReplies.settled = false;
     const settled = async (no: number, attachment: number): Promise<bigint> => {
       broker.link.deliver(attachment, leaseNo(no), {});
       await broker.settle();
@@ -605,12 +605,12 @@ describe('closing', () => {
     const closed = leaving.close().then(() => (isClosed = true));
     await settled(2, 2);
     expect(isClosed).toBe(false);
-    broker.link.say({ settleAck: [{ batch: own, refused: [{ code: 14, retryAfterMs: 50 }] }] });
+    broker.link.send({ settleAck: [{ batch: own, refused: [{ code: 14, retryAfterMs: 50 }] }] });
     await broker.pass(50);
     expect(isClosed).toBe(false);
     const again = broker.link.settles.at(-1)!.batch;
     await settled(3, 2);
-    for (const batch of [2n, again]) broker.link.say({ settleAck: [{ batch }] });
+    for (const batch of [2n, again]) broker.link.send({ settleAck: [{ batch }] });
     await broker.settle();
     expect(isClosed).toBe(true);
     await closed;
@@ -631,10 +631,10 @@ describe('closing', () => {
     broker.link.deliver(1, leaseNo(1), {});
     const closed = hub.close();
     await broker.settle();
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     gate.resolve();
     await broker.settle();
-    broker.link.say({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 4 }] });
+    broker.link.send({ publishAck: [{ batch: broker.link.publishes[0]!.batch, durability: 4 }] });
     await broker.settle();
     await expect(published).resolves.toMatchObject({ mailbox: 'x' });
     await closed;
@@ -671,7 +671,7 @@ describe('closing', () => {
     await broker.settle();
     const worker = await working;
     broker.link.deliver(1, leaseNo(1), { id: 'runs' });
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const published = hub.publish({ to: 'x', type: 't' });
     published.catch(() => {});
     const closed = hub.close({ graceMs: 2_000 });
@@ -722,7 +722,7 @@ describe('closing', () => {
     });
     await broker.settle();
     await working;
-    broker.manners.published = false;
+    broker.autoReplies.published = false;
     const published = hub.publish({ to: 'x', type: 't' });
     const closed = hub.close();
     await broker.settle();
@@ -730,7 +730,7 @@ describe('closing', () => {
     await broker.settle();
     expect(taken).toBe(0);
     expect(broker.link.settlements).toMatchObject([{ verdict: { case: 'released' } }]);
-    broker.link.say({ publishAck: [{ batch: 1n, durability: 4 }] });
+    broker.link.send({ publishAck: [{ batch: 1n, durability: 4 }] });
     await broker.settle();
     await Promise.all([published, closed]);
   });
@@ -814,10 +814,10 @@ describe('attachments', () => {
   test('work() rejects with the refusal of the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    broker.manners.attached = false;
+    broker.autoReplies.attached = false;
     const worker = hub.work('planner', () => {});
     await broker.settle();
-    broker.link.say({
+    broker.link.send({
       attached: [
         { attachment: 1, refusal: { code: 8, message: 'full', limit: 'limits.attachmentsPerSession' } },
       ],
@@ -835,15 +835,15 @@ describe('attachments', () => {
     await broker.settle();
     const worker = await working;
     for (const n of [1, 2]) broker.link.deliver(1, leaseNo(n), { id: `t${n}` });
-    broker.manners.attached = false;
+    broker.autoReplies.attached = false;
     broker.link.break(broken());
     await broker.pass(1_000);
-    broker.link.say({
+    broker.link.send({
       attached: [{ attachment: 1, refusal: { code: 14, message: 'busy', retryAfterMs: 100 } }],
     });
     await broker.pass(200);
     expect(broker.link.attaches).toHaveLength(2);
-    broker.link.say({ attached: [{ attachment: 1, refusal: { code: 3, message: 'no such name' } }] });
+    broker.link.send({ attached: [{ attachment: 1, refusal: { code: 3, message: 'no such name' } }] });
     await expect(worker.closed).rejects.toMatchObject({ code: 'invalid' });
     await broker.settle();
     const released = { case: 'released' };
@@ -856,9 +856,9 @@ describe('attachments', () => {
     const working = hub.work('planner', () => {});
     await broker.settle();
     await working;
-    broker.manners.attached = false;
+    broker.autoReplies.attached = false;
     const refuse = (): void =>
-      broker.link.say({ attached: [{ attachment: 1, refusal: { code: 7, message: 'not yours' } }] });
+      broker.link.send({ attached: [{ attachment: 1, refusal: { code: 7, message: 'not yours' } }] });
     refuse();
     await broker.pass(1_000);
     broker.link.break(broken());
@@ -885,8 +885,8 @@ describe('attachments', () => {
     await broker.settle();
     await requests[0];
 
-    broker.manners.welcome = false;
-    broker.manners.attached = false;
+    broker.autoReplies.welcome = false;
+    broker.autoReplies.attached = false;
     broker.link.break(broken());
     await broker.pass(1_000);
     expect(broker.link.attaches).toMatchObject([{ window: 256 }, { mailbox: 'planner' }]);
@@ -895,7 +895,7 @@ describe('attachments', () => {
     void worker.close();
     await broker.settle();
     const welcome = { sessionId: 's1', resumed: true, limits: broker.limits };
-    broker.link.say({ welcome, attached: [{ attachment: 1 }, { attachment: 2 }] });
+    broker.link.send({ welcome, attached: [{ attachment: 1 }, { attachment: 2 }] });
     await broker.settle();
     expect(broker.link.attaches.slice(2)).toMatchObject([{ attachment: 1, window: 512 }]);
     expect(broker.link.frames.flatMap(({ detach }) => detach)).toMatchObject([{ attachment: 2 }]);
@@ -910,7 +910,7 @@ describe('attachments', () => {
       broker,
       hub.work('a', () => void closed.close()),
     );
-    broker.link.say({
+    broker.link.send({
       delivery: [
         { attachment: 2, lease: leaseNo(1), task: {} },
         { attachment: 1, lease: leaseNo(2), task: {} },
@@ -955,7 +955,7 @@ describe('a worker', () => {
       { mailbox: 'type:sum', window: 8, types: ['sum'], agent: 'adder' },
     ]);
     const payload = Buffer.from('[1,2,3]');
-    broker.link.say({
+    broker.link.send({
       delivery: [1, 2, 3, 4].map((n) => ({
         attachment: 1,
         lease: leaseNo(n),
@@ -982,7 +982,7 @@ describe('a worker', () => {
     await working;
     let tasks = 0;
     const deliver = (count: number): void =>
-      broker.link.say({
+      broker.link.send({
         delivery: Array.from({ length: count }, () => {
           const number = ++tasks;
           return { attachment: 1, lease: leaseNo(number), attempt: 1, task: { id: `t${number}` } };
@@ -1141,7 +1141,7 @@ describe('a worker', () => {
     await working;
     broker.link.deliver(1, leaseNo(1), { id: 'runs' });
     broker.link.deliver(1, leaseNo(2), { id: 'waits' });
-    broker.link.say({ abort: [1, 2].map((n) => ({ lease: leaseNo(n), reason: 'cancelled by planner' })) });
+    broker.link.send({ abort: [1, 2].map((n) => ({ lease: leaseNo(n), reason: 'cancelled by planner' })) });
     await broker.settle();
     expect(reasons).toEqual(['cancelled by planner']);
     expect(broker.link.settlements.map(({ verdict }) => verdict.case)).toEqual(['released', 'released']);
@@ -1156,7 +1156,7 @@ describe('a worker', () => {
     await broker.settle();
     await working;
     broker.link.deliver(1, leaseNo(1), { id: 'hangs' });
-    broker.link.say({ abort: [{ lease: leaseNo(1), reason: 'its time is up' }] });
+    broker.link.send({ abort: [{ lease: leaseNo(1), reason: 'its time is up' }] });
     broker.link.deliver(1, leaseNo(2), { id: 'waits' });
     await broker.settle();
     expect(broker.link.settlements).toEqual([]);
@@ -1257,13 +1257,13 @@ describe('a worker', () => {
     const working = hub.work('planner', (task) => task.id);
     await broker.settle();
     await working;
-    broker.manners.settled = false;
-    broker.link.say({
+    broker.autoReplies.settled = false;
+    broker.link.send({
       delivery: [1, 2].map((n) => ({ attachment: 1, lease: leaseNo(n), attempt: 1, task: { id: `t${n}` } })),
     });
     await broker.settle();
     const { batch } = broker.link.settles[0]!;
-    broker.link.say({
+    broker.link.send({
       settleAck: [{ batch, refused: [{ index: 1, code: 8, message: 'the log is full', retryAfterMs: 500 }] }],
     });
     await broker.pass(499);
@@ -1287,15 +1287,15 @@ describe('a worker', () => {
     });
     await broker.settle();
     await working;
-    broker.manners.settled = false;
-    broker.link.say({
+    broker.autoReplies.settled = false;
+    broker.link.send({
       delivery: [1, 2].map((n) => ({ attachment: 1, lease: leaseNo(n), attempt: 1, task: { id: `t${n}` } })),
     });
     await broker.settle();
     const failure = { case: 'failed', value: { retryable: false, error: expect.stringContaining('bytes') } };
     expect(broker.link.settlements).toMatchObject([{ verdict: failure }, { verdict: { case: 'completed' } }]);
     const refused = [{ index: 1, code: 8, message: 'more than 9 bytes', limit: 'limits.taskBytes' }];
-    broker.link.say({ settleAck: [{ batch: broker.link.settles[0]!.batch, refused }] });
+    broker.link.send({ settleAck: [{ batch: broker.link.settles[0]!.batch, refused }] });
     await broker.settle();
     expect(broker.link.settlements.slice(2)).toMatchObject([{ lease: leaseNo(2), verdict: failure }]);
   });

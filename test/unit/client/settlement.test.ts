@@ -18,7 +18,7 @@ function verdicts({ link }: FakeBroker): string[] {
 }
 
 async function abort(broker: FakeBroker, ...leases: number[]): Promise<void> {
-  broker.link.say({ abort: leases.map((number) => ({ lease: leaseNo(number), reason: 'cancelled' })) });
+  broker.link.send({ abort: leases.map((number) => ({ lease: leaseNo(number), reason: 'cancelled' })) });
   await broker.settle();
 }
 
@@ -54,10 +54,10 @@ describe('after an abort', () => {
         (_task, { signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve)),
       ),
     );
-    broker.manners.settled = false;
+    broker.autoReplies.settled = false;
     broker.link.deliver(1, leaseNo(1), {});
     await abort(broker, 1);
-    broker.link.say({ listInFlight: true });
+    broker.link.send({ listInFlight: true });
     await broker.settle();
     expect(verdicts(broker)).toEqual(['released 1']);
     expect(broker.link.frames.at(-1)!.inFlight?.leases).toEqual([]);
@@ -85,7 +85,7 @@ describe('after an abort', () => {
         return handler.promise;
       }),
     );
-    broker.link.say({ delivery: [1, 2].map((n) => ({ attachment: 1, lease: leaseNo(n), task: {} })) });
+    broker.link.send({ delivery: [1, 2].map((n) => ({ attachment: 1, lease: leaseNo(n), task: {} })) });
     broker.link.deliver(1, leaseNo(3), {});
     await abort(broker, 1, 2, 3);
     expect(verdicts(broker)).toEqual(['released 3']);

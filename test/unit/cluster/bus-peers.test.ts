@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import type { Bus, Heard } from '../../../src/cluster/bus.ts';
+import type { Bus, BusSubscription } from '../../../src/cluster/bus.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { silent } from '../../../src/std/logger.ts';
@@ -31,7 +31,7 @@ class Network implements Bus {
     });
   }
 
-  subscribe(subject: string, heard: (message: Buffer) => void): Heard {
+  subscribe(subject: string, heard: (message: Buffer) => void): BusSubscription {
     this.listeners.set(subject, heard);
     return {
       stop: () => {
@@ -60,10 +60,10 @@ function pair(): {
   const network = new Network();
   const near = network.peers('near', 1);
   const far = network.peers('far', 2);
-  far.answer('echo', (request, answer) => answer(undefined, request));
+  far.handle('echo', (request, answer) => answer(undefined, request));
   const ask = (question: string, body = ''): Answer[] => {
     const answers: Answer[] = [];
-    near.ask('far', question, Buffer.from(body), 1_000, (error, response) =>
+    near.call('far', question, Buffer.from(body), 1_000, (error, response) =>
       answers.push(error ?? response.toString()),
     );
     return answers;
@@ -88,7 +88,7 @@ describe('RPC between brokers', () => {
 
   test('responses may come later, and in any order', () => {
     const { network, far, ask } = pair();
-    far.answer('wait', (request, answer) => {
+    far.handle('wait', (request, answer) => {
       network.clock.after(Number(request.toString()), () => answer(undefined, request));
     });
     const slow = ask('wait', '500');
@@ -102,7 +102,7 @@ describe('RPC between brokers', () => {
   test('a call completes once even if the network duplicates messages', () => {
     const { network, far, ask } = pair();
     network.times = 3;
-    far.answer('chatter', (_request, answer) => {
+    far.handle('chatter', (_request, answer) => {
       answer(undefined, Buffer.from('first'));
       answer(undefined, Buffer.from('second'));
     });
@@ -115,13 +115,13 @@ describe('RPC between brokers', () => {
   test('a call fails with the error of the other broker', () => {
     const { network, far, ask } = pair();
     const details = { field: 'task.id', limit: 'limits.mailboxDepth', retryAfterMs: 1500 };
-    far.answer('refuse', (_request, answer) =>
+    far.handle('refuse', (_request, answer) =>
       answer(new HubError('exhausted', 'full', details), Buffer.alloc(0)),
     );
-    far.answer('throw', () => {
+    far.handle('throw', () => {
       throw new HubError('not_found', 'there is no such task');
     });
-    far.answer('break', () => {
+    far.handle('break', () => {
       throw new Error('oops');
     });
     const answers = ['refuse', 'throw', 'break', 'unheard-of'].map((question) => ask(question));
@@ -136,7 +136,7 @@ describe('RPC between brokers', () => {
 
   test('a call that times out fails as unavailable, and its late response is ignored', () => {
     const { network, far, ask } = pair();
-    far.answer('wait', (request, answer) => {
+    far.handle('wait', (request, answer) => {
       network.clock.after(1_500, () => answer(undefined, request));
     });
     const late = ask('wait');
@@ -165,7 +165,7 @@ describe('RPC between brokers', () => {
     // This replaces the subscriptions of the earlier run.
     const again = network.peers('near', 3);
     const answers: Answer[] = [];
-    again.ask('far', 'nobody', Buffer.alloc(0), 1_000, (problem, response) =>
+    again.call('far', 'nobody', Buffer.alloc(0), 1_000, (problem, response) =>
       answers.push(problem ?? response.toString()),
     );
     network.clock.advance(2);
@@ -175,7 +175,7 @@ describe('RPC between brokers', () => {
 
   test('requests and responses may have nearly 8 MiB, and larger ones are refused', () => {
     const { network, far, ask } = pair();
-    far.answer('bytes', (request, answer) => answer(undefined, Buffer.alloc(Number(request.toString()))));
+    far.handle('bytes', (request, answer) => answer(undefined, Buffer.alloc(Number(request.toString()))));
     const answers = [
       ask('bytes', `${7.9 * MIB}`),
       ask('bytes', `${8 * MIB}`),

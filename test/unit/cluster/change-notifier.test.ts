@@ -9,12 +9,12 @@ test('an exceeded feature level is reported even if it occurred before the liste
   const notices = new ChangeNotifier(clock);
   const told: string[] = [];
   const listener = {
-    outgrown: ({ message }: HubError) => told.push(message),
+    levelExceeded: ({ message }: HubError) => told.push(message),
     membersChanged: () => told.push('members'),
   } as unknown as ClusterListener;
   notices.membersChanged();
-  notices.outgrown(new HubError('precondition', 'outgrown'));
-  notices.tell(listener);
+  notices.levelExceeded(new HubError('precondition', 'outgrown'));
+  notices.setListener(listener);
   clock.advance(1);
   expect(told).toEqual(['outgrown']);
   notices.membersChanged();

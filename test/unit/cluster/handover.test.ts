@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { readPulse } from '../../../src/wire/documents/cluster-documents.ts';
+import { readHeartbeat } from '../../../src/wire/documents/cluster-documents.ts';
 import { SimCluster, type SimMember } from '../../support/sim-cluster.ts';
 
 /** Acts like a broker: acquires and serves its assigned shards, and releases them on request. */
@@ -12,7 +12,7 @@ class Owner {
     this.member = member;
     member.react = {
       assignmentChanged: () => this.look(),
-      wanted: (shard) => this.letGo(shard),
+      handoverRequested: (shard) => this.letGo(shard),
       // The log would fence this owner.
       claimChanged: (shard) => {
         if (member.cluster.claim(shard)?.broker !== member.id) this.letGo(shard);
@@ -58,7 +58,7 @@ function own(world: SimCluster, id: string): { member: SimMember; owner: Owner }
 function servers(world: SimCluster, owners: readonly { member: SimMember; owner: Owner }[]): string[] {
   return Array.from({ length: world.shards }, (_, shard) =>
     owners
-      .filter(({ member, owner }) => !member.life.over && owner.serving.has(shard))
+      .filter(({ member, owner }) => !member.life.isDead && owner.serving.has(shard))
       .map(({ member }) => member.id)
       .join(),
   );
@@ -179,7 +179,7 @@ describe('acquiring a shard', () => {
     let granted = false;
     b!.cluster.acquire(1, () => (granted = true));
     let pulses = 0;
-    b!.bus.subscribe('pulse', (bytes) => (pulses += Number(readPulse(bytes).id === 'a')));
+    b!.bus.subscribe('pulse', (bytes) => (pulses += Number(readHeartbeat(bytes).id === 'a')));
     world.until(() => pulses === 1);
     world.bus.cut('a', 'b');
     a!.cluster.release(1);
@@ -255,7 +255,7 @@ describe('brokers under random faults', () => {
         owners.push({ member, owner: new Owner(member) });
       };
       const someone = (): SimMember | undefined => {
-        const living = owners.filter(({ member }) => !member.life.over && !member.left);
+        const living = owners.filter(({ member }) => !member.life.isDead && !member.left);
         return living[random.below(living.length)]?.member;
       };
       const troubles: ((member: SimMember) => void)[] = [
@@ -291,7 +291,7 @@ describe('brokers under random faults', () => {
       bus.loss = store.lostCalls = store.lostAnswers = store.rivals = 0;
       store.watchDelayMs = store.delayMs;
       start();
-      const living = owners.filter(({ member }) => !member.life.over && !member.left);
+      const living = owners.filter(({ member }) => !member.life.isDead && !member.left);
       for (const { member } of living) {
         member.life.resume();
         member.connect(true);

@@ -163,7 +163,7 @@ function pair(creditBytes?: number): {
   const { clock, network, node } = world(creditBytes);
   const near = node('near', 1);
   const far = node('far', 2);
-  near.links.want('far');
+  near.links.connect('far');
   clock.advance(5);
   return { clock, network, near, far, node };
 }
@@ -195,7 +195,7 @@ describe('a link', () => {
 
   test('two brokers have a separate link for each role', () => {
     const { clock, near, far } = pair();
-    far.links.want('near');
+    far.links.connect('near');
     clock.advance(5);
     far.edge.say(7);
     near.edge.say(8);
@@ -207,7 +207,7 @@ describe('a link', () => {
   test('a broker can open a link to itself', () => {
     const { clock, node } = world();
     const self = node('self');
-    self.links.want('self');
+    self.links.connect('self');
     clock.advance(5);
     self.edge.say(1);
     self.owner.say(2);
@@ -253,7 +253,7 @@ describe('a link', () => {
     const near = node('near', 1);
     const far = node('far', 2);
     network.fate = () => 2;
-    near.links.want('far');
+    near.links.connect('far');
     clock.advance(5);
     near.edge.say(1);
     clock.advance(5);
@@ -473,7 +473,7 @@ describe('Links', () => {
     const { clock, network, far, node } = pair();
     network.kill('near 1');
     const again = node('near', 3);
-    again.links.want('far');
+    again.links.connect('far');
     clock.advance(5);
     expect(far.owner.closes).toBe(1);
     again.edge.say(1);
@@ -486,7 +486,7 @@ describe('Links', () => {
   test('disconnecting closes the link at the other end, and ends its events', () => {
     const { clock, near, far } = pair();
     near.edge.say(1);
-    near.links.unwant('far');
+    near.links.disconnect('far');
     clock.advance(10_000);
     expect(far.owner.lives).toEqual([[1]]);
     expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);

@@ -4,7 +4,7 @@ import { Membership } from '../../../src/cluster/membership.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import {
   readMember,
-  readPulse,
+  readHeartbeat,
   writeAssignment,
   writePools,
 } from '../../../src/wire/documents/cluster-documents.ts';
@@ -17,22 +17,22 @@ describe('reachability', () => {
   test('reachability lasts while own heartbeats return in time, and restarts after a suspension despite late ones', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
-    const since = a!.cluster.heardSince();
+    const since = a!.cluster.reachableSince();
     expect(since).toBeLessThan(world.clock.now());
     world.clock.advance(20_000);
-    expect(a!.cluster.heardSince()).toBe(since);
+    expect(a!.cluster.reachableSince()).toBe(since);
 
     // Its heartbeats are delayed beyond the limit.
     const { delayMs } = world.bus;
     world.bus.delayMs = () => 3000;
     world.clock.advance(2500);
-    expect(a!.cluster.heardSince()).toBe(Infinity);
+    expect(a!.cluster.reachableSince()).toBe(Infinity);
     world.clock.advance(10_000);
-    expect(a!.cluster.heardSince()).toBe(Infinity);
+    expect(a!.cluster.reachableSince()).toBe(Infinity);
     world.bus.delayMs = delayMs;
     world.clock.advance(10_000);
-    expect(a!.cluster.heardSince()).toBeGreaterThan(since);
-    expect(a!.cluster.heardSince()).toBeLessThan(world.clock.now());
+    expect(a!.cluster.reachableSince()).toBeGreaterThan(since);
+    expect(a!.cluster.reachableSince()).toBeLessThan(world.clock.now());
   });
 
   test('reachability lasts when the wall clock is set back', () => {
@@ -40,7 +40,7 @@ describe('reachability', () => {
     const [a] = world.join('a', 'b');
     a!.life.skewMs = -3_600_000;
     world.clock.advance(1000);
-    expect(a!.cluster.heardSince()).toBeLessThan(a!.life.now());
+    expect(a!.cluster.reachableSince()).toBeLessThan(a!.life.now());
   });
 
   test('reachability ends with the connection', () => {
@@ -50,7 +50,7 @@ describe('reachability', () => {
     world.clock.advance(10);
     a!.bus.connect(true);
     world.clock.advance(1000);
-    expect(a!.cluster.heardSince()).toBeGreaterThan(world.clock.now() - 1010);
+    expect(a!.cluster.reachableSince()).toBeGreaterThan(world.clock.now() - 1010);
   });
 });
 
@@ -73,7 +73,7 @@ describe('joining', () => {
     for (const { cluster, sees } of all) {
       expect(sees).toEqual(['a', 'b', 'c']);
       expect(world.owners.map((_, shard) => cluster.assigned(shard)?.broker)).toEqual(world.owners);
-      expect(cluster.vitals('b')).toEqual(expect.objectContaining({ loadScore: 0 }));
+      expect(cluster.loadReport('b')).toEqual(expect.objectContaining({ loadScore: 0 }));
     }
   });
 
@@ -413,7 +413,7 @@ describe('heartbeats', () => {
     world.clock.advance(10);
     b!.cluster.release(1);
     world.clock.advance(10);
-    const old = heard.find((bytes) => readPulse(bytes).claims.length > 0);
+    const old = heard.find((bytes) => readHeartbeat(bytes).claims.length > 0);
     tap.publish('pulse', old!);
     world.clock.advance(5);
     expect(a!.cluster.claim(1)).toBeUndefined();

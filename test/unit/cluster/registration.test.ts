@@ -26,7 +26,7 @@ describe('a registration', () => {
   test('a write whose response was lost is found in the store, and not repeated', () => {
     const { clock, store, registration } = register();
     store.lostAnswers = 1;
-    registration.want('one');
+    registration.set('one');
     clock.advance(1000);
     store.lostAnswers = 0;
     expect(registration.current).toBe(false);
@@ -38,8 +38,8 @@ describe('a registration', () => {
   test('the latest document overwrites that of another writer', () => {
     const { clock, store, registration } = register();
     store.write('member.a', 'foreign');
-    registration.want('one');
-    registration.want('two');
+    registration.set('one');
+    registration.set('two');
     clock.advance(5000);
     expect(store.entries.get('member.a')?.value).toBe('two');
   });
@@ -47,7 +47,7 @@ describe('a registration', () => {
   test('leaving removes the document even if a write was in flight', () => {
     const { clock, store, registration } = register();
     let left = false;
-    registration.want('one');
+    registration.set('one');
     registration.leave(() => (left = true));
     clock.advance(100);
     expect(left).toBe(true);

@@ -36,12 +36,8 @@ test.each([
   ['LOG_LEVEL', 'Critical', { log: { level: 'error' } }],
   ['AGENTHUB_DATA_LOG', 'JetStream', { data: { log: 'jetstream' } }],
   ['AGENTHUB_SESSION_GRACE_MS', '2 min', { session: { graceMs: 120_000 } }],
-  ['AGENTHUB_DELIVERY_THROTTLES', 'a=60/min', { delivery: { throttles: [{ most: 60, perMs: 60_000 }] } }],
-  [
-    'AGENTHUB_DELIVERY_THROTTLES',
-    'a=9/2 Hours',
-    { delivery: { throttles: [{ most: 9, perMs: 7_200_000 }] } },
-  ],
+  ['AGENTHUB_DELIVERY_THROTTLES', 'a=60/min', { delivery: { throttles: [{ max: 60, perMs: 60_000 }] } }],
+  ['AGENTHUB_DELIVERY_THROTTLES', 'a=9/2 Hours', { delivery: { throttles: [{ max: 9, perMs: 7_200_000 }] } }],
   ['AGENTHUB_GRPC_MAX_BUFFER_BYTES', '12.5%', { grpc: { maxBufferBytes: 2 ** 27 } }],
 ])('%s=%s is accepted', (name, value, expected) => {
   expect(fromEnv({ [name]: value }).config).toMatchObject(expected);

@@ -14,9 +14,9 @@ afterAll(() => rmSync(dir, { recursive: true, force: true }));
 test('a deleted file keeps its value, and causes one warning until it is back', async () => {
   const path = join(dir, 'tokens');
   const warnings: string[] = [];
-  let looks = 0;
+  let polls = 0;
   const after = (_ms: number, run: () => void) => {
-    looks++;
+    polls++;
     return systemClock.after(1, run);
   };
   writeFileSync(path, 'one');
@@ -30,8 +30,8 @@ test('a deleted file keeps its value, and causes one warning until it is back', 
   try {
     rmSync(path);
     await until(() => warnings.length > 0);
-    const seen = looks;
-    await until(() => looks > seen + 3);
+    const seen = polls;
+    await until(() => polls > seen + 3);
     expect(warnings).toEqual([expect.stringContaining("auth.tokensFile can't be read any more")]);
     expect(file.value).toBe('one');
     writeFileSync(path, 'two');
@@ -45,16 +45,16 @@ test('a deleted file keeps its value, and causes one warning until it is back', 
 
 test('a partly written file is not loaded until its content is stable', async () => {
   const path = join(dir, 'policy');
-  let look = (): void => {};
+  let poll = (): void => {};
   const after = (_ms: number, run: () => void) => {
-    look = run;
+    poll = run;
     return { cancel() {} };
   };
   /** Runs one poll. */
-  const looked = async (): Promise<void> => {
-    const last = look;
+  const pollOnce = async (): Promise<void> => {
+    const last = poll;
     last();
-    await until(() => look !== last);
+    await until(() => poll !== last);
   };
   writeFileSync(path, 'one two');
   const values: string[] = [];
@@ -68,7 +68,7 @@ test('a partly written file is not loaded until its content is stable', async ()
   });
   for (const written of ['', 'one', 'one three', 'one three']) {
     writeFileSync(path, written);
-    await looked();
+    await pollOnce();
   }
   expect(values).toEqual(['one three']);
   file.close();

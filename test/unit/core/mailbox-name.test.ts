@@ -16,7 +16,7 @@ import {
 
 const utf8 = new TextEncoder();
 
-function isGood(mailbox: string): boolean {
+function isValid(mailbox: string): boolean {
   try {
     checkMailbox(mailbox, 'mailbox');
     return true;
@@ -75,7 +75,7 @@ describe('shardOf', () => {
     fc.assert(
       fc.property(forms, owners, (form, owner) => {
         fc.pre(
-          isGood(owner) && isGood(form + owner) && parseMailbox(owner).kind in { agent: 1, capability: 1 },
+          isValid(owner) && isValid(form + owner) && parseMailbox(owner).kind in { agent: 1, capability: 1 },
         );
         expect(routingKey(form + owner)).toBe(owner);
         expect(routingKey(owner)).toBe(owner);
@@ -217,9 +217,9 @@ describe('agent ids', () => {
       fc.property(texts, (text) => {
         const bytes = utf8.encode(text).length;
         // eslint-disable-next-line no-control-regex
-        const good = bytes >= 1 && bytes <= 256 && text.isWellFormed() && !/[\0-\x1f\x7f-\x9f]/.test(text);
+        const valid = bytes >= 1 && bytes <= 256 && text.isWellFormed() && !/[\0-\x1f\x7f-\x9f]/.test(text);
         const check = () => checkName(text, 'name');
-        if (good) expect(check).not.toThrow();
+        if (valid) expect(check).not.toThrow();
         else expect(check).toThrow(expect.objectContaining({ code: 'invalid', field: 'name' }));
       }),
       { numRuns: 1000 },

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { ShardMap } from '../../../src/core/placement/shard-map.ts';
 import {
   bareName,
-  broadcastBeside,
+  broadcastMailboxFor,
   isBroadcast,
   isIn,
   isNamespace,
@@ -22,7 +22,7 @@ const mailboxes = fc
     fc.tuple(forms, words).map(([form, word]) => form + word),
     fc.tuple(words, words).map(([agent, session]) => `reply:${agent}#${session}`),
   )
-  .filter((name) => isGood(name));
+  .filter((name) => isValid(name));
 const namespaces = fc
   .oneof(fc.constant(''), fc.stringMatching(/^[a-z0-9]([a-z0-9._-]{0,8}[a-z0-9])?$/))
   .filter((name) => name === '' || isNamespace(name));
@@ -52,7 +52,7 @@ describe('qualified names', () => {
     fc.assert(
       fc.property(namespaces, mailboxes, (namespace, name) => {
         fc.pre(namespace !== '');
-        expect(isGood(qualified(namespace, name))).toBe(false);
+        expect(isValid(qualified(namespace, name))).toBe(false);
       }),
     );
   });
@@ -82,8 +82,8 @@ test('each namespace has its own broadcast mailbox', () => {
   expect(isBroadcast(qualified('acme', '*'))).toBe(true);
   expect(isBroadcast('*')).toBe(true);
   expect(isBroadcast(qualified('acme', 'type:*'))).toBe(false);
-  expect(broadcastBeside(qualified('acme', 'reply:planner'))).toBe(qualified('acme', '*'));
-  expect(broadcastBeside('planner')).toBe('*');
+  expect(broadcastMailboxFor(qualified('acme', 'reply:planner'))).toBe(qualified('acme', '*'));
+  expect(broadcastMailboxFor('planner')).toBe('*');
 });
 
 test.each(['', 'default', 'other', 'Acme', '-acme', 'a:b', 'a b', 'a'.repeat(64)])(
@@ -116,14 +116,14 @@ test('placement rules match names without their namespace', () => {
       'default',
     ]);
   }
-  const atlas = new ShardMap({ rules, pools: [{ name: 'default', first: 0, shards: 4 }] });
-  expect(atlas.partitions(qualified('acme', 'type:ocr'))).toEqual([
+  const shardMap = new ShardMap({ rules, pools: [{ name: 'default', first: 0, shards: 4 }] });
+  expect(shardMap.partitions(qualified('acme', 'type:ocr'))).toEqual([
     qualified('acme', 'type:ocr~0'),
     qualified('acme', 'type:ocr~1'),
   ]);
 });
 
-function isGood(mailbox: string): boolean {
+function isValid(mailbox: string): boolean {
   try {
     checkMailbox(mailbox, 'mailbox');
     return true;

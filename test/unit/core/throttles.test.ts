@@ -1,24 +1,24 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { type Pace, Starts, Throttles } from '../../../src/core/throttles.ts';
+import { type MailboxLimits, RateLimiter, Throttles } from '../../../src/core/throttles.ts';
 
 describe('throttles', () => {
   const throttles = new Throttles([
-    { mailboxes: 'type:*', most: 50, perMs: 0 },
-    { mailboxes: 'type:gpt-*', most: 5, perMs: 0 },
-    { mailboxes: 'type:gpt-*', most: 60, perMs: 60_000 },
-    { mailboxes: 'billing', most: 0, perMs: 0 },
+    { mailboxes: 'type:*', max: 50, perMs: 0 },
+    { mailboxes: 'type:gpt-*', max: 5, perMs: 0 },
+    { mailboxes: 'type:gpt-*', max: 60, perMs: 60_000 },
+    { mailboxes: 'billing', max: 0, perMs: 0 },
   ]);
 
-  test.each<[string, Pace | undefined]>([
+  test.each<[string, MailboxLimits | undefined]>([
     ['type:ocr', { running: 50, starts: [] }],
-    ['type:gpt-4', { running: 5, starts: [{ most: 60, perMs: 60_000 }] }],
+    ['type:gpt-4', { running: 5, starts: [{ max: 60, perMs: 60_000 }] }],
     ['billing', { running: 0, starts: [] }],
     ['planner', undefined],
     ['reply:billing', undefined],
-  ])('all throttles that match %s apply', (mailbox, pace) => {
-    if (pace === undefined) expect(throttles.of(mailbox)).toBeUndefined();
-    else expect(throttles.of(mailbox)).toMatchObject({ ...pace });
+  ])('all throttles that match %s apply', (mailbox, limits) => {
+    if (limits === undefined) expect(throttles.of(mailbox)).toBeUndefined();
+    else expect(throttles.of(mailbox)).toMatchObject({ ...limits });
   });
 
   test('a throttle applies to each partition of a capability, and in each namespace', () => {
@@ -35,16 +35,16 @@ describe('RateLimiter', () => {
   test('a start is allowed exactly when the sliding window has room for it', () => {
     const pauses = fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 200 });
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 5 }), pauses, (most, pauses) => {
-        const starts = new Starts({ most, perMs: 100 });
+      fc.property(fc.integer({ min: 1, max: 5 }), pauses, (max, pauses) => {
+        const limiter = new RateLimiter({ max, perMs: 100 });
         const begun: number[] = [];
         let now = 0;
         for (const pause of pauses) {
           now += pause;
           const within = begun.filter((at) => at > now - 100).length;
-          expect(starts.wait(now) === 0).toBe(within < most);
-          if (starts.wait(now) > 0) continue;
-          starts.add(now);
+          expect(limiter.wait(now) === 0).toBe(within < max);
+          if (limiter.wait(now) > 0) continue;
+          limiter.add(now);
           begun.push(now);
         }
       }),

@@ -5,7 +5,7 @@ test('a byte semaphore never exceeds its capacity, and lets small requests overt
   const allowance = new ByteSemaphore(10);
   const within: string[] = [];
   const enter = async (name: string, bytes: number): Promise<() => void> => {
-    const giveBack = await allowance.take(bytes);
+    const giveBack = await allowance.acquire(bytes);
     within.push(name);
     return giveBack;
   };

@@ -9,7 +9,7 @@ describe('MemoryLog', () => {
     const log = new MemoryLog({ clock, shards: 1 });
     const recorder = new Recorder();
     const happened: string[] = [];
-    recorder.onRecord = (sequence) => happened.push(`read ${sequence}`);
+    recorder.afterRecord = (sequence) => happened.push(`read ${sequence}`);
     log.read(0, 1, recorder);
     clock.run();
     for (let i = 0; i < 3; i++)
@@ -31,7 +31,7 @@ describe('MemoryLog', () => {
         );
         if (i % 10 === 3) {
           const recorder = new Recorder();
-          recorder.onRecord = (sequence) => happened.push(`${i} read ${sequence}`);
+          recorder.afterRecord = (sequence) => happened.push(`${i} read ${sequence}`);
           log.read(0, 1, recorder);
         }
         if (i % 7 === 0) clock.tick();

@@ -129,7 +129,7 @@ describe('a connection to NATS', () => {
     const states: string[] = [];
     void watchConnection(nats, {
       lost: () => states.push('lost'),
-      back: () => states.push('back'),
+      restored: () => states.push('back'),
       denied: () => {},
     });
     hangs = true;

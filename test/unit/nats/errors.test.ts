@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ServerInfo } from 'nats';
-import { fromNatsError, openingFault } from '../../../src/nats/errors.ts';
+import { fromNatsError, fromOpenError } from '../../../src/nats/errors.ts';
 
 test.each([
   [10006, 'JetStream not in clustered mode', 'unavailable'],
@@ -25,5 +25,5 @@ test.each<[string, string, object, Partial<ServerInfo>]>([
   ['an account without JetStream', 'precondition', { api_error: { err_code: 10039 } }, { jetstream: true }],
 ])('while streams are opened, the error for %s is %s', (_, code, error, server) => {
   const fault = fromNatsError({ code: '503', ...error }, 'looking for a stream');
-  expect(openingFault(fault, 'opening', server as ServerInfo).code).toBe(code);
+  expect(fromOpenError(fault, 'opening', server as ServerInfo).code).toBe(code);
 });

@@ -11,24 +11,24 @@ describe('memory in use', () => {
   test('equals the RSS while the process grows', () => {
     const inUse = new MemoryInUse();
     for (const external of [0, 50, 200])
-      expect(inUse.note(memory(100 + external, external))).toBe(100 + external);
+      expect(inUse.update(memory(100 + external, external))).toBe(100 + external);
   });
 
   test('falls when tasks complete, although the allocator keeps their memory', () => {
     const inUse = new MemoryInUse();
-    inUse.note(memory(100, 0));
-    inUse.note(memory(400, 300));
-    expect(inUse.note(memory(400, 10))).toBe(110);
-    expect(inUse.note(memory(400, 290))).toBe(390);
+    inUse.update(memory(100, 0));
+    inUse.update(memory(400, 300));
+    expect(inUse.update(memory(400, 10))).toBe(110);
+    expect(inUse.update(memory(400, 290))).toBe(390);
   });
 
   test('includes growth outside V8', () => {
     const inUse = new MemoryInUse();
-    inUse.note(memory(100, 0));
-    inUse.note(memory(400, 300));
-    inUse.note(memory(400, 0));
-    expect(inUse.note(memory(550, 0))).toBe(250);
-    expect(inUse.note(memory(550, 300))).toBe(550);
+    inUse.update(memory(100, 0));
+    inUse.update(memory(400, 300));
+    inUse.update(memory(400, 0));
+    expect(inUse.update(memory(550, 0))).toBe(250);
+    expect(inUse.update(memory(550, 300))).toBe(550);
   });
 
   test('is at most the RSS, and at least the resident memory that V8 accounts for', () => {
@@ -38,7 +38,7 @@ describe('memory in use', () => {
         const inUse = new MemoryInUse();
         for (const [beside, external] of samples) {
           const rss = beside + external;
-          const used = inUse.note(memory(rss, external));
+          const used = inUse.update(memory(rss, external));
           expect(used).toBeLessThanOrEqual(rss);
           expect(used).toBeGreaterThanOrEqual(external);
         }

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { labelled } from '../../../src/obs/merge-expositions.ts';
+import { mergeExpositions } from '../../../src/obs/merge-expositions.ts';
 
 const PLAIN = `# HELP agenthub_sessions Sessions.
 # TYPE agenthub_sessions gauge
@@ -11,7 +11,7 @@ agenthub_credit{state="free"} 7
 `;
 
 test('every merged sample gets a source label, and keeps its labels and value', () => {
-  expect(labelled('worker', [['1', PLAIN]])).toBe(`# HELP agenthub_sessions Sessions.
+  expect(mergeExpositions('worker', [['1', PLAIN]])).toBe(`# HELP agenthub_sessions Sessions.
 # TYPE agenthub_sessions gauge
 agenthub_sessions{worker="1"} 3
 # HELP agenthub_credit Credit { by state }.
@@ -24,7 +24,7 @@ test('the samples of a metric from all sources are grouped under one header', ()
   const other = '# HELP b B.\n# TYPE b gauge\nb{x="{ }"} 1\n# HELP a A.\n# TYPE a counter\na 2\n';
   const one = '# HELP a A.\n# TYPE a counter\na 1\n';
   expect(
-    labelled('worker', [
+    mergeExpositions('worker', [
       ['1', one],
       ['2', other],
     ]),
@@ -39,7 +39,7 @@ test('the samples of a metric from all sources are grouped under one header', ()
 test('the series of a histogram stay in one metric family', () => {
   const histogram =
     '# HELP h H.\n# TYPE h histogram\nh_bucket{le="1"} 1\nh_bucket{le="+Inf"} 2\nh_sum 3\nh_count 2\n';
-  const text = labelled('worker', [
+  const text = mergeExpositions('worker', [
     ['1', histogram],
     ['2', histogram],
   ]);
@@ -48,5 +48,5 @@ test('the series of a histogram stay in one metric family', () => {
 });
 
 test('merging no sources gives empty text', () => {
-  expect(labelled('worker', [])).toBe('');
+  expect(mergeExpositions('worker', [])).toBe('');
 });

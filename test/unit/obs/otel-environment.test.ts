@@ -38,7 +38,7 @@ function start(parent?: TraceContext) {
 function decisions(): readonly boolean[] {
   const parent = { traceId: '4bf92f3577b34da6a3ce929d0e0e4736', spanId: '00f067aa0ba902b7', state: '' };
   const children = [true, false].map((sampled) => start({ ...parent, sampled }).context.sampled);
-  return [spans!.keeps() && start().context.sampled, ...children];
+  return [spans!.sampleRoot() && start().context.sampled, ...children];
 }
 
 test.each([{ OTEL_SDK_DISABLED: 'true' }, { OTEL_SDK_DISABLED: 'TRUE\r' }, { OTEL_TRACES_EXPORTER: 'None' }])(
@@ -67,7 +67,7 @@ test.each(['traceidratio', 'parentbased_traceidratio'])(
   'the sampler %s keeps its share of new traces, and all spans of a kept trace',
   async (sampler) => {
     await open({ OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: '0.25' });
-    const roots = Array.from({ length: 4000 }, () => (spans!.keeps() ? start().context : undefined));
+    const roots = Array.from({ length: 4000 }, () => (spans!.sampleRoot() ? start().context : undefined));
     const kept = roots.filter((root) => root?.sampled);
     // Trace ids are random; the bounds are nine standard deviations away.
     expect(Math.abs(kept.length - 1000)).toBeLessThan(250);

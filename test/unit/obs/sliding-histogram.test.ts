@@ -7,7 +7,7 @@ function start(): { clock: VirtualClock; metrics: Metrics; latencies: RecentLate
   const clock = new VirtualClock();
   const metrics = new Metrics({ clock, taskTypes: 10 });
   const latencies = new RecentLatencies(clock, metrics);
-  latencies.note();
+  latencies.snapshot();
   return { clock, metrics, latencies };
 }
 
@@ -43,7 +43,7 @@ describe('recent latencies', () => {
     const { clock, metrics, latencies } = start();
     metrics.endToEnd.observe(1.01, 9);
     clock.advance(3000);
-    latencies.note();
+    latencies.snapshot();
     metrics.endToEnd.observe(1.02);
     const { p50, max } = latencies.read().endToEnd;
     expect(p50).toBeGreaterThan(1000);
@@ -56,7 +56,7 @@ describe('recent latencies', () => {
     const pass = (seconds: number): void => {
       for (let second = 0; second < seconds; second += 3) {
         clock.advance(3000);
-        latencies.note();
+        latencies.snapshot();
       }
     };
     metrics.appendSeconds.observe(5, 10);
@@ -72,14 +72,14 @@ describe('recent latencies', () => {
   test('cover only the last minute again a minute after the clock was set back', () => {
     const { clock, metrics, latencies } = start();
     clock.advance(3_600_000);
-    latencies.note();
+    latencies.snapshot();
     metrics.appendSeconds.observe(5, 10);
     clock.set(-3_600_000);
     for (let minute = 0; minute < 2; minute++) {
-      latencies.note();
+      latencies.snapshot();
       clock.advance(60_000);
     }
-    latencies.note();
+    latencies.snapshot();
     expect(latencies.read().append.count).toBe(0);
   });
 

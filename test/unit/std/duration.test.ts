@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { span } from '../../../src/std/duration.ts';
+import { shortDuration } from '../../../src/std/duration.ts';
 
 test.each([
   [0, '0ms'],
@@ -10,4 +10,4 @@ test.each([
   [5 * 3_600_000 + 59_000, '5h'],
   [9 * 86_400_000 + 3_600_000, '9d1h'],
   [12 * 86_400_000 + 3_600_000, '12d'],
-])('%p milliseconds are formatted as %s', (ms, text) => expect(span(ms)).toBe(text));
+])('%p milliseconds are formatted as %s', (ms, text) => expect(shortDuration(ms)).toBe(text));

@@ -5,14 +5,14 @@ import { VirtualClock } from '../../support/clock.ts';
 const KIB = 1024;
 
 /** Overloads a queue from several flows, and records what it serves. */
-class Bench {
+class QueueFixture {
   readonly clock = new VirtualClock();
   divided = true;
   congested = false;
   readonly done: string[] = [];
   readonly fair = new FairQueue({
     clock: this.clock,
-    divided: () => this.divided,
+    multiTenant: () => this.divided,
     congested: () => this.congested,
   });
   private readonly parties = new Map<string, { weight: number }>();
@@ -36,7 +36,7 @@ class Bench {
 
 describe('FairQueue', () => {
   test('actions run immediately while there is only one flow', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.divided = false;
     bench.party('only');
     bench.ask('only', 3);
@@ -44,7 +44,7 @@ describe('FairQueue', () => {
   });
 
   test('a flow with a hundred times the demand of another gets no more than half', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.party('greedy');
     bench.party('modest');
     bench.ask('greedy', 100_000);
@@ -58,7 +58,7 @@ describe('FairQueue', () => {
   });
 
   test('shares are proportional to weights', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.party('three', 3);
     bench.party('one', 1);
     bench.ask('three', 9000);
@@ -70,7 +70,7 @@ describe('FairQueue', () => {
   });
 
   test('shares are measured in bytes, so a flow with large actions runs fewer of them', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.party('large');
     bench.party('small');
     bench.ask('large', 500, 64 * KIB);
@@ -83,7 +83,7 @@ describe('FairQueue', () => {
   });
 
   test('unused shares go to the other flows without delay', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.party('a');
     bench.party('b');
     bench.ask('a', 10);
@@ -93,7 +93,7 @@ describe('FairQueue', () => {
   });
 
   test('an action that is larger than the quantum is served', () => {
-    const bench = new Bench();
+    const bench = new QueueFixture();
     bench.party('huge');
     bench.party('b');
     bench.ask('huge', 2, 8 * KIB * KIB);
@@ -104,7 +104,7 @@ describe('FairQueue', () => {
 });
 
 test('the actions of one flow keep their order', () => {
-  const bench = new Bench();
+  const bench = new QueueFixture();
   const party = { weight: 1 };
   const seen: number[] = [];
   for (let number = 0; number < 1000; number++) bench.fair.run(party, KIB, () => seen.push(number));
@@ -115,7 +115,7 @@ test('the actions of one flow keep their order', () => {
 });
 
 test('no action runs during congestion, and all run afterwards', () => {
-  const bench = new Bench();
+  const bench = new QueueFixture();
   bench.party('a');
   bench.congested = true;
   bench.ask('a', 10);

@@ -1,5 +1,5 @@
 import { connect } from '../../../../src/client/index.ts';
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 
 const MAILBOX = 'worker';
 const WINDOW = 4096;
@@ -7,7 +7,7 @@ const WINDOW = 4096;
 /** The SDK: batches of tasks, or one promise per task if `batch` is 1. */
 export async function openAgentHub(
   { port, batch }: ClientSpec & { readonly client: 'agenthub' },
-  ears: Ears,
+  events: ClientEvents,
 ): Promise<Client> {
   let size = 0;
   const address = `127.0.0.1:${port}`;
@@ -17,9 +17,9 @@ export async function openAgentHub(
       MAILBOX,
       (deliveries, own) => {
         // The payload is the last field of a task, and the broker does not change tasks.
-        for (const { frame, end } of deliveries) ears.delivered(frame.subarray(end - size, end));
+        for (const { frame, end } of deliveries) events.delivered(frame.subarray(end - size, end));
         own.settleAll(deliveries);
-        ears.completed(deliveries.length);
+        events.completed(deliveries.length);
       },
       { window: WINDOW },
     );
@@ -27,8 +27,8 @@ export async function openAgentHub(
     await worker.work(
       MAILBOX,
       ({ payload }) => {
-        ears.delivered(payload);
-        ears.completed(1);
+        events.delivered(payload);
+        events.completed(1);
       },
       { window: WINDOW },
     );

@@ -2,17 +2,17 @@ import { Client as GrpcClient, credentials } from '@grpc/grpc-js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CALL, MOVE, WORKER } from '../../bare/method.ts';
 import { ByteStream } from '../../load/stream.ts';
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 
 /** One call per task, or frames with a batch of tasks. The worker does not answer. */
 export async function openBare(
   { port, batch }: ClientSpec & { readonly client: 'bare' },
-  ears: Ears,
+  events: ClientEvents,
 ): Promise<Client> {
   let size = 0;
   const worker = new ByteStream(port, MOVE, (frame) => {
-    for (let at = 0; at < frame.length; at += size) ears.delivered(frame.subarray(at, at + size));
-    ears.completed(frame.length / size);
+    for (let at = 0; at < frame.length; at += size) events.delivered(frame.subarray(at, at + size));
+    events.completed(frame.length / size);
   });
   worker.write(WORKER);
   await sleep(100);

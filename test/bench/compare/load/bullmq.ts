@@ -1,4 +1,4 @@
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 import type { BullMq } from './packages.ts';
 import { packageOf } from './packages.ts';
 
@@ -9,7 +9,7 @@ const CONCURRENCY = 200;
 /** One queue. Jobs are added in bulk, one worker handles many at a time, and completed jobs are removed. */
 export async function openBullMq(
   { port }: ClientSpec & { readonly client: 'bullmq' },
-  ears: Ears,
+  events: ClientEvents,
 ): Promise<Client> {
   const { Queue, Worker } = packageOf<BullMq>('bullmq');
   const connection = { host: '127.0.0.1', port, retryStrategy: () => 100, maxRetriesPerRequest: null };
@@ -17,8 +17,8 @@ export async function openBullMq(
   const worker = new Worker(
     QUEUE,
     async ({ data }) => {
-      ears.delivered(Buffer.from(data, 'latin1'));
-      ears.completed(1);
+      events.delivered(Buffer.from(data, 'latin1'));
+      events.completed(1);
     },
     // A job is reassigned when its worker has not renewed the lock for `lockDuration` milliseconds.
     { connection, concurrency: CONCURRENCY, lockDuration: 4000, stalledInterval: 1000, maxStalledCount: 10 },

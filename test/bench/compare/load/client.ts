@@ -17,7 +17,7 @@ export type ClientSpec =
   | { readonly client: 'bullmq'; readonly port: number };
 
 /** Is notified of deliveries and completions. */
-export interface Ears {
+export interface ClientEvents {
   /** A worker has received the task, and completes it at once. */
   delivered(payload: Uint8Array): void;
   /** Tasks were completed, as far as the worker knows. */

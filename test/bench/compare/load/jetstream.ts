@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ConsumerMessages, JetStreamManager } from 'nats';
 import { AckPolicy, connect, nanos, RetentionPolicy, StorageType } from 'nats';
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 
 const STREAM = 'queue';
 const CONSUMER = 'workers';
@@ -9,7 +9,7 @@ const CONSUMER = 'workers';
 /** A work queue with one message per task. Publishes are acknowledged by the server, and deliveries one by one. */
 export async function openJetStream(
   { servers, storage, replicas }: ClientSpec & { readonly client: 'jetstream' },
-  ears: Ears,
+  events: ClientEvents,
 ): Promise<Client> {
   const options = { servers: [...servers], maxReconnectAttempts: -1, reconnectTimeWait: 100 };
   const [publisher, worker] = await Promise.all([connect(options), connect(options)]);
@@ -23,9 +23,9 @@ export async function openJetStream(
         const consumer = await worker.jetstream().consumers.get(STREAM, CONSUMER);
         messages = await consumer.consume({ max_messages: 2000, expires: 2000 });
         for await (const message of messages) {
-          ears.delivered(message.data);
+          events.delivered(message.data);
           message.ack();
-          ears.completed(1);
+          events.completed(1);
         }
       } catch {
         // The server is down.

@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { build } from 'hdr-histogram-js';
-import type { LedgerSums } from '../../../../src/cli/bench/ledger.ts';
+import type { LedgerTotals } from '../../../../src/cli/bench/ledger.ts';
 import { Ledger } from '../../../../src/cli/bench/ledger.ts';
 import { readStamp, writeStamp } from '../../../../src/cli/bench/stamp.ts';
-import { answer } from '../../child.ts';
-import type { Done } from '../../load/meter.ts';
+import { serveCalls } from '../../child.ts';
+import type { LoadResult } from '../../load/meter.ts';
 import { Meter } from '../../load/meter.ts';
 import { openAgentHub } from './agenthub.ts';
 import { openBare } from './bare.ts';
 import { openBullMq } from './bullmq.ts';
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 import { openJetStream } from './jetstream.ts';
 import { openRabbitMq } from './rabbitmq.ts';
 
@@ -31,18 +31,18 @@ export interface Delay {
   readonly p99: number;
 }
 
-function open(spec: ClientSpec, ears: Ears): Promise<Client> {
+function open(spec: ClientSpec, events: ClientEvents): Promise<Client> {
   switch (spec.client) {
     case 'agenthub':
-      return openAgentHub(spec, ears);
+      return openAgentHub(spec, events);
     case 'bare':
-      return openBare(spec, ears);
+      return openBare(spec, events);
     case 'jetstream':
-      return openJetStream(spec, ears);
+      return openJetStream(spec, events);
     case 'rabbitmq':
-      return openRabbitMq(spec, ears);
+      return openRabbitMq(spec, events);
     case 'bullmq':
-      return openBullMq(spec, ears);
+      return openBullMq(spec, events);
   }
 }
 
@@ -50,7 +50,7 @@ function open(spec: ClientSpec, ears: Ears): Promise<Client> {
 const COLD = 500;
 
 /** A closed loop: measures how many tasks get through while a fixed number of them is unfinished. */
-async function saturate({ spec, payloadBytes, outstanding, ...span }: LoadOptions): Promise<Done> {
+async function saturate({ spec, payloadBytes, outstanding, ...span }: LoadOptions): Promise<LoadResult> {
   const meter = new Meter(span);
   let [sent, completed] = [0, 0];
   let warm = false;
@@ -131,7 +131,7 @@ let ledger: Ledger | undefined;
 let stopping = false;
 
 /** Publishes until it is told to stop, even while servers are down. Then waits for all accepted tasks. */
-async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise<LedgerSums> {
+async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise<LedgerTotals> {
   const book = new Ledger(1, 1, false);
   ledger = book;
   stopping = false;
@@ -154,19 +154,21 @@ async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise
       });
       book.send(client.batch);
       const taken = await client.publish(payloads);
-      taken.forEach((yes, index) => (yes ? book.accept(0, first + index) : book.doubt(0, first + index)));
+      taken.forEach((yes, index) =>
+        yes ? book.accept(0, first + index) : book.markUndecided(0, first + index),
+      );
       if (taken.includes(false)) await sleep(50);
     }
   };
   await Promise.all(Array.from({ length: Math.max(1, outstanding / client.batch) }, lane));
   // Waits until no task has arrived for longer than any server needs to detect a lost worker.
-  for (let [quiet, seen] = [0, -1]; quiet < 100 && (quiet < 10 || book.sums().lost > 0);) {
+  for (let [quiet, seen] = [0, -1]; quiet < 100 && (quiet < 10 || book.totals().lost > 0);) {
     await sleep(100);
     quiet = deliveries === seen ? quiet + 1 : 0;
     seen = deliveries;
   }
   await client.close();
-  return book.sums();
+  return book.totals();
 }
 
 const calls = {
@@ -184,4 +186,4 @@ export type CompareCalls = typeof calls;
 
 // Client libraries may reject promises that nobody waits for when their server is killed.
 process.on('unhandledRejection', () => {});
-answer(calls);
+serveCalls(calls);

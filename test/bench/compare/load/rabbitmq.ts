@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Client, ClientSpec, Ears } from './client.ts';
+import type { Client, ClientSpec, ClientEvents } from './client.ts';
 import type { Amqp, AmqpChannel, AmqpConnection } from './packages.ts';
 import { packageOf } from './packages.ts';
 
@@ -9,15 +9,15 @@ const PREFETCH = 1000;
 type Spec = ClientSpec & { readonly client: 'rabbitmq' };
 
 /** One queue with publisher confirms. Deliveries are acknowledged one by one. */
-export async function openRabbitMq(spec: Spec, ears: Ears): Promise<Client> {
-  const publisher = new Line(spec, async () => {});
-  const worker = new Line(spec, async (channel) => {
+export async function openRabbitMq(spec: Spec, events: ClientEvents): Promise<Client> {
+  const publisher = new ReconnectingChannel(spec, async () => {});
+  const worker = new ReconnectingChannel(spec, async (channel) => {
     await channel.prefetch(PREFETCH);
     await channel.consume(QUEUE, (message) => {
       if (message === null) return;
-      ears.delivered(message.content);
+      events.delivered(message.content);
       channel.ack(message);
-      ears.completed(1);
+      events.completed(1);
     });
   });
   await Promise.all([publisher.open(), worker.open()]);
@@ -43,7 +43,7 @@ export async function openRabbitMq(spec: Spec, ears: Ears): Promise<Client> {
 }
 
 /** A connection with a channel. When it breaks, it is opened again, trying one server after the other. */
-class Line {
+class ReconnectingChannel {
   private readonly spec: Spec;
   private readonly prepare: (channel: AmqpChannel) => Promise<void>;
   private connection: AmqpConnection | undefined;

@@ -11,7 +11,7 @@ import { formatTime } from '../../../../operator/plan/format.ts';
 import { capacity, cluster, shard, START } from '../support.ts';
 
 const SHARDS = 16;
-const NO_MANNERS = {
+const NO_BEHAVIOR = {
   scaleUp: { stabilizationWindowSeconds: 0, policies: [] },
   scaleDown: { stabilizationWindowSeconds: 0, policies: [] },
 };
@@ -39,7 +39,7 @@ interface Case {
 function decide({ spec = {}, pool = {}, current, brokers, history, now = START }: Case): ScaleDecision {
   return decideScale({
     now,
-    spec: autoscaling({ ...NO_MANNERS, ...spec }),
+    spec: autoscaling({ ...NO_BEHAVIOR, ...spec }),
     pool: { minReplicas: 1, maxReplicas: 16, shards: SHARDS, cpuCores: 1, ...pool },
     current,
     brokers,
@@ -419,8 +419,8 @@ describe('scaling behavior', () => {
     ],
   ])('scales up by %s', (_, scaleUp, current, cpu, history, expected) => {
     const brokers = withCpu(...Array<number>(current).fill(cpu));
-    const manners = { ...spec, scaleUp: { stabilizationWindowSeconds: 0, ...scaleUp } };
-    expect(decide({ spec: manners, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
+    const behavior = { ...spec, scaleUp: { stabilizationWindowSeconds: 0, ...scaleUp } };
+    expect(decide({ spec: behavior, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
   });
 
   test.each<[string, object, number, ScalingStatus | undefined, number]>([
@@ -456,9 +456,9 @@ describe('scaling behavior', () => {
       3,
     ],
   ])('scales down by %s', (_, scaleDown, current, history, expected) => {
-    const manners = { ...spec, scaleDown: { stabilizationWindowSeconds: 0, ...scaleDown } };
+    const behavior = { ...spec, scaleDown: { stabilizationWindowSeconds: 0, ...scaleDown } };
     const brokers = withCpu(...Array<number>(current).fill(0.01));
-    expect(decide({ spec: manners, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
+    expect(decide({ spec: behavior, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
   });
 
   test('ignores history entries dated in the future', () => {
@@ -472,9 +472,9 @@ describe('scaling behavior', () => {
       ],
       changes: [{ time: time(55), from: 2, to: 4, reason: '' }],
     };
-    const manners = autoscaling({}).scaleUp;
+    const behavior = autoscaling({}).scaleUp;
     const decision = decide({
-      spec: { ...spec, scaleUp: manners },
+      spec: { ...spec, scaleUp: behavior },
       current: 4,
       brokers: withCpu(1, 1, 1, 1),
       history,
@@ -517,7 +517,7 @@ describe('for any input', () => {
     memory: fc.integer({ min: 50, max: 900 }).map((mib) => mib * 2 ** 20),
     kind: fc.constantFrom('ready', 'ready', 'ready', 'missing', 'stale'),
   });
-  const situation = fc.record({
+  const arbitraryInput = fc.record({
     brokers: fc.array(broker, { minLength: 1, maxLength: 12 }),
     loads: fc.array(fc.nat(80_000), { minLength: SHARDS, maxLength: SHARDS }),
     current: fc.integer({ min: 1, max: 14 }),
@@ -530,7 +530,7 @@ describe('for any input', () => {
     current,
     min,
     max,
-  }: typeof situation extends fc.Arbitrary<infer T> ? T : never): ScaleInput => ({
+  }: typeof arbitraryInput extends fc.Arbitrary<infer T> ? T : never): ScaleInput => ({
     now: START,
     spec: autoscaling({}),
     pool: { minReplicas: min, maxReplicas: max, shards: SHARDS, cpuCores: 0.5 },
@@ -549,7 +549,7 @@ describe('for any input', () => {
 
   test('the replica count is within the bounds, and has a reason', () => {
     fc.assert(
-      fc.property(situation, (given) => {
+      fc.property(arbitraryInput, (given) => {
         const { replicas, reason } = decideScale(input(given));
         expect(replicas).toBeGreaterThanOrEqual(given.min);
         expect(replicas).toBeLessThanOrEqual(given.max);
@@ -560,7 +560,7 @@ describe('for any input', () => {
 
   test('there is no scale-down while a report is stale', () => {
     fc.assert(
-      fc.property(situation, (given) => {
+      fc.property(arbitraryInput, (given) => {
         const asked = input(given);
         const decision = decideScale(asked);
         const bounded = Math.min(asked.current, given.max);
@@ -571,7 +571,7 @@ describe('for any input', () => {
 
   test('more load never recommends fewer brokers', () => {
     fc.assert(
-      fc.property(situation, fc.double({ min: 1, max: 5, noNaN: true }), (given, factor) => {
+      fc.property(arbitraryInput, fc.double({ min: 1, max: 5, noNaN: true }), (given, factor) => {
         const spec = autoscaling({ targets: only({ cpuPercent: 70, agents: 10_000 }) });
         const more = given.brokers.map((each) => ({
           ...each,
@@ -588,7 +588,7 @@ describe('for any input', () => {
 
   test('the history converges when decisions are repeated', () => {
     fc.assert(
-      fc.property(situation, (given) => {
+      fc.property(arbitraryInput, (given) => {
         const first = decideScale(input(given));
         const again = { ...input(given), current: first.replicas, history: first.history };
         const second = decideScale(again);

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../../../operator/plan/nats/permissions.ts';
 
-const HANDBOOK = readFileSync(`${import.meta.dirname}/../../../../docs/security.md`, 'utf8');
+const SECURITY_DOC = readFileSync(`${import.meta.dirname}/../../../../docs/security.md`, 'utf8');
 
 test('docs/security.md lists exactly the permissions that brokers need', () => {
-  expect(HANDBOOK).toContain(`permissions: ${natsPermissionsText(natsPermissions('agenthub'))}`);
+  expect(SECURITY_DOC).toContain(`permissions: ${natsPermissionsText(natsPermissions('agenthub'))}`);
 });
 
 test("with a shard count, the permissions cover only the cluster's own streams and subjects", () => {

@@ -7,7 +7,7 @@ import { planNatsRotation } from '../../../../operator/plan/nats/rotation.ts';
 import { plan } from '../../../../operator/plan/plan.ts';
 import type { Snapshot } from '../../../../operator/plan/plan.ts';
 import type { PodView } from '../../../../operator/plan/pod-view.ts';
-import { answers, cluster, NATS_KEYS, pod, unmade } from '../support.ts';
+import { brokerReports, cluster, NATS_KEYS, pod, newClusterSnapshot } from '../support.ts';
 
 interface KeyPair {
   getSeed(): Uint8Array;
@@ -16,33 +16,33 @@ interface KeyPair {
 /** The NATS client's implementation of nkeys, as a reference. */
 const nkeys = untyped as { fromSeed(seed: Uint8Array): KeyPair; createAccount(): KeyPair };
 
-const WISH = { 'agenthub.io/rotate-nats-credentials': 'today' };
+const ROTATION_REQUEST = { 'agenthub.io/rotate-nats-credentials': 'today' };
 const { current } = NATS_KEYS;
 
-function broker(ordinal: number, natsUser?: string, differs: Partial<PodView> = {}): PodView {
+function broker(ordinal: number, natsUser?: string, overrides: Partial<PodView> = {}): PodView {
   return pod(ordinal, {
-    answers: answers(`hub-default-${ordinal}`, natsUser ? { natsUser } : {}),
-    ...differs,
+    reports: brokerReports(`hub-default-${ordinal}`, natsUser ? { natsUser } : {}),
+    ...overrides,
   });
 }
 
-interface World {
+interface RotationCase {
   readonly keys?: Partial<NatsKeys>;
-  readonly wish?: string;
+  readonly requested?: string;
   /** Servers that have the newest configuration; default: all of three. */
-  readonly told?: number;
+  readonly updated?: number;
   readonly brokers?: readonly PodView[];
 }
 
-function step({ keys = {}, wish, told = 3, brokers = [broker(0, current)] }: World) {
-  const pods = [0, 1, 2].map((ordinal) => pod(ordinal, { revision: ordinal < told ? 'new' : 'old' }));
+function step({ keys = {}, requested, updated = 3, brokers = [broker(0, current)] }: RotationCase) {
+  const pods = [0, 1, 2].map((ordinal) => pod(ordinal, { revision: ordinal < updated ? 'new' : 'old' }));
   const rollout =
-    told === 3
+    updated === 3
       ? ({ state: 'done', updated: 3 } as const)
-      : ({ state: 'waiting', updated: told, reason: 'a server is being replaced' } as const);
+      : ({ state: 'waiting', updated, reason: 'a server is being replaced' } as const);
   return planNatsRotation({
     keys: { ...NATS_KEYS, ...keys },
-    wish,
+    requested,
     servers: { rollout, pods, servers: 3 },
     brokers,
   }).step;
@@ -51,16 +51,20 @@ function step({ keys = {}, wish, told = 3, brokers = [broker(0, current)] }: Wor
 describe('the rotation of the NATS credential', () => {
   const next = 'UNEXT';
   const former = 'UFORMER';
-  test.each<[string, World, ReturnType<typeof step>]>([
+  test.each<[string, RotationCase, ReturnType<typeof step>]>([
     ['does not start without the annotation', {}, undefined],
-    ['starts with a new annotation value', { wish: 'today' }, 'begin'],
-    ['does not start again for the same value', { wish: 'today', keys: { rotation: 'today' } }, undefined],
+    ['starts with a new annotation value', { requested: 'today' }, 'begin'],
+    [
+      'does not start again for the same value',
+      { requested: 'today', keys: { rotation: 'today' } },
+      undefined,
+    ],
     ['does not start when the annotation is removed', { keys: { rotation: 'today' } }, undefined],
-    ['waits while the servers are being updated', { keys: { next }, told: 2 }, undefined],
+    ['waits while the servers are being updated', { keys: { next }, updated: 2 }, undefined],
     ['promotes the new key when all servers accept it', { keys: { next } }, 'promote'],
     [
       'defers a second request until the first is done',
-      { keys: { next, rotation: 'today' }, wish: 'now', told: 1 },
+      { keys: { next, rotation: 'today' }, requested: 'now', updated: 1 },
       undefined,
     ],
     ['finishes when all brokers use the new key', { keys: { former } }, 'finish'],
@@ -75,7 +79,9 @@ describe('the rotation of the NATS credential', () => {
       'waits for a broker that reported the new key, but has stopped responding',
       {
         keys: { former },
-        brokers: [broker(0, current, { answers: { ...answers('b', { natsUser: current }), failure: 'x' } })],
+        brokers: [
+          broker(0, current, { reports: { ...brokerReports('b', { natsUser: current }), failure: 'x' } }),
+        ],
       },
       undefined,
     ],
@@ -117,10 +123,12 @@ describe('the rotation of the NATS credential', () => {
 });
 
 describe('the plan of a rotation', () => {
-  function snapshot(differs: Partial<Snapshot> = {}): Snapshot {
+  function snapshot(overrides: Partial<Snapshot> = {}): Snapshot {
     return {
-      ...unmade(cluster({ replicas: 1, autoscaling: { mode: 'Manual' } }, { annotations: WISH })),
-      ...differs,
+      ...newClusterSnapshot(
+        cluster({ replicas: 1, autoscaling: { mode: 'Manual' } }, { annotations: ROTATION_REQUEST }),
+      ),
+      ...overrides,
     };
   }
   const config = (natsKeys: NatsKeys): string => {
@@ -131,10 +139,10 @@ describe('the plan of a rotation', () => {
   };
 
   test('configures the servers with both keys, and does not change that on promotion', () => {
-    const told = { ...NATS_KEYS, next: 'UNEXT' };
-    expect(config(told)).toContain('UBROKERS');
-    expect(config(told)).toContain('UNEXT');
-    expect(config({ ...NATS_KEYS, current: 'UNEXT', former: 'UBROKERS' })).toBe(config(told));
+    const bothKeys = { ...NATS_KEYS, next: 'UNEXT' };
+    expect(config(bothKeys)).toContain('UBROKERS');
+    expect(config(bothKeys)).toContain('UNEXT');
+    expect(config({ ...NATS_KEYS, current: 'UNEXT', former: 'UBROKERS' })).toBe(config(bothKeys));
     expect(config({ ...NATS_KEYS, current: 'UNEXT' })).not.toContain('UBROKERS');
   });
 
@@ -147,7 +155,7 @@ describe('the plan of a rotation', () => {
   });
 
   test('does nothing while the cluster is paused', () => {
-    const paused = cluster({}, { annotations: { ...WISH, 'agenthub.io/pause': 'true' } });
+    const paused = cluster({}, { annotations: { ...ROTATION_REQUEST, 'agenthub.io/pause': 'true' } });
     expect(plan(snapshot({ cluster: paused })).rotate).toBeUndefined();
   });
 });

@@ -3,11 +3,11 @@ import { planDrain } from '../../../../operator/plan/pools/drain.ts';
 import type { DrainInput } from '../../../../operator/plan/pools/drain.ts';
 import type { DrainingStatus } from '../../../../operator/api/status.ts';
 import { formatTime } from '../../../../operator/plan/format.ts';
-import { answers, pod, shard, START } from '../support.ts';
+import { brokerReports, pod, shard, START } from '../support.ts';
 
 const at = (seconds: number) => formatTime(START + seconds * 1000);
 
-const UNDER_WAY: DrainingStatus = {
+const IN_PROGRESS: DrainingStatus = {
   pod: 'hub-default-2',
   uid: 'uid-2',
   cause: 'ScaleDown',
@@ -18,8 +18,8 @@ const UNDER_WAY: DrainingStatus = {
   leases: 3,
 };
 
-function step(differs: Partial<DrainInput> = {}) {
-  const victim = differs.victim ?? pod(2);
+function step(overrides: Partial<DrainInput> = {}) {
+  const victim = overrides.victim ?? pod(2);
   return planDrain({
     now: START,
     cause: 'ScaleDown',
@@ -29,13 +29,17 @@ function step(differs: Partial<DrainInput> = {}) {
     drain: undefined,
     deadlineSeconds: 300,
     onTimeout: 'Force',
-    ...differs,
+    ...overrides,
   });
 }
 
-const emptying = (shards: number, sessions: number, state: 'serving' | 'draining' | 'drained' = 'draining') =>
+const drainingPod = (
+  shards: number,
+  sessions: number,
+  state: 'serving' | 'draining' | 'drained' = 'draining',
+) =>
   pod(2, {
-    answers: answers(
+    reports: brokerReports(
       'hub-default-2',
       { draining: true, shards: Array.from({ length: shards }, (_, number) => shard(number)) },
       { state, sessions, activeTasks: 0 },
@@ -62,50 +66,50 @@ describe('a broker that is to be removed', () => {
   });
 
   test('is awaited while it drains, with an estimate of the remaining time', () => {
-    const victim = emptying(2, 6);
-    expect(step({ victim, drain: UNDER_WAY })).toEqual({
+    const victim = drainingPod(2, 6);
+    expect(step({ victim, drain: IN_PROGRESS })).toEqual({
       step: 'wait',
       held: false,
       reason: 'hub-default-2 is draining: 2 shards, 6 sessions and 0 leases left',
-      drain: { ...UNDER_WAY, shards: 2, sessions: 6, leases: 0, initial: 16, estimatedSeconds: 60 },
+      drain: { ...IN_PROGRESS, shards: 2, sessions: 6, leases: 0, initial: 16, estimatedSeconds: 60 },
     });
   });
 
   test('has an estimate based on the whole drain, not on its last step', () => {
     let drain: DrainingStatus | undefined;
     for (let second = 0; second <= 14; second++) {
-      const victim = emptying(16 - second, 0);
+      const victim = drainingPod(16 - second, 0);
       ({ drain } = step({ now: START + second * 1000, victim, drain }) as { drain: DrainingStatus });
     }
     expect(drain).toMatchObject({ shards: 2, estimatedSeconds: 2 });
   });
 
   test('is asked again if it is serving, as after a container restart', () => {
-    expect(step({ victim: emptying(4, 2, 'serving'), drain: UNDER_WAY }).step).toBe('evacuate');
+    expect(step({ victim: drainingPod(4, 2, 'serving'), drain: IN_PROGRESS }).step).toBe('evacuate');
   });
 
   test('is removed when it is drained', () => {
-    expect(step({ victim: emptying(0, 0, 'drained'), drain: UNDER_WAY })).toEqual({
+    expect(step({ victim: drainingPod(0, 0, 'drained'), drain: IN_PROGRESS })).toEqual({
       step: 'remove',
       reason: 'hub-default-2 is drained',
     });
   });
 
   test('is not removed while it owns shards, even if it reports being drained', () => {
-    expect(step({ victim: emptying(1, 0, 'drained'), drain: UNDER_WAY }).step).toBe('wait');
+    expect(step({ victim: drainingPod(1, 0, 'drained'), drain: IN_PROGRESS }).step).toBe('wait');
   });
 
   test('gets a new drain if the recorded one belongs to an earlier pod with its name', () => {
-    const victim = pod(2, { ...emptying(0, 0, 'drained'), uid: 'another' });
-    expect(step({ victim, drain: UNDER_WAY })).toMatchObject({
+    const victim = pod(2, { ...drainingPod(0, 0, 'drained'), uid: 'another' });
+    expect(step({ victim, drain: IN_PROGRESS })).toMatchObject({
       step: 'evacuate',
       drain: { uid: 'another', since: at(0) },
     });
   });
 
   test('is removed at its deadline under onTimeout Force, with a report of the remaining work', () => {
-    const late = { ...UNDER_WAY, since: at(-300) };
-    expect(step({ victim: emptying(3, 1), drain: late })).toEqual({
+    const late = { ...IN_PROGRESS, since: at(-300) };
+    expect(step({ victim: drainingPod(3, 1), drain: late })).toEqual({
       step: 'remove',
       reason:
         'hub-default-2 was not drained within 300 s: 3 shards, 1 session and 0 leases left; drain.onTimeout is Force',
@@ -113,15 +117,15 @@ describe('a broker that is to be removed', () => {
   });
 
   test('is kept after its deadline under onTimeout Hold, with a remedy', () => {
-    const late = { ...UNDER_WAY, since: at(-300) };
-    expect(step({ victim: emptying(3, 1), drain: late, onTimeout: 'Hold' })).toMatchObject({
+    const late = { ...IN_PROGRESS, since: at(-300) };
+    expect(step({ victim: drainingPod(3, 1), drain: late, onTimeout: 'Hold' })).toMatchObject({
       step: 'wait',
       held: true,
       reason: expect.stringContaining('raise drain.deadlineSeconds, set Force, or delete the pod'),
       drain: { shards: 3 },
     });
     // Raising the deadline resumes the drain.
-    expect(step({ victim: emptying(3, 1), drain: late, deadlineSeconds: 600 })).toMatchObject({
+    expect(step({ victim: drainingPod(3, 1), drain: late, deadlineSeconds: 600 })).toMatchObject({
       step: 'wait',
       held: false,
       drain: { deadline: at(300) },
@@ -129,15 +133,15 @@ describe('a broker that is to be removed', () => {
   });
 
   test('gets no longer deadline if the clock was set back', () => {
-    const ahead = { ...UNDER_WAY, since: at(3600), deadline: at(3900) };
-    expect(step({ victim: emptying(3, 1), drain: ahead })).toMatchObject({
+    const ahead = { ...IN_PROGRESS, since: at(3600), deadline: at(3900) };
+    expect(step({ victim: drainingPod(3, 1), drain: ahead })).toMatchObject({
       drain: { since: at(0), deadline: at(300) },
     });
   });
 
   test('is asked repeatedly if requests fail', () => {
-    const victim = pod(2, { answers: { failure: 'timed out after 3 s' } });
-    expect(step({ victim, drain: UNDER_WAY })).toMatchObject({
+    const victim = pod(2, { reports: { failure: 'timed out after 3 s' } });
+    expect(step({ victim, drain: IN_PROGRESS })).toMatchObject({
       step: 'evacuate',
       reason: 'requesting a drain of hub-default-2 (the last request failed: timed out after 3 s)',
     });
@@ -158,20 +162,20 @@ describe('a broker that is to be removed', () => {
   });
 
   test('does not wait for an unschedulable broker if enough others are ready', () => {
-    const trouble = { reason: 'Unschedulable', message: '0/3 nodes are available: 3 Insufficient cpu.' };
-    const homeless = pod(1, { ready: false, running: false, trouble });
-    expect(step({ pods: [pod(0), homeless, pod(2)] }).step).toBe('evacuate');
-    expect(step({ pods: [pod(0), homeless, pod(2)], desired: 3 }).step).toBe('wait');
-    expect(step({ pods: [{ ...pod(0), ready: false }, homeless, pod(2)] }).step).toBe('wait');
+    const problem = { reason: 'Unschedulable', message: '0/3 nodes are available: 3 Insufficient cpu.' };
+    const unschedulable = pod(1, { ready: false, running: false, problem });
+    expect(step({ pods: [pod(0), unschedulable, pod(2)] }).step).toBe('evacuate');
+    expect(step({ pods: [pod(0), unschedulable, pod(2)], desired: 3 }).step).toBe('wait');
+    expect(step({ pods: [{ ...pod(0), ready: false }, unschedulable, pod(2)] }).step).toBe('wait');
   });
 
   test('continues a started drain even if another broker becomes unready', () => {
-    const victim = emptying(2, 0);
-    expect(step({ victim, pods: [pod(0, { ready: false }), pod(1), victim], drain: UNDER_WAY }).step).toBe(
+    const victim = drainingPod(2, 0);
+    expect(step({ victim, pods: [pod(0, { ready: false }), pod(1), victim], drain: IN_PROGRESS }).step).toBe(
       'wait',
     );
     expect(
-      step({ victim, pods: [pod(0, { ready: false }), pod(1), victim], drain: UNDER_WAY }),
+      step({ victim, pods: [pod(0, { ready: false }), pod(1), victim], drain: IN_PROGRESS }),
     ).toHaveProperty('drain.shards', 2);
   });
 
@@ -198,7 +202,7 @@ describe('a broker that is to be removed', () => {
 
   test('is kept if it is the only working broker, even if its drain has started', () => {
     const pods = [pod(0, { ready: false }), pod(2)];
-    expect(step({ pods, desired: 1, drain: UNDER_WAY })).toEqual({
+    expect(step({ pods, desired: 1, drain: IN_PROGRESS })).toEqual({
       step: 'wait',
       held: false,
       reason: 'hub-default-2 is the only working broker, and stays until another one is ready',

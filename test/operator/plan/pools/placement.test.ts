@@ -1,13 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { brokerPool } from '../../../../operator/plan/context.ts';
-import { planPlacement, wishedRules } from '../../../../operator/plan/pools/placement.ts';
+import { planPlacement, desiredRules } from '../../../../operator/plan/pools/placement.ts';
 import { plan } from '../../../../operator/plan/plan.ts';
 import type { Plan, Snapshot } from '../../../../operator/plan/plan.ts';
 import type { PodView } from '../../../../operator/plan/pod-view.ts';
 import { checkPlacementRules } from '../../../../src/core/placement/rules.ts';
 import type { PlacementDocument } from '../../../../src/wire/documents/placement-document.ts';
-import { answers, cluster, pod, unmade } from '../support.ts';
+import { brokerReports, cluster, pod, newClusterSnapshot } from '../support.ts';
 
 const RULES = [
   { range: { prefix: 'agent_', first: 1, last: 1000 } },
@@ -26,7 +26,7 @@ const SPEC = {
   ],
 };
 const ONE_POOL = { ...SPEC, pools: [{ name: 'default' }] };
-const WISHED = wishedRules(cluster(SPEC));
+const DESIRED_RULES = desiredRules(cluster(SPEC));
 const POOLS = [
   { name: 'default', firstShard: 0, shards: 4, brokers: 1 },
   { name: 'ocr', firstShard: 4, shards: 2, brokers: 1 },
@@ -39,11 +39,11 @@ const known = (rules: PlacementDocument['rules'], pools = POOLS): PlacementDocum
   pools,
 });
 
-function snapshot(spec: object, differs: Partial<Snapshot> = {}, status?: object): Snapshot {
-  return { ...unmade(cluster(spec, status === undefined ? {} : { status })), ...differs };
+function snapshot(spec: object, overrides: Partial<Snapshot> = {}, status?: object): Snapshot {
+  return { ...newClusterSnapshot(cluster(spec, status === undefined ? {} : { status })), ...overrides };
 }
 
-const MADE = plan(snapshot(SPEC));
+const INITIAL_PLAN = plan(snapshot(SPEC));
 
 /** A broker of a pool that serves these shards, each with the contents in `held`. */
 function broker(
@@ -52,7 +52,7 @@ function broker(
   held: { queued?: number; outbox?: number } = {},
 ): PodView {
   const name = `hub-${pool}-0`;
-  const set = MADE.apply.find(
+  const set = INITIAL_PLAN.apply.find(
     ({ kind, metadata }) => kind === 'StatefulSet' && metadata.name === `hub-${pool}`,
   );
   const { metadata } = (set!.spec as { template: { metadata: { annotations: Record<string, string> } } })
@@ -61,7 +61,7 @@ function broker(
     name,
     uid: name,
     revision: metadata.annotations['agenthub.io/revision']!,
-    answers: answers(name, {
+    reports: brokerReports(name, {
       shards: shards.map((shard) => ({ shard, queued: 0, bytes: 0, tasksPerSecond: 0, ...held })),
     }),
   });
@@ -72,13 +72,13 @@ const condition = ({ status }: Plan, type: string) => status.conditions!.find((e
 
 describe('the placement rules', () => {
   test("are converted to the brokers' format, in the order of the spec", () => {
-    expect(WISHED).toEqual([
+    expect(DESIRED_RULES).toEqual([
       { pool: 'ocr', range: { prefix: 'agent_', first: 1, last: 1000 } },
       { pool: 'ocr', agents: 'billing-*' },
       { pool: 'ocr', region: 'eu-west' },
       { pool: 'ocr', taskTypes: 'ocr-*', spread: 4 },
     ]);
-    checkPlacementRules({ version: 0, defaultPool: 'default', rules: WISHED });
+    checkPlacementRules({ version: 0, defaultPool: 'default', rules: DESIRED_RULES });
   });
 
   test('wait until every pool has had a broker', () => {
@@ -93,15 +93,20 @@ describe('the placement rules', () => {
   test('omit a new pool that is scaled to zero, instead of waiting for it', () => {
     const later = { name: 'later', replicas: 0, rules: [{ agents: 'late-*' }] };
     const waiting = cluster({ ...SPEC, pools: [...SPEC.pools, later] });
-    expect(planPlacement(waiting, [], known([])).change).toMatchObject({ rules: WISHED });
-    expect(planPlacement(waiting, [], known(WISHED))).toMatchObject({ change: undefined, inForce: true });
+    expect(planPlacement(waiting, [], known([])).change).toMatchObject({ rules: DESIRED_RULES });
+    expect(planPlacement(waiting, [], known(DESIRED_RULES))).toMatchObject({
+      change: undefined,
+      inForce: true,
+    });
   });
 
   test('are sent to the brokers once, replacing the reported version', () => {
-    const first = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS, placement: known([]) }));
-    expect(first.place).toEqual({ version: 7, defaultPool: 'default', rules: WISHED });
+    const first = plan(snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS, placement: known([]) }));
+    expect(first.place).toEqual({ version: 7, defaultPool: 'default', rules: DESIRED_RULES });
     expect(condition(first, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
-    const then = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS, placement: known(WISHED) }));
+    const then = plan(
+      snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS, placement: known(DESIRED_RULES) }),
+    );
     expect(then.place).toBeUndefined();
     expect(condition(then, 'Progressing')).toMatchObject({ status: 'False', reason: 'Complete' });
     expect(condition(then, 'Degraded')).toMatchObject({ status: 'False' });
@@ -109,9 +114,9 @@ describe('the placement rules', () => {
   });
 
   test('are not changed while no broker responds', () => {
-    const blind = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS }));
-    expect(blind.place).toBeUndefined();
-    expect(condition(blind, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
+    const unreported = plan(snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS }));
+    expect(unreported.place).toBeUndefined();
+    expect(condition(unreported, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
   });
 
   test('are kept if they were set manually and there has never been a second pool', () => {
@@ -127,8 +132,8 @@ describe('the placement rules', () => {
   });
 
   test('report a pool that exists with a different shard count, with a remedy', () => {
-    const former = known(WISHED, [POOLS[0]!, { ...POOLS[1]!, shards: 8 }]);
-    const planned = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS, placement: former }));
+    const former = known(DESIRED_RULES, [POOLS[0]!, { ...POOLS[1]!, shards: 8 }]);
+    const planned = plan(snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS, placement: former }));
     expect(condition(planned, 'Degraded')).toMatchObject({
       status: 'True',
       reason: 'PoolShardsFixed',
@@ -138,7 +143,7 @@ describe('the placement rules', () => {
 });
 
 test('brokers are configured with their pool and with the shard count of the default pool', () => {
-  const configs = MADE.apply
+  const configs = INITIAL_PLAN.apply
     .filter(({ kind }) => kind === 'ConfigMap')
     .map(
       (map) => parse((map as unknown as { data: Record<string, string> }).data['agenthub.yaml']!) as object,
@@ -151,7 +156,9 @@ test('brokers are configured with their pool and with the shard count of the def
 
 test('unowned shards are detected per pool, although shard numbers continue across pools', () => {
   const unserved = { ...PODS, ocr: [broker('ocr', [4])] };
-  const planned = plan(snapshot(SPEC, { children: MADE.apply, pods: unserved, placement: known(WISHED) }));
+  const planned = plan(
+    snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: unserved, placement: known(DESIRED_RULES) }),
+  );
   expect(condition(planned, 'Progressing')).toMatchObject({
     reason: 'ShardsMoving',
     message: 'pool ocr: some shards have no owner',
@@ -163,20 +170,24 @@ test('an additional pool is scaled by the load of its own shards', () => {
   const shards = [4, 5].map((shard) => ({ shard, queued: 0, bytes: 0, tasksPerSecond: 900 }));
   const targets = { tasksPerSecond: 1000, agents: 0, cpuPercent: 0, memoryPercent: 0 };
   const spec = { ...SPEC, autoscaling: { targets } };
-  const pods = { ...PODS, ocr: [{ ...busy, answers: answers('hub-ocr-0', { shards }) }] };
-  const planned = plan(snapshot(spec, { children: MADE.apply, pods, placement: known(WISHED) }));
+  const pods = { ...PODS, ocr: [{ ...busy, reports: brokerReports('hub-ocr-0', { shards }) }] };
+  const planned = plan(
+    snapshot(spec, { children: INITIAL_PLAN.apply, pods, placement: known(DESIRED_RULES) }),
+  );
   expect(planned.status.pools?.find(({ name }) => name === 'ocr')).toMatchObject({ desired: 2 });
 });
 
 describe('a pool that was removed from the spec', () => {
   const status = { placement: { version: 7, rules: 4 } };
   const gone = (held: PodView[], placement: PlacementDocument | undefined) =>
-    plan(snapshot(ONE_POOL, { children: MADE.apply, pods: { ...PODS, ocr: held }, placement }, status));
+    plan(
+      snapshot(ONE_POOL, { children: INITIAL_PLAN.apply, pods: { ...PODS, ocr: held }, placement }, status),
+    );
   const removed = (planned: Plan) =>
     planned.removeObjects.filter(({ kind }) => kind === 'StatefulSet').map(({ metadata }) => metadata.name);
 
   test('loses its rules first', () => {
-    const planned = gone([broker('ocr', [4, 5])], known(WISHED));
+    const planned = gone([broker('ocr', [4, 5])], known(DESIRED_RULES));
     expect(planned.place).toMatchObject({ version: 7, rules: [] });
     expect(removed(planned)).toEqual([]);
   });
@@ -185,10 +196,10 @@ describe('a pool that was removed from the spec', () => {
     ['it contains tasks', [broker('ocr', [4, 5], { queued: 1 })]],
     ['its outbox is not empty', [broker('ocr', [4, 5], { outbox: 1 })]],
     ['some of its shards are unreported', [broker('ocr', [4])]],
-    ['its broker has not reported', [{ ...broker('ocr', [4, 5]), answers: {} }]],
+    ['its broker has not reported', [{ ...broker('ocr', [4, 5]), reports: {} }]],
     [
       "its broker's report is outdated",
-      [{ ...broker('ocr', [4, 5]), answers: { ...broker('ocr', [4, 5]).answers, failure: 'no answer' } }],
+      [{ ...broker('ocr', [4, 5]), reports: { ...broker('ocr', [4, 5]).reports, failure: 'no answer' } }],
     ],
     ['it has no broker', []],
   ])('stays while %s', (_, held) => {
@@ -203,9 +214,9 @@ describe('a pool that was removed from the spec', () => {
 
   test.each<[string, Partial<PodView>, object]>([
     ['whose node is lost', { ready: false, deleting: true, nodeLostSince: 0 }, { force: true }],
-    ['that rejects the admin token', { answers: { failure: 'x', deaf: true } }, { force: false }],
-  ])('replaces a broker %s, so that it can be emptied', (_, differs, how) => {
-    const held = { ...broker('ocr', [4, 5]), ...differs };
+    ['that rejects the admin token', { reports: { failure: 'x', rejectsToken: true } }, { force: false }],
+  ])('replaces a broker %s, so that it can be emptied', (_, overrides, how) => {
+    const held = { ...broker('ocr', [4, 5]), ...overrides };
     expect(gone([held], known([])).removePods).toMatchObject([{ pod: { uid: held.uid }, ...how }]);
   });
 
@@ -215,7 +226,7 @@ describe('a pool that was removed from the spec', () => {
 
   test('is deleted when it is empty, and the operator stops managing the rules', () => {
     expect(removed(gone([broker('ocr', [4, 5])], known([])))).toEqual(['hub-ocr']);
-    const children = MADE.apply.filter(({ metadata }) => metadata.name !== 'hub-ocr');
+    const children = INITIAL_PLAN.apply.filter(({ metadata }) => metadata.name !== 'hub-ocr');
     const after = plan(
       snapshot(ONE_POOL, { children, pods: { default: PODS.default }, placement: known([]) }, status),
     );
@@ -228,13 +239,13 @@ describe('a pool that was removed from the spec', () => {
   });
 
   test("is reported as Degraded if its brokers can't start", () => {
-    const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
-    const held = { ...broker('ocr', [4, 5]), ready: false, trouble, answers: {} };
+    const problem = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
+    const held = { ...broker('ocr', [4, 5]), ready: false, problem, reports: {} };
     expect(condition(gone([held], known([])), 'Degraded')).toMatchObject({ reason: 'PoolWithoutBrokers' });
   });
 
   test('is not assumed empty if it is scaled to zero, and is reported with a remedy', () => {
-    const children = MADE.apply.map((object) =>
+    const children = INITIAL_PLAN.apply.map((object) =>
       object.metadata.name === 'hub-ocr' && object.kind === 'StatefulSet'
         ? { ...object, spec: { ...(object.spec as object), replicas: 0 } }
         : object,

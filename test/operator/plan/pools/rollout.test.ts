@@ -2,23 +2,23 @@ import { describe, expect, test } from '@jest/globals';
 import { planRollout } from '../../../../operator/plan/pools/rollout.ts';
 import type { RolloutInput } from '../../../../operator/plan/pools/rollout.ts';
 import type { PodView } from '../../../../operator/plan/pod-view.ts';
-import { answers, pod, shard, START } from '../support.ts';
+import { brokerReports, pod, shard, START } from '../support.ts';
 
-const old = (ordinal: number, differs: Partial<PodView> = {}) =>
-  pod(ordinal, { revision: 'old', ...differs });
+const old = (ordinal: number, overrides: Partial<PodView> = {}) =>
+  pod(ordinal, { revision: 'old', ...overrides });
 const unready = { ready: false, since: START - 10_000, createdAt: START - 20_000 };
 
-function roll(pods: readonly PodView[], differs: Partial<RolloutInput> = {}) {
+function roll(pods: readonly PodView[], overrides: Partial<RolloutInput> = {}) {
   return planRollout({
     now: START,
     pods,
     replicas: pods.length,
     revision: 'new',
-    template: differs.revision ?? 'new',
+    template: overrides.revision ?? 'new',
     paused: false,
     manual: false,
     progressDeadlineSeconds: 300,
-    ...differs,
+    ...overrides,
   });
 }
 
@@ -61,16 +61,19 @@ describe('a rollout', () => {
       {},
       'hub-default-0 is not ready yet',
     ],
-  ])('waits until %s', (_, pods, differs, reason) => {
-    expect(roll(pods, differs)).toMatchObject({ state: 'waiting', reason: expect.stringContaining(reason) });
+  ])('waits until %s', (_, pods, overrides, reason) => {
+    expect(roll(pods, overrides)).toMatchObject({
+      state: 'waiting',
+      reason: expect.stringContaining(reason),
+    });
   });
 
   test('is stuck at a failing pod, and reports its name and problem', () => {
-    const trouble = { reason: 'ImagePullBackOff', message: 'Back-off pulling image "agenthub:typo"' };
-    expect(roll([old(0), old(1), pod(2, { ...unready, running: false, trouble })])).toEqual({
+    const problem = { reason: 'ImagePullBackOff', message: 'Back-off pulling image "agenthub:typo"' };
+    expect(roll([old(0), old(1), pod(2, { ...unready, running: false, problem })])).toEqual({
       state: 'stuck',
       updated: 1,
-      trouble,
+      problem,
       reason:
         'the update is stuck at hub-default-2, ImagePullBackOff: Back-off pulling image "agenthub:typo"; the other brokers keep running unchanged',
     });
@@ -78,7 +81,7 @@ describe('a rollout', () => {
 
   test('is stuck at a pod that misses the progress deadline', () => {
     const late = pod(2, { ready: false, since: START - 301_000, createdAt: START - 400_000 });
-    expect(roll([old(0), old(1), late])).toMatchObject({ state: 'stuck', trouble: { reason: 'NotReady' } });
+    expect(roll([old(0), old(1), late])).toMatchObject({ state: 'stuck', problem: { reason: 'NotReady' } });
   });
 
   test('continues when the replaced pod is ready', () => {
@@ -86,42 +89,42 @@ describe('a rollout', () => {
   });
 
   test('replaces broken pods first, regardless of other problems', () => {
-    const broken = old(2, { ...unready, running: false, trouble: { reason: 'ErrImagePull', message: '' } });
+    const broken = old(2, { ...unready, running: false, problem: { reason: 'ErrImagePull', message: '' } });
     expect(roll([old(0), old(1, unready), broken])).toMatchObject({
       state: 'next',
-      useless: true,
+      skipDrain: true,
       pod: { name: 'hub-default-2' },
     });
   });
 
   test('replaces outdated pods that never became ready, so that a wrong setting can be fixed', () => {
     const late = { ready: false, since: START - 301_000, createdAt: START - 400_000 };
-    expect(roll([old(0, late), old(1, late)])).toMatchObject({ state: 'next', useless: true });
+    expect(roll([old(0, late), old(1, late)])).toMatchObject({ state: 'next', skipDrain: true });
   });
 
   test('does not treat a draining broker as broken, however long it takes', () => {
     const draining = {
       ready: false,
       since: START - 900_000,
-      answers: answers('b', { draining: true, shards: [shard(1)] }),
+      reports: brokerReports('b', { draining: true, shards: [shard(1)] }),
     };
-    expect(roll([old(0), old(1), old(2, draining)])).toMatchObject({ state: 'next', useless: false });
+    expect(roll([old(0), old(1), old(2, draining)])).toMatchObject({ state: 'next', skipDrain: false });
     expect(roll([old(0), old(1), pod(2, draining)]).state).toBe('waiting');
   });
 
   test('continues with a draining broker even if the status does not record its drain', () => {
-    const draining = { ready: false, answers: answers('b', { draining: true }) };
+    const draining = { ready: false, reports: brokerReports('b', { draining: true }) };
     expect(roll([old(0, draining), pod(1)])).toMatchObject({ state: 'next', pod: { ordinal: 0 } });
     expect(roll([old(0, draining), pod(1, unready)]).state).toBe('waiting');
     expect(roll([old(0, { ...draining, deleting: true }), pod(1)]).state).toBe('waiting');
   });
 
   test('replaces only the updated pods when it is rolled back', () => {
-    const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
-    const pods = [old(0), old(1), pod(2, { ...unready, running: false, trouble })];
+    const problem = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
+    const pods = [old(0), old(1), pod(2, { ...unready, running: false, problem })];
     expect(roll(pods, { revision: 'old' })).toMatchObject({
       state: 'next',
-      useless: true,
+      skipDrain: true,
       pod: { ordinal: 2 },
     });
     expect(roll([old(0), old(1), old(2)], { revision: 'old' }).state).toBe('done');

@@ -9,7 +9,7 @@ import type { Plan, Snapshot } from '../../../../operator/plan/plan.ts';
 import { CONFIG_FILE } from '../../../../operator/plan/resources/broker-config.ts';
 import { loadConfig } from '../../../../src/config/load.ts';
 import type { Config } from '../../../../src/config/schema.ts';
-import { cluster, pod, unmade } from '../support.ts';
+import { cluster, pod, newClusterSnapshot } from '../support.ts';
 
 const CHART = join(import.meta.dirname, '../../../../charts/agenthub');
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-operator-config-'));
@@ -17,7 +17,7 @@ const dir = mkdtempSync(join(tmpdir(), 'agenthub-operator-config-'));
 afterAll(() => rmSync(dir, { recursive: true }));
 
 function planned(spec: object, annotations: object = {}, pods: Snapshot['pods'] = {}): Plan {
-  return plan({ ...unmade(cluster(spec, { annotations })), pods });
+  return plan({ ...newClusterSnapshot(cluster(spec, { annotations })), pods });
 }
 
 /** The message about an invalid configuration, if there is one. */

@@ -38,8 +38,8 @@ test('the other processes of a pod are notified when a drain starts or is cancel
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const heard: boolean[] = [];
-  const drains = (draining: boolean): void => void heard.push(draining);
-  const drain = drainable(world, edge!, () => 1, { drains });
+  const onDrainChange = (draining: boolean): void => void heard.push(draining);
+  const drain = drainable(world, edge!, () => 1, { onDrainChange });
   for (const asked of [{}, { status: true }, { cancel: true }, { cancel: true, status: true }])
     await drain(asked);
   expect(heard).toEqual([true, false, false]);
@@ -49,9 +49,9 @@ test('a drain is finished when all processes of the pod are empty, whichever pro
   const world = new SimBrokers(4);
   const [one, two, other] = world.start('pod-0.w1-a', 'pod-0.w2-b', 'pod-1.w1-c');
   let left = 2;
-  const isBeside = (broker: string): boolean => broker.startsWith('pod-0.w');
-  const drain = drainable(world, one!, () => 0, { isBeside });
-  drainable(world, two!, () => left, { isBeside });
+  const isInPod = (broker: string): boolean => broker.startsWith('pod-0.w');
+  const drain = drainable(world, one!, () => 0, { isInPod });
+  drainable(world, two!, () => left, { isInPod });
   drainable(world, other!, () => 5, {});
   expect(await drain({ status: true })).toMatchObject({ draining: true, finished: false, sessionsLeft: 2 });
   left = 0;

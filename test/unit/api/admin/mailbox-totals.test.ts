@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { attached, census, oldestHeld } from '../../../../src/api/admin/mailbox-totals.ts';
+import { attached, mailboxTotals, oldestHeld } from '../../../../src/api/admin/mailbox-totals.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 const SHARDS = 4;
@@ -15,7 +15,7 @@ function scene() {
   ];
   const client = edge!.connect({ hello: { incarnation: 1 }, attach });
   const tasks = ['busy', 'busy', 'nobody', 'nobody', 'nobody'].map((to) => ({ to, type: 'review' }));
-  client.say({ publish: [{ batch: 1n, tasks }] });
+  client.send({ publish: [{ batch: 1n, tasks }] });
   world.clock.advance(2000);
   let turns = 0;
   const soon = (run: () => void): void => {
@@ -27,7 +27,7 @@ function scene() {
 
 test('queued tasks are counted by the reason why they wait', async () => {
   const { owners, pace } = scene();
-  expect(await census(owners, pace)).toMatchObject({
+  expect(await mailboxTotals(owners, pace)).toMatchObject({
     queued: 4,
     active: 1,
     backlog: 0,
@@ -45,6 +45,6 @@ test('attachments are counted with the credit of the workers', async () => {
 
 test('counting yields to the event loop between shards', async () => {
   const { owners, pace, turns } = scene();
-  await Promise.all([census(owners, pace), attached(owners, pace), oldestHeld(owners, pace, String)]);
+  await Promise.all([mailboxTotals(owners, pace), attached(owners, pace), oldestHeld(owners, pace, String)]);
   expect(turns()).toBe(3 * SHARDS);
 });

@@ -22,7 +22,7 @@ function publish(names: readonly string[]): readonly number[] {
   const sequence = ++shard.state.sequence;
   shard.arrivals += names.length;
   return names.map((name, index) => {
-    const slot = tasks.take(orderOf(sequence, index));
+    const slot = tasks.allocate(orderOf(sequence, index));
     tasks.mailbox[slot] = mailboxes.acquire(name);
     return slot;
   });
@@ -31,7 +31,7 @@ function publish(names: readonly string[]): readonly number[] {
 /** For so many seconds, publishes 200 tasks before each sample, and finishes them at once. */
 function run(seconds: number, nextName: () => string): void {
   for (const end = now + seconds * 1000; now < end;) {
-    for (const slot of publish(Array.from({ length: 200 }, nextName))) shard.state.tasks.give(slot);
+    for (const slot of publish(Array.from({ length: 200 }, nextName))) shard.state.tasks.free(slot);
     traffic.sample(shard, (now += PULSE_MS));
   }
 }
@@ -66,7 +66,7 @@ test('no mailbox is the busiest in a shard that is new, or has been idle for min
 test('a sample skips ended tasks whose mailbox no longer exists', () => {
   const { tasks, mailboxes } = shard.state;
   const [slot] = publish(['gone', 'hot']);
-  tasks.give(slot!);
+  tasks.free(slot!);
   mailboxes.release(mailboxes.find('gone'));
   traffic.sample(shard, now);
   expect(traffic.busiest()).toBe('hot');

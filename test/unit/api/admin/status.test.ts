@@ -8,7 +8,7 @@ test('repeated drain requests notify each client only once', () => {
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
   const { drain } = new BrokerStatus({ broker: edge!.broker, drainMs: 20_000 } as StatusOptions);
-  const told = (): boolean[] => client.told.flatMap(({ goAway }) => goAway?.draining ?? []);
+  const told = (): boolean[] => client.received.flatMap(({ goAway }) => goAway?.draining ?? []);
   for (let times = 0; times < 3; times++) {
     drain.start();
     world.clock.advance(100);

@@ -5,7 +5,7 @@ import { NamespaceQuotas } from '../../../../src/api/quotas/namespace-quotas.ts'
 import { Ranges } from '../../../../src/wire/native/client-frame.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
-import { keptBuffers } from '../../../support/kept-buffers.ts';
+import { retainedBufferBytes } from '../../../support/kept-buffers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('a broker does not retain a buffer for the largest batch of each namespace', () => {
@@ -17,19 +17,19 @@ test('a broker does not retain a buffer for the largest batch of each namespace'
   const tasks = new Ranges();
   tasks.add(0, task.length);
   let refused = 0;
-  const kept = keptBuffers(() => {
+  const kept = retainedBufferBytes(() => {
     for (let namespace = 0; namespace < 20; namespace++) {
       const tenant = tenants.of(NamespaceMapper.of(`n${namespace}`));
-      const ticket = new BatchAck(1, () => refused++);
+      const ack = new BatchAck(1, () => refused++);
       tenant.intake.publish(task, tasks, {
         namespace: tenant.names.namespace,
         guard: () => undefined,
         origin: '',
-        ticket,
+        ack,
         assigned() {},
         recipients() {},
       });
-      tenant.names.leaveBody(task, 0, task.length, false);
+      tenant.names.unqualifyBody(task, 0, task.length, false);
     }
   });
   expect(refused).toBe(20);

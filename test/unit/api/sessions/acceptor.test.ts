@@ -5,9 +5,9 @@ import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import { principal } from '../../../../src/auth/policy/principal.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
-import { ANYBODY } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
 import { part } from '../../../support/proto.ts';
-import { keptBuffers } from '../../../support/kept-buffers.ts';
+import { retainedBufferBytes } from '../../../support/kept-buffers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('at the session limit, the hosts with the most sessions are logged once a minute', () => {
@@ -35,10 +35,10 @@ test.each(['at the owner', 'at another broker'])(
     const former = edge.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
     const { sessionId } = former.welcome!;
-    former.cut();
+    former.disconnect();
     owner
       .connect({ hello: { incarnation: 1 } })
-      .say({ publish: [{ batch: 1n, tasks: Array.from({ length: 30 }, () => ({ to: 'clerk' })) }] });
+      .send({ publish: [{ batch: 1n, tasks: Array.from({ length: 30 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
 
     const client = edge.connect({
@@ -61,7 +61,7 @@ test.each(['at the owner', 'at another broker'])(
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
     const former = edge.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
-    former.say({ publish: [{ batch: 1n, tasks: Array.from({ length: 4 }, () => ({ to: 'clerk' })) }] });
+    former.send({ publish: [{ batch: 1n, tasks: Array.from({ length: 4 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
     expect(former.deliveries).toHaveLength(2);
 
@@ -87,14 +87,14 @@ test.each([
   const former = edges[from]!.connect({ hello: { incarnation: 1 }, attach });
   world.clock.advance(100);
   const tasks = Array.from({ length: 9 }, (_task, index) => ({ id: `${index}`, to: 'clerk' }));
-  owner.connect({ hello: { incarnation: 1 } }).say({ publish: [{ batch: 1n, tasks }] });
+  owner.connect({ hello: { incarnation: 1 } }).send({ publish: [{ batch: 1n, tasks }] });
   world.clock.advance(100);
   const ids = (client: typeof former): unknown[] => client.deliveries.map(({ task }) => task?.id);
   expect(ids(former)).toEqual(['0', '1', '2']);
 
   const { sessionId } = former.welcome!;
   const { lease } = former.deliveries[1]!;
-  former.cut();
+  former.disconnect();
   const hello = { incarnation: 2, sessionId, inFlight: [lease] };
   const client = edges[to]!.connect({ hello, attach });
   world.clock.advance(100);
@@ -102,13 +102,13 @@ test.each([
   const settlements = [lease, ...client.deliveries.map((delivery) => delivery.lease)].map((one) => ({
     lease: one,
   }));
-  client.say({ settle: [{ batch: 1n, settlements }] });
+  client.send({ settle: [{ batch: 1n, settlements }] });
   world.clock.advance(100);
   expect(ids(client)).toEqual(['0', '2', '3', '4', '5']);
 });
 
 test.each([
-  ['also if sessions are kept apart only since then', ANYBODY.principal],
+  ['also if sessions are kept apart only since then', UNRESTRICTED_CALLER.principal],
   ['also if its client shows a token only since then', principal('token', 'planner')],
 ])('a session resumes at another broker with its leases, %s', (_, who) => {
   const world = new SimBrokers(4);
@@ -116,17 +116,17 @@ test.each([
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 1 }];
   const former = one!.connect({ hello: { incarnation: 1 }, attach });
   world.clock.advance(100);
-  former.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', maxAttempts: 1 }] }] });
+  former.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', maxAttempts: 1 }] }] });
   world.clock.advance(100);
   const { sessionId } = former.welcome!;
   const { lease } = former.deliveries[0]!;
-  former.cut();
+  former.disconnect();
 
   const hello = { incarnation: 2, sessionId, inFlight: [lease] };
-  const client = two!.connect({ hello, attach }, { ...ANYBODY, isolated: true, principal: who });
+  const client = two!.connect({ hello, attach }, { ...UNRESTRICTED_CALLER, isolated: true, principal: who });
   world.clock.advance(100);
   expect(client.welcome).toMatchObject({ resumed: true });
-  client.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+  client.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
   world.clock.advance(100);
   expect(client.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
   expect([...client.aborted, ...client.deliveries]).toEqual([]);
@@ -143,10 +143,10 @@ test.each(['at the owner', 'at another broker'])(
     const former = edge.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
     const { sessionId } = former.welcome!;
-    former.cut();
+    former.disconnect();
     const client = edge.connect({ hello: { incarnation: 2, sessionId }, attach: attach.slice(1) });
     world.clock.advance(100);
-    client.say({ publish: [{ batch: 1n, tasks: Array.from({ length: 2 }, () => ({ to: 'clerk' })) }] });
+    client.send({ publish: [{ batch: 1n, tasks: Array.from({ length: 2 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
     expect(client.deliveries.map(({ attachment }) => attachment)).toEqual([2]);
   },
@@ -163,16 +163,16 @@ test.each([
   const attach = { attachment: 1, mailbox: 'planner', window: 9 };
   const former = edge!.connect({ hello: { incarnation: 1 }, attach: [attach] });
   world.clock.advance(100);
-  former.say({ attach: [{ ...attach, ...change }] });
+  former.send({ attach: [{ ...attach, ...change }] });
   world.clock.advance(100);
   expect(former.attached.at(-1)?.refusal?.message).toMatch(/in use for planner/);
-  former.cut();
+  former.disconnect();
 
   const { sessionId } = former.welcome!;
   const client = edge!.connect({ hello: { incarnation: 2, sessionId }, attach: [{ ...attach, ...change }] });
   world.clock.advance(100);
   expect(client.attached.map(({ refusal }) => refusal)).toEqual([undefined]);
-  const seats = [...edge!.broker.sessions.ours(sessionId)!.seats()];
+  const seats = [...edge!.broker.sessions.getLocal(sessionId)!.bindings()];
   const now = seats.map(({ mailbox, spec }) => ({ ...spec, mailbox, types: [...spec.types] }));
   expect(now).toMatchObject([change]);
 });
@@ -187,7 +187,7 @@ test('a reconnecting client that lists no attachments keeps them, unless it mark
   const { sessionId } = first.welcome!;
   const seats = (hello: { attachmentsComplete?: boolean; incarnation: number }): number => {
     owner.connect({ hello: { ...hello, sessionId } });
-    return [...owner.broker.sessions.ours(sessionId)!.seats()].length;
+    return [...owner.broker.sessions.getLocal(sessionId)!.bindings()].length;
   };
   expect(seats({ incarnation: 2 })).toBe(1);
   expect(seats({ incarnation: 3, attachmentsComplete: true })).toBe(0);
@@ -198,9 +198,9 @@ test('unnumbered batches are all published, and acknowledged one by one', () => 
   const [broker] = world.start('a');
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
   const client = broker!.connect({ hello: { incarnation: 1 }, attach });
-  client.say({ publish: ['one', 'two'].map((id) => ({ tasks: [{ id, to: 'clerk' }] })) });
+  client.send({ publish: ['one', 'two'].map((id) => ({ tasks: [{ id, to: 'clerk' }] })) });
   world.clock.advance(100);
-  expect(client.told.flatMap(({ publishAck }) => publishAck)).toHaveLength(2);
+  expect(client.received.flatMap(({ publishAck }) => publishAck)).toHaveLength(2);
   expect(client.deliveries.map(({ task }) => task?.id)).toEqual(['one', 'two']);
 });
 
@@ -211,7 +211,7 @@ test('a client that lists its leases during the handover of their shard keeps th
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
   const client = owner.connect({ hello: { incarnation: 1 }, attach });
   world.clock.advance(100);
-  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }, { to: 'clerk' }] }] });
+  client.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }, { to: 'clerk' }] }] });
   world.clock.advance(100);
   const [one, two] = client.deliveries;
 
@@ -219,17 +219,17 @@ test('a client that lists its leases during the handover of their shard keeps th
   const { append } = world.log;
   const held: (() => void)[] = [];
   world.log.append = (...call) => held.push(() => append.apply(world.log, call));
-  client.say({ settle: [{ batch: 1n, settlements: [{ lease: two!.lease }] }] });
+  client.send({ settle: [{ batch: 1n, settlements: [{ lease: two!.lease }] }] });
   owner.broker.shards.release(0);
-  for (let times = 0; times < 2; times++) client.say({ heartbeat: { inFlight: 7, hash: 7 } });
+  for (let times = 0; times < 2; times++) client.send({ heartbeat: { inFlight: 7, hash: 7 } });
   world.clock.advance(50);
-  expect(client.told.some(({ listInFlight }) => listInFlight)).toBe(true);
-  client.say({ inFlight: { leases: [one!.lease] } });
+  expect(client.received.some(({ listInFlight }) => listInFlight)).toBe(true);
+  client.send({ inFlight: { leases: [one!.lease] } });
   world.log.append = append;
   for (const write of held) write();
   world.clock.advance(2000);
   expect(client.aborted).toEqual([]);
-  client.say({ settle: [{ batch: 2n, settlements: [{ lease: one!.lease }] }] });
+  client.send({ settle: [{ batch: 2n, settlements: [{ lease: one!.lease }] }] });
   world.clock.advance(100);
   expect(client.settleAcks).toMatchObject([
     { batch: 1n, refused: [] },
@@ -245,11 +245,11 @@ test('a lease that is delivered while the client lists its leases is kept, even 
     attach: [{ attachment: 1, mailbox: 'clerk', window: 2 }],
   });
   world.clock.advance(100);
-  for (let times = 0; times < 2; times++) client.say({ heartbeat: { inFlight: 7, hash: 7 } });
+  for (let times = 0; times < 2; times++) client.send({ heartbeat: { inFlight: 7, hash: 7 } });
   world.clock.set(-50);
-  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
+  client.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
   world.clock.advance(20);
-  client.say({ inFlight: { leases: [] } });
+  client.send({ inFlight: { leases: [] } });
   world.clock.advance(100);
   expect(client.deliveries).toHaveLength(1);
 });
@@ -262,13 +262,13 @@ test('messages after a goodbye in the same frame do not revive the session', () 
     .otherThan(owner)
     .connect({ hello: { incarnation: 1 }, attach: [{ attachment: 1, mailbox: 'clerk', window: 2 }] });
   world.clock.advance(100);
-  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
+  client.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
   world.clock.advance(100);
   const { sessionId } = client.welcome!;
   const { lease } = client.deliveries[0]!;
   const bytes = (frame: MessageInitShape<typeof ClientFrameSchema>) =>
     toBinary(ClientFrameSchema, create(ClientFrameSchema, frame));
-  client.sayBytes(
+  client.sendBytes(
     Buffer.concat([bytes({ goodbye: true }), bytes({ settle: [{ batch: 2n, settlements: [{ lease }] }] })]),
   );
   world.clock.advance(100);
@@ -285,19 +285,19 @@ describe('a client that does not read its responses', () => {
     client.reads = false;
     const wrong = Array.from({ length: 100 }, () => ({ to: '' }));
     let said = 0;
-    while (client.heard && said < 1000) {
-      client.say({ publish: [{ batch: BigInt(++said), tasks: wrong }] });
+    while (client.isBeingRead && said < 1000) {
+      client.send({ publish: [{ batch: BigInt(++said), tasks: wrong }] });
       world.clock.advance(1);
     }
-    expect(client.heard).toBe(false);
+    expect(client.isBeingRead).toBe(false);
     return { client, said };
   }
 
   test('the broker stops reading from the client until the client reads', () => {
     const { client, said } = unread();
     client.read();
-    expect(client.heard).toBe(true);
-    const answered = client.told.flatMap(({ publishAck }) => publishAck);
+    expect(client.isBeingRead).toBe(true);
+    const answered = client.received.flatMap(({ publishAck }) => publishAck);
     expect(answered.map(({ batch }) => Number(batch))).toEqual(
       Array.from({ length: said }, (_, index) => index + 1),
     );
@@ -305,8 +305,8 @@ describe('a client that does not read its responses', () => {
 
   test('the broker drops the unsent responses when the client disconnects', () => {
     const { client } = unread();
-    client.cut();
-    expect(client.heard).toBe(true);
+    client.disconnect();
+    expect(client.isBeingRead).toBe(true);
   });
 });
 
@@ -318,7 +318,7 @@ test('a client that was told to finish its tasks during a drain reconnects when 
   world.clock.advance(100);
   edge!.broker.undrain();
   world.clock.advance(100);
-  expect(client.told.flatMap(({ goAway }) => goAway ?? [])).toMatchObject([
+  expect(client.received.flatMap(({ goAway }) => goAway ?? [])).toMatchObject([
     { draining: true, address: '', deadlineMs: 20_000 },
     { draining: false, address: '', deadlineMs: 0 },
   ]);
@@ -329,11 +329,11 @@ test('no session times out because the clock was set forward', () => {
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
   world.clock.advance(100);
-  const session = edge!.broker.sessions.ours(client.welcome!.sessionId)!;
+  const session = edge!.broker.sessions.getLocal(client.welcome!.sessionId)!;
   for (let hour = 0; hour < 5; hour++) {
     world.clock.set(3_600_000);
     session.checkAlive(world.clock.now());
-    client.say({ heartbeat: {} });
+    client.send({ heartbeat: {} });
   }
   expect(client.ended).toBe(false);
 });
@@ -343,7 +343,7 @@ test('a session without heartbeats times out, even if the clock was set back', (
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
   world.clock.advance(100);
-  const session = edge!.broker.sessions.ours(client.welcome!.sessionId)!;
+  const session = edge!.broker.sessions.getLocal(client.welcome!.sessionId)!;
   world.clock.set(-3_600_000);
   for (const [passed, ended] of [
     [0, false],
@@ -363,7 +363,7 @@ test('progress above the task size limit is dropped, whichever field is large', 
     hello: { incarnation: 1 },
     attach: [{ attachment: 1, mailbox: 'clerk', window: 1 }],
   });
-  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', requester: 'clerk' }] }] });
+  client.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', requester: 'clerk' }] }] });
   world.clock.advance(100);
   const { lease } = client.deliveries[0]!;
   const large = 'x'.repeat(64 * 1024);
@@ -373,21 +373,21 @@ test('progress above the task size limit is dropped, whichever field is large', 
     { contentType: large, message: '3' },
     { message: '4' },
   ]) {
-    client.say({ progress: [{ lease, ...report }] });
+    client.send({ progress: [{ lease, ...report }] });
     world.clock.advance(100);
   }
-  expect(client.told.flatMap(({ progress }) => progress).map(({ message }) => message)).toEqual(['4']);
+  expect(client.received.flatMap(({ progress }) => progress).map(({ message }) => message)).toEqual(['4']);
 });
 
 test('a session resumes at another broker even if its namespace is at its session limit', () => {
   const namespaces = Namespaces.read({ namespaces: [{ name: 'acme', limits: { sessions: 1 } }] }, 'test');
   const world = new SimBrokers(4, { namespaces });
   const [one, two] = world.start('a', 'b');
-  const inside = { ...ANYBODY, names: NamespaceMapper.of('acme') };
+  const inside = { ...UNRESTRICTED_CALLER, names: NamespaceMapper.of('acme') };
   const former = one!.connect({ hello: { incarnation: 1 } }, inside);
   world.clock.advance(1000);
   const { sessionId } = former.welcome!;
-  former.cut();
+  former.disconnect();
   const other = two!.connect({ hello: { incarnation: 1 } }, inside);
   expect(other.error?.limit).toBe('namespaces.sessions');
   const client = two!.connect({ hello: { incarnation: 2, sessionId } }, inside);
@@ -402,8 +402,8 @@ test('a session does not retain a buffer for the headers of a result', () => {
   const completed = part(2, Buffer.alloc(200_000, Buffer.of(0x1a, 0)));
   const settlement = Buffer.concat([part(1, Buffer.alloc(24)), completed]);
   const frame = part(5, part(2, settlement));
-  const kept = keptBuffers(() => {
-    for (const client of clients) client.sayBytes(frame);
+  const kept = retainedBufferBytes(() => {
+    for (const client of clients) client.sendBytes(frame);
   });
   world.clock.advance(100);
   expect(clients.map(({ settleAcks }) => settleAcks[0]?.refused.length)).toEqual(clients.map(() => 1));

@@ -9,9 +9,9 @@ import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts
 test('a delivery in flight during a placement change reaches its original attachment', () => {
   let lanes = ['type:ocr~0', 'type:ocr~1'];
   const broker = {
-    atlas: { partitions: () => lanes },
+    shardMap: { partitions: () => lanes },
     shardOf: () => 0,
-    seating: { attach() {}, detach() {} },
+    binder: { attach() {}, detach() {} },
   } as unknown as Broker;
   const session = { session: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };
@@ -29,9 +29,9 @@ test('a delivery in flight during a placement change reaches its original attach
 test('an attachment that is repeated before an owner serves it is confirmed once', () => {
   const seats: Binding[] = [];
   const broker = {
-    atlas: { partitions: (mailbox: string) => [mailbox] },
+    shardMap: { partitions: (mailbox: string) => [mailbox] },
     shardOf: () => 0,
-    seating: { attach: (seat: Binding) => seats.push(seat), resize() {} },
+    binder: { attach: (seat: Binding) => seats.push(seat), resize() {} },
   } as unknown as Broker;
   const session = { session: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };

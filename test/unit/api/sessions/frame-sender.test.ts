@@ -78,7 +78,7 @@ test('a few unsent bytes for a stalled client do not retain a large buffer', () 
   turn();
   slow.transport.busy = true;
   slow.deliver('for slow');
-  slow.outbound.rest();
+  slow.outbound.trim();
   slow.transport.busy = false;
   slow.outbound.drained();
   expect(slow.sent[0]!.text).toContain('for slow');

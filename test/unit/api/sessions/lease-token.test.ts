@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { LeaseTokens } from '../../../../src/api/sessions/lease-token.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { Lease, LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';
 
 const leases = fc.record({
@@ -13,7 +13,7 @@ const leases = fc.record({
   slot: fc.nat(0xffff_ffff),
 });
 
-function bytesOf(lease: LeaseName): Buffer {
+function bytesOf(lease: LeaseId): Buffer {
   const bytes = Buffer.alloc(LEASE_BYTES);
   writeLease(bytes, 0, lease);
   return bytes;
@@ -28,13 +28,13 @@ function read(bytes: Buffer): Lease {
 test('any broker with the secret unmasks a masked lease, by value and in place', () => {
   fc.assert(
     fc.property(leases, fc.string(), (lease, session) => {
-      const sealed = bytesOf(new LeaseTokens('secret', session).seal(lease));
+      const sealed = bytesOf(new LeaseTokens('secret', session).maskLease(lease));
       const elsewhere = new LeaseTokens('secret', session);
       const opened = read(sealed);
-      elsewhere.open(opened);
+      elsewhere.unmask(opened);
       expect(bytesOf(opened)).toEqual(bytesOf(lease));
       const whole = Buffer.concat([Buffer.alloc(3), sealed, Buffer.alloc(2)]);
-      elsewhere.openIn(whole, 3, 3 + LEASE_BYTES, new Lease());
+      elsewhere.unmaskInPlace(whole, 3, 3 + LEASE_BYTES, new Lease());
       expect(whole).toEqual(Buffer.concat([Buffer.alloc(3), bytesOf(lease), Buffer.alloc(2)]));
     }),
   );
@@ -43,10 +43,10 @@ test('any broker with the secret unmasks a masked lease, by value and in place',
 test('a lease of another session, task or delivery unmasks to a different tag', () => {
   const seal = new LeaseTokens('secret', 'one');
   const mine = { shard: 1, order: 70_000, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 };
-  const { tag } = seal.seal(mine);
+  const { tag } = seal.maskLease(mine);
   const tagOf = (by: LeaseTokens, change: object): number => {
     const lease = read(bytesOf({ ...mine, tag, ...change }));
-    by.open(lease);
+    by.unmask(lease);
     return lease.tag;
   };
   expect(tagOf(seal, {})).toBe(mine.tag);
@@ -61,13 +61,13 @@ test('a lease of another session, task or delivery unmasks to a different tag', 
 test('lease masking is stable across versions, because clients keep their leases during an upgrade', () => {
   const seal = new LeaseTokens('secret', 'one');
   const tags = [70_000, 2 ** 40 + 70_000, Number.MAX_SAFE_INTEGER].map(
-    (order) => seal.seal({ shard: 1, order, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 }).tag,
+    (order) => seal.maskLease({ shard: 1, order, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 }).tag,
   );
   expect(tags).toEqual([3923906565, 1298984303, 2482550126]);
 });
 
 test('a malformed lease is refused and left unchanged', () => {
   const bytes = Buffer.alloc(5, 1);
-  expect(() => new LeaseTokens('secret', 'one').openIn(bytes, 0, 5, new Lease())).toThrow('24 bytes');
+  expect(() => new LeaseTokens('secret', 'one').unmaskInPlace(bytes, 0, 5, new Lease())).toThrow('24 bytes');
   expect(bytes).toEqual(Buffer.alloc(5, 1));
 });

@@ -1,16 +1,16 @@
 import { expect, test } from '@jest/globals';
 import { SessionAuth } from '../../../../src/api/sessions/session-auth.ts';
-import { ANYBODY } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
 
 /**
  * A session whose token the test revokes and restores. `look` returns the messages to the client since the last call.
  */
 function admitted() {
   let valid = true;
-  const clearance = new SessionAuth({ ...ANYBODY, isStillValid: () => valid }, 10_000);
+  const clearance = new SessionAuth({ ...UNRESTRICTED_CALLER, isStillValid: () => valid }, 10_000);
   const stands = (now: boolean): void => {
     valid = now;
-    clearance.review();
+    clearance.reauthorize();
   };
   const look = (now: number): string[] => {
     const said: string[] = [];

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskList } from '../../../../src/api/tasks/list.ts';
 import { ListTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { ANYBODY } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('any broker lists all tasks, however large their progress is', () => {
@@ -11,11 +11,11 @@ test('any broker lists all tasks, however large their progress is', () => {
   const attach = [1, 2].map((attachment) => ({ attachment, mailbox: `${attachment}`, window: 100 }));
   const worker = one!.connect({ hello: { incarnation: 1 }, attach });
   for (const { mailbox: to } of attach) {
-    worker.say({ publish: [{ batch: BigInt(to), tasks: Array.from({ length: 100 }, () => ({ to })) }] });
+    worker.send({ publish: [{ batch: BigInt(to), tasks: Array.from({ length: 100 }, () => ({ to })) }] });
     world.clock.advance(100);
   }
   for (const { lease } of worker.deliveries) {
-    worker.say({ progress: [{ lease, message: 'thinking '.repeat(7000) }] });
+    worker.send({ progress: [{ lease, message: 'thinking '.repeat(7000) }] });
   }
   world.clock.advance(100);
 
@@ -23,11 +23,15 @@ test('any broker lists all tasks, however large their progress is', () => {
     const list = new TaskList(broker, world.clock);
     const listed = new Set<string>();
     const next = (pageToken: string): void =>
-      list.list(create(ListTasksRequestSchema, { pageSize: 1000, pageToken }), ANYBODY, (error, page) => {
-        if (error) throw error;
-        for (const { id } of page.tasks) listed.add(id);
-        if (page.nextPageToken !== '') next(page.nextPageToken);
-      });
+      list.list(
+        create(ListTasksRequestSchema, { pageSize: 1000, pageToken }),
+        UNRESTRICTED_CALLER,
+        (error, page) => {
+          if (error) throw error;
+          for (const { id } of page.tasks) listed.add(id);
+          if (page.nextPageToken !== '') next(page.nextPageToken);
+        },
+      );
     next('');
     world.clock.advance(10_000);
     expect(listed.size).toBe(200);

@@ -7,7 +7,7 @@ import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.t
 import { Policy } from '../../../../src/auth/policy/policy.ts';
 import { ANONYMOUS } from '../../../../src/auth/policy/principal.ts';
 import { Permissions } from '../../../../src/auth/policy/permissions.ts';
-import { ANYBODY } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test.each([
@@ -31,18 +31,18 @@ test.each([
   });
   world.clock.advance(100);
   const ids = Array.from({ length: 12 }, (_task, index) => `${index}`);
-  worker.say({ publish: [{ batch: 1n, tasks: ids.map((id) => ({ id, to: 'type:ocr' })) }] });
+  worker.send({ publish: [{ batch: 1n, tasks: ids.map((id) => ({ id, to: 'type:ocr' })) }] });
   world.clock.advance(100);
   expect(worker.deliveries).toHaveLength(12);
   split(spreads[1]!);
 
-  const finders = world.brokers.map(({ broker }) => new TaskLookup(broker, world.clock));
-  const finder = finders[0]!;
+  const lookups = world.brokers.map(({ broker }) => new TaskLookup(broker, world.clock));
+  const finder = lookups[0]!;
   const found: (GetTaskResponse | undefined)[] = [];
   const outcomes: (CancelOutcome | undefined)[] = [];
   for (const taskId of ids) {
     const request = create(GetTaskRequestSchema, { mailbox: 'type:ocr', taskId });
-    finder.get(request, ANYBODY, (error, response) => {
+    finder.get(request, UNRESTRICTED_CALLER, (error, response) => {
       if (error) throw error;
       found.push(response);
     });
@@ -51,7 +51,9 @@ test.each([
   expect(found.map((response) => response?.task?.state)).toEqual(ids.map(() => TaskState.RUNNING));
   for (const [index, taskId] of ids.entries()) {
     const mailbox = index % 2 ? 'type:ocr' : '';
-    finder.cancel({ mailbox, taskId, reason: '' }, ANYBODY, (_error, outcome) => outcomes.push(outcome));
+    finder.cancel({ mailbox, taskId, reason: '' }, UNRESTRICTED_CALLER, (_error, outcome) =>
+      outcomes.push(outcome),
+    );
   }
   world.clock.advance(1000);
   expect(outcomes).toEqual(ids.map(() => CancelOutcome.CANCELLED));
@@ -68,14 +70,14 @@ test('a caller that may read only one recipient finds a broadcast with its paylo
   world.clock.advance(1000);
   one!
     .connect({ hello: { incarnation: 1 } })
-    .say({ publish: [{ batch: 1n, tasks: [{ id: 'news', to: '*', payload }] }] });
+    .send({ publish: [{ batch: 1n, tasks: [{ id: 'news', to: '*', payload }] }] });
   world.clock.advance(1000);
 
-  const rights = Permissions.of(
+  const permissions = Permissions.of(
     ANONYMOUS,
     Policy.read({ rules: [{ who: ['*'], read: ['agent-7'] }] }, 'test'),
   );
-  const reader = { ...ANYBODY, permissions: rights, currentPermissions: () => rights };
+  const reader = { ...UNRESTRICTED_CALLER, permissions, currentPermissions: () => permissions };
   const request = create(GetTaskRequestSchema, { taskId: 'news', includeTask: true });
   const found = [one!, two!].map(({ broker }) => {
     let answer: GetTaskResponse | undefined;

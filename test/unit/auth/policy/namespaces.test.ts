@@ -32,13 +32,13 @@ describe('the namespaces file', () => {
   );
 
   test('the entry * sets weight and limits for all unlisted namespaces except the default one', () => {
-    expect(SPACES.termsOf('acme')).toMatchObject({
+    expect(SPACES.settingsOf('acme')).toMatchObject({
       weight: 3,
       limits: { agents: 5, tasksPerSecond: Infinity },
     });
-    expect(SPACES.termsOf('unheard-of')).toMatchObject({ weight: 1, limits: { tasksPerSecond: 10 } });
-    expect(SPACES.termsOf('')).toMatchObject({ weight: 1, limited: false });
-    expect(Namespaces.none.termsOf('acme').limited).toBe(false);
+    expect(SPACES.settingsOf('unheard-of')).toMatchObject({ weight: 1, limits: { tasksPerSecond: 10 } });
+    expect(SPACES.settingsOf('')).toMatchObject({ weight: 1, limited: false });
+    expect(Namespaces.none.settingsOf('acme').limited).toBe(false);
   });
 
   test.each([
@@ -68,25 +68,25 @@ describe('permissions in a namespace', () => {
     },
     'p.yaml',
   );
-  const rights = Permissions.of(principal('token', 'bot', { namespace: 'acme' }), policy);
+  const permissions = Permissions.of(principal('token', 'bot', { namespace: 'acme' }), policy);
   const inside = (name: string): string => qualified('acme', name);
 
   test("rules match the unqualified names of the principal's namespace", () => {
-    expect(rights.may({ verb: 'be', resource: inside('planner') })).toBe(true);
-    expect(rights.may({ verb: 'be', resource: inside('worker') })).toBe(false);
-    expect(rights.publishes(inside('worker'), 'ocr', inside('planner'))).toBe(true);
-    expect(rights.publishes(inside('worker'), 'ocr', inside('worker'))).toBe(false);
-    expect(rights.publishes(inside('*'), '', '')).toBe(true);
-    expect(rights.may({ verb: 'read', resource: inside('dead:type:ocr') })).toBe(false);
-    expect(rights.may({ verb: 'read', resource: inside('type:ocr') })).toBe(true);
-    expect(rights.owns(inside('reply:planner'))).toBe(true);
-    expect(rights.refusal({ verb: 'be', resource: inside('worker') }, 'agent')?.message).toContain(
+    expect(permissions.may({ verb: 'be', resource: inside('planner') })).toBe(true);
+    expect(permissions.may({ verb: 'be', resource: inside('worker') })).toBe(false);
+    expect(permissions.mayPublish(inside('worker'), 'ocr', inside('planner'))).toBe(true);
+    expect(permissions.mayPublish(inside('worker'), 'ocr', inside('worker'))).toBe(false);
+    expect(permissions.mayPublish(inside('*'), '', '')).toBe(true);
+    expect(permissions.may({ verb: 'read', resource: inside('dead:type:ocr') })).toBe(false);
+    expect(permissions.may({ verb: 'read', resource: inside('type:ocr') })).toBe(true);
+    expect(permissions.owns(inside('reply:planner'))).toBe(true);
+    expect(permissions.refusal({ verb: 'be', resource: inside('worker') }, 'agent')?.message).toContain(
       'be the agent worker',
     );
   });
 
   test.each([
-    ['under a policy', rights],
+    ['under a policy', permissions],
     ['without a policy', Permissions.of(principal('token', 'bot', { namespace: 'acme' }), undefined)],
     [
       'as an administrator',
@@ -96,10 +96,10 @@ describe('permissions in a namespace', () => {
     for (const name of ['planner', qualified('globex', 'planner'), qualified('acme.', 'planner')]) {
       expect(one.may({ verb: 'be', resource: name })).toBe(false);
       expect(one.may({ verb: 'manage', resource: name })).toBe(false);
-      expect(one.publishes(name, '', '')).toBe(false);
-      expect([one.reaches(name), one.owns(name)]).toEqual([false, false]);
+      expect(one.mayPublish(name, '', '')).toBe(false);
+      expect([one.mayPublishTo(name), one.owns(name)]).toEqual([false, false]);
     }
-    for (const to of [
+    for (const resource of [
       'drain',
       'setPlacement',
       'metrics',
@@ -109,12 +109,12 @@ describe('permissions in a namespace', () => {
       'unpinShard',
       'listShards',
     ])
-      expect(one.may({ verb: 'admin', resource: to })).toBe(false);
+      expect(one.may({ verb: 'admin', resource })).toBe(false);
   });
 
   test('an administrator of a namespace may administer that namespace', () => {
     const boss = Permissions.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
-    for (const one of [rights, boss])
+    for (const one of [permissions, boss])
       expect(one.may({ verb: 'admin', resource: 'listMailboxes' })).toBe(true);
   });
 });

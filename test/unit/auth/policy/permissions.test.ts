@@ -27,8 +27,8 @@ const planner = Permissions.of(principal('token', 'planner'), POLICY);
 const worker = Permissions.of(principal('jwt', 'w@example.org'), POLICY);
 const ops = Permissions.of(principal('token', 'ops'), POLICY);
 
-function publish(to: string, type = '', requester = ''): Action {
-  return { verb: 'publish', resource: to, type, requester };
+function publish(resource: string, type = '', requester = ''): Action {
+  return { verb: 'publish', resource, type, requester };
 }
 
 describe('permissions under a policy', () => {
@@ -62,9 +62,9 @@ describe('permissions under a policy', () => {
     ['read all mailboxes', planner, { verb: 'read', resource: '*' }, 0],
     ['use an admin verb that matches a pattern', ops, { verb: 'admin', resource: 'listShards' }, 3],
     ['use another admin verb', ops, { verb: 'admin', resource: 'drain' }, 0],
-  ])('the policy decides whether a principal may %s', (_, rights, act, rule) => {
-    expect(rights.judge(act)).toMatchObject({ allowed: rule > 0, rule });
-    expect(rights.may(act)).toBe(rule > 0);
+  ])('the policy decides whether a principal may %s', (_, permissions, act, rule) => {
+    expect(permissions.decide(act)).toMatchObject({ allowed: rule > 0, rule });
+    expect(permissions.may(act)).toBe(rule > 0);
   });
 
   test('a rule for a group applies to its members', () => {
@@ -103,7 +103,7 @@ describe('permissions under a policy', () => {
   });
 
   test('a decision names its rule by number and name', () => {
-    expect(planner.judge({ verb: 'be', resource: 'planner' }).why).toBe('rule 1 (planners) of policy.yaml');
+    expect(planner.decide({ verb: 'be', resource: 'planner' }).why).toBe('rule 1 (planners) of policy.yaml');
   });
 });
 
@@ -111,10 +111,11 @@ describe('permissions without a policy', () => {
   const agent = Permissions.of(ANONYMOUS, undefined);
 
   test('agents may list agents and do everything except administration', () => {
-    for (const does of ['be', 'work', 'read', 'manage'] as const)
-      expect(agent.may({ verb: does, resource: 'x' })).toBe(true);
+    for (const verb of ['be', 'work', 'read', 'manage'] as const)
+      expect(agent.may({ verb, resource: 'x' })).toBe(true);
     expect(agent.may(publish('*'))).toBe(true);
-    for (const to of ['metrics', 'listAgents']) expect(agent.may({ verb: 'admin', resource: to })).toBe(true);
+    for (const resource of ['metrics', 'listAgents'])
+      expect(agent.may({ verb: 'admin', resource })).toBe(true);
     expect(agent.may({ verb: 'admin', resource: 'drain' })).toBe(false);
     expect(agent.limited).toBe(false);
   });
@@ -135,19 +136,21 @@ test('the cached publish check always agrees with the full decision', () => {
   const requester = fc.constantFrom('', 'planner', 'planner-3', 'worker-1');
   fc.assert(
     fc.property(fc.array(fc.tuple(mailbox, type, requester), { maxLength: 30 }), (asked) => {
-      const rights = Permissions.of(principal('token', 'planner'), POLICY);
-      for (const [to, kind, from] of asked) {
-        expect(rights.publishes(to, kind, from)).toBe(rights.judge(publish(to, kind, from)).allowed);
+      const permissions = Permissions.of(principal('token', 'planner'), POLICY);
+      for (const [resource, kind, from] of asked) {
+        expect(permissions.mayPublish(resource, kind, from)).toBe(
+          permissions.decide(publish(resource, kind, from)).allowed,
+        );
       }
     }),
   );
 });
 
 test('an empty policy denies everything', () => {
-  const rights = Permissions.of(loopback('agent'), Policy.read({ rules: [] }, 'empty.yaml'));
-  for (const does of GRANTS) {
-    const act: Action = does === 'publish' ? publish('x') : { verb: does, resource: 'x' };
-    expect(rights.may(act)).toBe(false);
+  const permissions = Permissions.of(loopback('agent'), Policy.read({ rules: [] }, 'empty.yaml'));
+  for (const verb of GRANTS) {
+    const act: Action = verb === 'publish' ? publish('x') : { verb, resource: 'x' };
+    expect(permissions.may(act)).toBe(false);
   }
 });
 

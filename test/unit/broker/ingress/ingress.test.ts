@@ -8,7 +8,7 @@ import { Metrics } from '../../../../src/obs/metrics.ts';
 import { HubError, limitReached } from '../../../../src/std/errors.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { Entry, entryBody } from '../../../../src/wire/records/entry.ts';
-import { taskFacts } from '../../../../src/wire/native/task-scan.ts';
+import { readTaskFields } from '../../../../src/wire/native/task-scan.ts';
 import { readTasks } from '../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import type { Done } from '../../../../src/std/done.ts';
@@ -21,7 +21,7 @@ import { batchOf, taskBytes } from '../../../support/tasks.ts';
 const HERE = 'planner';
 const THERE = 'coder';
 
-class Door {
+class IngressHarness {
   readonly clock = new VirtualClock();
   readonly log = new HeldLog(2);
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
@@ -30,8 +30,8 @@ class Door {
   fullMailbox: string | undefined;
   known = false;
   /** Whether queries for known ids stay pending in {@link queries}. */
-  asks = false;
-  readonly asked: Done<readonly boolean[]>[] = [];
+  defersQueries = false;
+  readonly queries: Done<readonly boolean[]>[] = [];
   /** The duplicate checks that were sent to owners. */
   readonly checks: { indexes: readonly number[]; answer: (statuses: DuplicateStatus[]) => void }[] = [];
   /** The indexes in `check_duplicates` of the next batches. */
@@ -43,20 +43,20 @@ class Door {
   exact = [true, true];
   readonly ingress = new Ingress({
     log: this.log,
-    atlas: ShardMap.plain(2),
+    shardMap: ShardMap.plain(2),
     clock: this.clock,
     random: new SeededRandom(1),
     metrics: this.metrics,
-    known: new TextCache(64),
+    textCache: new TextCache(64),
     taskBytes: 10_000,
     batchTasks: 3,
     level: () => this.level,
     checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
-    fullness: {
+    capacity: {
       logFull: () => undefined,
       full: (_shard, mailbox) => (mailbox === (this.fullMailbox ?? mailbox) ? this.full : undefined),
-      known: (_shard, hashes, answer) => {
-        if (this.asks) this.asked.push(answer);
+      duplicateCheck: (_shard, hashes, answer) => {
+        if (this.defersQueries) this.queries.push(answer);
         else
           answer(
             undefined,
@@ -84,7 +84,7 @@ class Door {
       reached: [],
     };
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
-    const ticket = new BatchAck(tasks.length, ({ refused }) => {
+    const ack = new BatchAck(tasks.length, ({ refused }) => {
       known.refused = refused.map(
         ({ index, error }) => `${index} ${error.code} ${error.limit ?? error.field ?? ''}`,
       );
@@ -93,7 +93,7 @@ class Door {
       origin: '00000000000000a1',
       namespace: '',
       guard: this.guard,
-      ticket,
+      ack,
       assigned: (index, id) => (known.ids[index] = id),
       recipients: (index, count) => (known.reached[index] = count),
       duplicates: {
@@ -110,7 +110,7 @@ class Door {
       const ids: string[] = [];
       readTasks(bytes, new Entry(), new TextCache(64), {
         begin() {},
-        entry: ({ offset }) => ids.push(taskFacts(entryBody(bytes, offset)).id),
+        entry: ({ offset }) => ids.push(readTaskFields(entryBody(bytes, offset)).id),
       });
       return `${shard}: ${ids.join(' ')}`;
     });
@@ -119,55 +119,55 @@ class Door {
 
 describe('publishing', () => {
   test('a task is acknowledged only after the log has stored it', () => {
-    const door = new Door();
-    const known = door.publish({ id: 'a' }, { id: 'b' });
-    expect([door.log.waiting, known.refused]).toEqual([1, undefined]);
-    expect(door.ingress.waitingBytes).toBeGreaterThan(0);
-    door.log.store();
-    expect([known.refused, door.ingress.waitingBytes]).toEqual([[], 0]);
+    const fixture = new IngressHarness();
+    const known = fixture.publish({ id: 'a' }, { id: 'b' });
+    expect([fixture.log.waiting, known.refused]).toEqual([1, undefined]);
+    expect(fixture.ingress.waitingBytes).toBeGreaterThan(0);
+    fixture.log.store();
+    expect([known.refused, fixture.ingress.waitingBytes]).toEqual([[], 0]);
   });
 
   test('a batch is acknowledged only after all of its shards have stored their tasks', () => {
-    const door = new Door();
-    const both = door.publish({ id: 'a', to: HERE }, { id: 'b', to: THERE });
-    expect(new Set(door.log.appends.map(({ shard }) => shard))).toEqual(new Set([0, 1]));
-    door.log.store();
+    const fixture = new IngressHarness();
+    const both = fixture.publish({ id: 'a', to: HERE }, { id: 'b', to: THERE });
+    expect(new Set(fixture.log.appends.map(({ shard }) => shard))).toEqual(new Set([0, 1]));
+    fixture.log.store();
     expect(both.refused).toBeUndefined();
-    door.log.store();
+    fixture.log.store();
     expect(both.refused).toEqual([]);
   });
 
   test('a task is appended at once if no append is in flight, and otherwise batched into the next record', () => {
-    const door = new Door();
-    for (const id of ['a', 'b', 'c']) door.publish({ id });
-    expect(door.log.waiting).toBe(1);
-    door.log.store();
-    expect(door.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
+    const fixture = new IngressHarness();
+    for (const id of ['a', 'b', 'c']) fixture.publish({ id });
+    expect(fixture.log.waiting).toBe(1);
+    fixture.log.store();
+    expect(fixture.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
   });
 
   test('a task without an id gets one, which is reported to the publisher and stored in the log', () => {
-    const door = new Door();
-    const { ids } = door.publish({}, { id: 'mine' }, {});
+    const fixture = new IngressHarness();
+    const { ids } = fixture.publish({}, { id: 'mine' }, {});
     expect(new Set([ids[0], ids[2]]).size).toBe(2);
     expect(ids[1]).toBeUndefined();
-    expect(door.appended).toEqual([expect.stringMatching(new RegExp(`: ${ids[0]} mine ${ids[2]}$`))]);
+    expect(fixture.appended).toEqual([expect.stringMatching(new RegExp(`: ${ids[0]} mine ${ids[2]}$`))]);
   });
 
   test("a delay starts at arrival, regardless of the publisher's clock", () => {
-    const door = new Door();
+    const fixture = new IngressHarness();
     const due: number[] = [];
-    door.publish({ delayMs: 500 }, { delayMs: 500, notBeforeMs: 1 }, { notBeforeMs: 7 });
-    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+    fixture.publish({ delayMs: 500 }, { delayMs: 500, notBeforeMs: 1 }, { notBeforeMs: 7 });
+    readTasks(fixture.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
       begin() {},
       entry: ({ notBefore }) => due.push(notBefore),
     });
-    expect(due).toEqual([door.clock.now() + 500, door.clock.now() + 500, 7]);
+    expect(due).toEqual([fixture.clock.now() + 500, fixture.clock.now() + 500, 7]);
   });
 
   test('a schedule is stored with its first due time, and an invalid one is refused', () => {
-    const door = new Door();
+    const fixture = new IngressHarness();
     const repeat = { cron: '* * * * *', timeZone: '' };
-    const refused = (fields: Partial<TaskFields>): string | undefined => door.publish(fields).refused?.[0];
+    const refused = (fields: Partial<TaskFields>): string | undefined => fixture.publish(fields).refused?.[0];
     expect(refused({ repeat, to: '*' })).toBe('0 invalid task.repeat');
     expect(refused({ repeat, delayMs: 1 })).toBe('0 invalid task.delay_ms');
     expect(refused({ repeat, notBeforeMs: 1 })).toBe('0 invalid task.not_before_ms');
@@ -176,174 +176,174 @@ describe('publishing', () => {
     expect(refused({ repeat: { cron: '0 0 30 2 *', timeZone: '' } })).toBe('0 invalid task.repeat.cron');
     expect(refused({ repeat: { ...repeat, timeZone: 'Mars' } })).toBe('0 invalid task.repeat.time_zone');
     expect(refused({ repeat })).toBeUndefined();
-    door.level = 1;
+    fixture.level = 1;
     expect(refused({ repeat })).toBe('0 precondition task.repeat');
 
     const entries: { kind: number; notBefore: number; deadline: number }[] = [];
-    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+    readTasks(fixture.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
       begin() {},
       entry: ({ kind, notBefore, deadline }) => entries.push({ kind, notBefore, deadline }),
     });
-    const minute = 60_000 * Math.ceil(door.clock.now() / 60_000);
+    const minute = 60_000 * Math.ceil(fixture.clock.now() / 60_000);
     expect(entries).toEqual([{ kind: Kind.schedule, notBefore: minute, deadline: 0 }]);
   });
 
   test("a time to live starts at arrival, regardless of the publisher's clock", () => {
-    const door = new Door();
+    const fixture = new IngressHarness();
     const deadlines: number[] = [];
-    door.publish({ ttlMs: 500, deadlineMs: 1 }, { deadlineMs: 7 }, { ttlMs: 8.64e15 });
-    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+    fixture.publish({ ttlMs: 500, deadlineMs: 1 }, { deadlineMs: 7 }, { ttlMs: 8.64e15 });
+    readTasks(fixture.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
       begin() {},
       entry: ({ deadline }) => deadlines.push(deadline),
     });
-    expect(deadlines).toEqual([door.clock.now() + 500, 7, 8.64e15]);
+    expect(deadlines).toEqual([fixture.clock.now() + 500, 7, 8.64e15]);
   });
 
   test('an invalid task is refused with its reason, and the rest of its batch is accepted', () => {
-    const door = new Door();
-    const known = door.publish(
+    const fixture = new IngressHarness();
+    const known = fixture.publish(
       { id: 'a', to: '' },
       { id: 'b', payload: 'x'.repeat(10_000) },
       { id: 'c' },
       { id: 'd' },
     );
-    door.log.store();
+    fixture.log.store();
     expect(known.refused).toEqual([
       '0 invalid task.to',
       '1 exhausted limits.taskBytes',
       '3 exhausted limits.batchTasks',
     ]);
-    expect(door.appended).toEqual([expect.stringMatching(/: c$/)]);
-    expect(door.metrics.limits.of('limits.taskBytes').value).toBe(1);
+    expect(fixture.appended).toEqual([expect.stringMatching(/: c$/)]);
+    expect(fixture.metrics.limits.of('limits.taskBytes').value).toBe(1);
   });
 
   test('a task for a full mailbox or a draining broker never reaches the log', () => {
-    const door = new Door();
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
-    expect(door.publish({ id: 'a' }).refused).toEqual(['0 exhausted limits.mailboxDepth']);
-    door.closed = new HubError('unavailable', 'this broker is draining');
-    expect(door.publish({ id: 'a' }, { id: 'b' }).refused).toEqual(['0 unavailable ', '1 unavailable ']);
-    expect(door.log.appends).toEqual([]);
+    const fixture = new IngressHarness();
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(fixture.publish({ id: 'a' }).refused).toEqual(['0 exhausted limits.mailboxDepth']);
+    fixture.closed = new HubError('unavailable', 'this broker is draining');
+    expect(fixture.publish({ id: 'a' }, { id: 'b' }).refused).toEqual(['0 unavailable ', '1 unavailable ']);
+    expect(fixture.log.appends).toEqual([]);
   });
 });
 
 test('a task that the guard refuses never reaches the log, even if its id is known', () => {
-  const door = new Door();
+  const fixture = new IngressHarness();
   const checked: string[] = [];
-  door.known = true;
-  door.recipients = [1, 1];
-  door.guard = (mailbox, type, requester) => {
+  fixture.known = true;
+  fixture.recipients = [1, 1];
+  fixture.guard = (mailbox, type, requester) => {
     checked.push(`${mailbox} ${type} ${requester}`);
     return mailbox === HERE ? undefined : new HubError('permission', 'not allowed');
   };
-  const outcome = door.publish(
+  const outcome = fixture.publish(
     { id: 'forbidden', to: THERE, type: 'ocr', requester: 'asker' },
     { id: 'allowed', to: HERE, type: 'sum', requester: 'asker' },
     { id: 'broadcast', to: '*', type: 'news', requester: 'boss' },
   );
   expect(checked).toEqual([`${THERE} ocr asker`, `${HERE} sum asker`, '* news boss']);
-  expect(door.appended).toEqual([expect.stringMatching(/: allowed$/)]);
-  door.log.store();
+  expect(fixture.appended).toEqual([expect.stringMatching(/: allowed$/)]);
+  fixture.log.store();
   expect(outcome.refused).toEqual(['0 permission ', '2 permission ']);
 });
 
 test('a full mailbox refuses its tasks of a batch, and other mailboxes accept theirs', () => {
-  const door = new Door();
-  door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
-  door.fullMailbox = HERE;
-  const known = door.publish({ id: 'a', to: THERE }, { id: 'b', to: HERE }, { id: 'c', to: THERE });
-  door.log.store();
+  const fixture = new IngressHarness();
+  fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
+  fixture.fullMailbox = HERE;
+  const known = fixture.publish({ id: 'a', to: THERE }, { id: 'b', to: HERE }, { id: 'c', to: THERE });
+  fixture.log.store();
   expect(known.refused).toEqual(['1 exhausted limits.mailboxDepth']);
-  expect(door.appended).toEqual([expect.stringContaining('a c')]);
+  expect(fixture.appended).toEqual([expect.stringContaining('a c')]);
 });
 
 describe('failed appends and full mailboxes', () => {
   test('an append with an unknown outcome is retried with the same bytes and id, and blocks later appends', () => {
-    const door = new Door();
-    const known = door.publish({ id: 'a' });
-    door.publish({ id: 'b' });
-    door.log.refuse('unavailable');
-    door.clock.advance(1000);
-    const [first, again] = door.log.appends.map(({ append }) => append);
-    expect([door.log.appends.length, again]).toEqual([2, first]);
+    const fixture = new IngressHarness();
+    const known = fixture.publish({ id: 'a' });
+    fixture.publish({ id: 'b' });
+    fixture.log.refuse('unavailable');
+    fixture.clock.advance(1000);
+    const [first, again] = fixture.log.appends.map(({ append }) => append);
+    expect([fixture.log.appends.length, again]).toEqual([2, first]);
     expect(known.refused).toBeUndefined();
-    door.log.store();
+    fixture.log.store();
     expect(known.refused).toEqual([]);
-    expect(door.log.appends.at(-1)!.append.id).not.toBe(first!.id);
+    expect(fixture.log.appends.at(-1)!.append.id).not.toBe(first!.id);
   });
 
   test.each([0, -3_600_000])(
     'an append fails after its retry timeout, and later appends continue (clock set by %d ms)',
     (ms) => {
-      const door = new Door();
-      const known = door.publish({ id: 'a' });
-      const next = door.publish({ id: 'b' });
-      door.clock.set(ms);
+      const fixture = new IngressHarness();
+      const known = fixture.publish({ id: 'a' });
+      const next = fixture.publish({ id: 'b' });
+      fixture.clock.set(ms);
       for (let second = 0; second < 20 && !known.refused; second++) {
-        door.log.refuse('unavailable');
-        door.clock.advance(1000);
+        fixture.log.refuse('unavailable');
+        fixture.clock.advance(1000);
       }
       expect(known.refused).toEqual(['0 unavailable ']);
-      door.log.store();
+      fixture.log.store();
       expect(next.refused).toEqual([]);
     },
   );
 
   test('an append that queued behind a timed-out one does not get a retry timeout of its own', () => {
-    const door = new Door();
-    const known = door.publish({ id: 'a' });
-    door.clock.advance(1000);
-    const next = door.publish({ id: 'b' });
+    const fixture = new IngressHarness();
+    const known = fixture.publish({ id: 'a' });
+    fixture.clock.advance(1000);
+    const next = fixture.publish({ id: 'b' });
     while (!known.refused) {
-      door.log.refuse('unavailable');
-      door.clock.advance(1000);
+      fixture.log.refuse('unavailable');
+      fixture.clock.advance(1000);
     }
     expect(next.refused).toBeUndefined();
-    door.log.refuse('unavailable');
+    fixture.log.refuse('unavailable');
     expect(next.refused).toEqual(['0 unavailable ']);
   });
 
   test('a republished task is acknowledged even if the log or mailbox is full', () => {
-    const door = new Door();
-    door.known = true;
-    const again = door.publish({ id: 'a' });
-    door.log.refuse('exhausted');
+    const fixture = new IngressHarness();
+    fixture.known = true;
+    const again = fixture.publish({ id: 'a' });
+    fixture.log.refuse('exhausted');
     expect(again.refused).toEqual([]);
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
-    expect(door.publish({ id: 'a' }).refused).toEqual([]);
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(fixture.publish({ id: 'a' }).refused).toEqual([]);
   });
 
   test('a republished schedule is refused if the log or mailbox is full, because it may have changed', () => {
-    const door = new Door();
-    door.known = true;
+    const fixture = new IngressHarness();
+    fixture.known = true;
     const task = { id: 'a', repeat: { cron: '0 7 * * *', timeZone: '' } };
-    const again = door.publish(task);
-    door.log.refuse('exhausted');
+    const again = fixture.publish(task);
+    fixture.log.refuse('exhausted');
     expect(again.refused).toEqual(['0 exhausted ']);
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
-    expect(door.publish(task).refused).toEqual(['0 exhausted limits.mailboxDepth']);
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(fixture.publish(task).refused).toEqual(['0 exhausted limits.mailboxDepth']);
   });
 
   test('a task that is republished while the first copy is in flight is not refused before that is stored', () => {
-    const door = new Door();
-    door.publish({ id: 'a' });
-    door.publish({ id: 'b' });
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
-    const again = door.publish({ id: 'b' });
-    door.log.store();
+    const fixture = new IngressHarness();
+    fixture.publish({ id: 'a' });
+    fixture.publish({ id: 'b' });
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    const again = fixture.publish({ id: 'b' });
+    fixture.log.store();
     expect(again.refused).toBeUndefined();
-    door.known = true;
-    door.log.store();
+    fixture.known = true;
+    fixture.log.store();
     expect(again.refused).toEqual([]);
   });
 
   test('a task for a full mailbox has no outcome until the owner has reported whether its id is known', () => {
-    const door = new Door();
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
-    door.asks = true;
-    const published = door.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
+    const fixture = new IngressHarness();
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    fixture.defersQueries = true;
+    const published = fixture.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
     expect(published.refused).toBeUndefined();
-    const [a, b, c] = door.asked;
+    const [a, b, c] = fixture.queries;
     a!(undefined, [true]);
     b!(undefined, [false]);
     c!(new HubError('unavailable', 'the owner is silent'), undefined);
@@ -351,129 +351,129 @@ describe('failed appends and full mailboxes', () => {
   });
 
   test('the tasks of an append are refused at once if the log is full', () => {
-    const door = new Door();
-    const known = door.publish({ id: 'a' }, { id: 'b' });
-    door.log.refuse('exhausted');
+    const fixture = new IngressHarness();
+    const known = fixture.publish({ id: 'a' }, { id: 'b' });
+    fixture.log.refuse('exhausted');
     expect(known.refused).toEqual(['0 exhausted ', '1 exhausted ']);
   });
 });
 
 describe('broadcasts', () => {
   test('a broadcast is appended under one id to each shard with recipients, and acknowledged when all have stored it', () => {
-    const door = new Door();
-    door.recipients = [2, 3];
-    const known = door.publish({ to: '*' });
-    expect([known.reached, door.appended]).toEqual([[5], [`0: ${known.ids[0]}`, `1: ${known.ids[0]}`]]);
-    door.log.store();
+    const fixture = new IngressHarness();
+    fixture.recipients = [2, 3];
+    const known = fixture.publish({ to: '*' });
+    expect([known.reached, fixture.appended]).toEqual([[5], [`0: ${known.ids[0]}`, `1: ${known.ids[0]}`]]);
+    fixture.log.store();
     expect(known.refused).toBeUndefined();
-    door.log.store();
+    fixture.log.store();
     expect(known.refused).toEqual([]);
   });
 
   test('a broadcast is also appended to shards whose recipient count is not exact', () => {
-    const door = new Door();
-    door.exact = [true, false];
-    const known = door.publish({ to: '*' });
-    expect([known.reached, door.appended]).toEqual([[0], [`1: ${known.ids[0]}`]]);
+    const fixture = new IngressHarness();
+    fixture.exact = [true, false];
+    const known = fixture.publish({ to: '*' });
+    expect([known.reached, fixture.appended]).toEqual([[0], [`1: ${known.ids[0]}`]]);
   });
 
   test('a broadcast that one shard can not store is refused, and counted once', () => {
-    const door = new Door();
-    door.recipients = [2, 3];
-    const known = door.publish({ id: 'news', to: '*' });
-    door.log.refuse('exhausted');
-    door.log.store();
+    const fixture = new IngressHarness();
+    fixture.recipients = [2, 3];
+    const known = fixture.publish({ id: 'news', to: '*' });
+    fixture.log.refuse('exhausted');
+    fixture.log.store();
     expect(known.refused).toEqual(['0 exhausted ']);
-    expect(door.metrics.refused.of('exhausted').value).toBe(1);
+    expect(fixture.metrics.refused.of('exhausted').value).toBe(1);
   });
 
   test('a republished broadcast is acknowledged despite a limit only if all shards know it', () => {
-    const door = new Door();
-    door.recipients = [2, 3];
-    door.closed = limitReached('limits.memoryHighWaterBytes', 'there is no memory', 1000);
+    const fixture = new IngressHarness();
+    fixture.recipients = [2, 3];
+    fixture.closed = limitReached('limits.memoryHighWaterBytes', 'there is no memory', 1000);
     const refused = ['0 exhausted limits.memoryHighWaterBytes'];
-    expect(door.publish({ id: 'news', to: '*' })).toMatchObject({ refused, reached: [] });
-    expect(door.metrics.refused.of('exhausted').value).toBe(1);
-    door.known = true;
-    expect(door.publish({ id: 'news', to: '*' })).toMatchObject({ refused: [], reached: [5] });
-    door.asks = true;
-    const partly = door.publish({ id: 'news', to: '*' });
-    door.asked[0]!(undefined, [true]);
-    door.asked[1]!(undefined, [false]);
+    expect(fixture.publish({ id: 'news', to: '*' })).toMatchObject({ refused, reached: [] });
+    expect(fixture.metrics.refused.of('exhausted').value).toBe(1);
+    fixture.known = true;
+    expect(fixture.publish({ id: 'news', to: '*' })).toMatchObject({ refused: [], reached: [5] });
+    fixture.defersQueries = true;
+    const partly = fixture.publish({ id: 'news', to: '*' });
+    fixture.queries[0]!(undefined, [true]);
+    fixture.queries[1]!(undefined, [false]);
     expect(partly).toMatchObject({ refused, reached: [] });
-    expect(door.log.appends).toEqual([]);
+    expect(fixture.log.appends).toEqual([]);
   });
 
   test('a broadcast without recipients is acknowledged with a count of 0', () => {
-    const known = new Door().publish({ to: '*' });
+    const known = new IngressHarness().publish({ to: '*' });
     expect([known.reached, known.refused]).toEqual([[0], []]);
   });
 });
 
 test('outbox messages from another shard are batched with tasks, and acknowledged when stored', () => {
-  const door = new Door();
-  const told: unknown[] = [];
-  door.publish({ id: 'a', to: HERE });
-  const { shard } = door.log.appends[0]!;
+  const fixture = new IngressHarness();
+  const errors: unknown[] = [];
+  fixture.publish({ id: 'a', to: HERE });
+  const { shard } = fixture.log.appends[0]!;
   const entry = Buffer.alloc(36);
   entry.writeUInt32LE(36);
-  const parcel = { number: 4, mailbox: 'reply:a', type: '', entry, sequence: 1 };
-  door.ingress.forward(shard, 1 - shard, [parcel], (error) => told.push(error));
-  door.log.store();
-  expect(told).toEqual([]);
-  door.log.store();
-  expect(told).toEqual([undefined]);
+  const message = { number: 4, mailbox: 'reply:a', type: '', entry, sequence: 1 };
+  fixture.ingress.forward(shard, 1 - shard, [message], (error) => errors.push(error));
+  fixture.log.store();
+  expect(errors).toEqual([]);
+  fixture.log.store();
+  expect(errors).toEqual([undefined]);
 });
 
 test('an imported entry is refused if it is much larger than the task size limit', () => {
-  const door = new Door();
+  const fixture = new IngressHarness();
   const refused: unknown[] = [];
-  const bring = (bytes: number): void => {
-    const ticket = new BatchAck(1, (outcome) =>
+  const importEntry = (bytes: number): void => {
+    const ack = new BatchAck(1, (outcome) =>
       refused.push(...outcome.refused.map(({ error }) => error.limit)),
     );
-    door.ingress.import({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ticket);
+    fixture.ingress.import({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ack);
   };
-  bring(10_000 + 10_000);
-  bring(10_000 + 100_000);
+  importEntry(10_000 + 10_000);
+  importEntry(10_000 + 100_000);
   expect(refused).toEqual(['limits.taskBytes']);
 });
 
 describe('duplicate checks', () => {
   test('only a batch with checked tasks waits for the owner, and it gets the status of each', () => {
-    const door = new Door();
-    const unchecked = door.receive({ id: 'generated' });
-    door.checked = [0, 1, 2];
-    const checked = door.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
-    door.log.store();
+    const fixture = new IngressHarness();
+    const unchecked = fixture.receive({ id: 'generated' });
+    fixture.checked = [0, 1, 2];
+    const checked = fixture.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
+    fixture.log.store();
     expect([unchecked.refused, checked.refused]).toEqual([[], undefined]);
-    expect(door.checks.map(({ indexes }) => indexes)).toEqual([[1, 2, 3]]);
-    door.checks[0]!.answer([DuplicateStatus.duplicate, DuplicateStatus.unknown, DuplicateStatus.created]);
+    expect(fixture.checks.map(({ indexes }) => indexes)).toEqual([[1, 2, 3]]);
+    fixture.checks[0]!.answer([DuplicateStatus.duplicate, DuplicateStatus.unknown, DuplicateStatus.created]);
     expect(checked).toMatchObject({ refused: [], duplicates: [true, undefined, false] });
   });
 
   test('a record without checked tasks causes no duplicate check', () => {
-    const door = new Door();
-    door.publish({ id: 'a' });
-    door.log.store();
-    expect(door.checks).toEqual([]);
+    const fixture = new IngressHarness();
+    fixture.publish({ id: 'a' });
+    fixture.log.store();
+    expect(fixture.checks).toEqual([]);
   });
 
   test('the status is unknown after a repeated append, which may have stored the record twice', () => {
-    const door = new Door();
-    door.checked = [0];
-    const known = door.publish({ id: 'a' });
-    door.log.refuse('unavailable');
-    door.clock.advance(5000);
-    door.log.store();
-    expect([known.refused, known.duplicates, door.checks]).toEqual([[], undefined, []]);
+    const fixture = new IngressHarness();
+    fixture.checked = [0];
+    const known = fixture.publish({ id: 'a' });
+    fixture.log.refuse('unavailable');
+    fixture.clock.advance(5000);
+    fixture.log.store();
+    expect([known.refused, known.duplicates, fixture.checks]).toEqual([[], undefined, []]);
   });
 
   test('a known task for a full mailbox is acknowledged as a duplicate', () => {
-    const door = new Door();
-    door.checked = [0];
-    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
-    door.known = true;
-    expect(door.publish({ id: 'a' })).toMatchObject({ refused: [], duplicates: [true] });
+    const fixture = new IngressHarness();
+    fixture.checked = [0];
+    fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
+    fixture.known = true;
+    expect(fixture.publish({ id: 'a' })).toMatchObject({ refused: [], duplicates: [true] });
   });
 });

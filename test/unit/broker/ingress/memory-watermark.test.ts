@@ -24,11 +24,11 @@ function markOf(memory: () => number, held: number, members: readonly Partial<Me
 test('a broker refuses tasks while its memory is above the watermark, and accepts them again below it', () => {
   let memory = MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
-  mark.look();
+  mark.check();
   expect(mark.exceeded()).toBeUndefined();
   memory++;
   clock.advance(100);
-  mark.look();
+  mark.check();
   expect(mark.exceeded()).toMatchObject({
     code: 'exhausted',
     limit: 'limits.memoryHighWaterBytes',
@@ -39,20 +39,20 @@ test('a broker refuses tasks while its memory is above the watermark, and accept
   expect(collected()).toBe(1);
   memory--;
   clock.advance(100);
-  mark.look();
+  mark.check();
   expect(mark.exceeded()).toBeUndefined();
 });
 
 test('memory is still checked after the clock was set back', () => {
   let memory = 2 * MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
-  mark.look();
+  mark.check();
   clock.set(-3_600_000);
-  mark.look();
+  mark.check();
   expect(collected()).toBe(2);
   memory = 0;
   clock.advance(100);
-  mark.look();
+  mark.check();
   expect(mark.exceeded()).toBeUndefined();
 });
 
@@ -61,13 +61,13 @@ test('garbage collection is forced periodically above the watermark, and never b
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
   for (let time = 0; time < 100; time++) {
     clock.advance(100);
-    mark.look();
+    mark.check();
   }
   expect(collected()).toBe(2);
   memory = MARK;
   for (let time = 0; time < 100; time++) {
     clock.advance(100);
-    mark.look();
+    mark.check();
   }
   expect(collected()).toBe(2);
 });
@@ -82,7 +82,7 @@ test.each([
   (count, reserve) => {
     const members = Array.from({ length: count }, (_, index) => ({ id: 'abcd'[index]!, pool: 'p' }));
     const { mark } = markOf(() => 600, 601, [...members, { id: 'x', pool: 'q' }]);
-    mark.look();
+    mark.check();
     expect(mark.needed).toBe(600 + reserve);
   },
 );

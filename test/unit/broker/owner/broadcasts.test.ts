@@ -21,7 +21,7 @@ function sinkOf(session: string, got: string[]): Sink {
     leaseKept() {},
     leaseEnded() {},
     abort() {},
-    tell() {},
+    sendProgress() {},
   };
 }
 
@@ -49,7 +49,7 @@ test('a broadcast that was acknowledged before a crash reaches the sessions that
   // Another shard delays the start of the broker.
   const readyAt = clock.now() + 2.5 * GRACE;
   const owner = new Owner(
-    ownerOptions({ clock, log, graceMs: GRACE, strangersUntil: () => readyAt + GRACE }),
+    ownerOptions({ clock, log, graceMs: GRACE, recoveryGraceUntil: () => readyAt + GRACE }),
   );
   owner.follow(() => owner.begin(0, () => owner.deliver()));
   clock.advance(3 * GRACE);

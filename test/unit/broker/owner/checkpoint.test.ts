@@ -9,20 +9,20 @@ describe('checkpoints', () => {
   state.undropped.set(2 ** 50, 2 ** 31);
   state.outbox.forwarded(2, 7);
   state.outbox.receive(1, 2 ** 35);
-  state.awaiting.add('id', { mailbox: 'coder', type: 'ocr', requester: 'planner#ü' });
-  state.answered.add('id', { mailbox: 'tester', type: '', requester: '' });
+  state.pendingReplies.add('id', { mailbox: 'coder', type: 'ocr', requester: 'planner#ü' });
+  state.repliedTasks.add('id', { mailbox: 'tester', type: '', requester: '' });
   const bytes = writeCheckpoint(state);
 
   test('a checkpoint has all state that truncation would lose', () => {
     expect(readCheckpoint(bytes)).toEqual({
       sequence: 2 ** 40,
-      cut: 2 ** 40 + 1,
+      floor: 2 ** 40 + 1,
       ring: expect.objectContaining({ length: 17 }) as unknown as Uint8Array,
       undropped: [[2 ** 50, 2 ** 31]],
       forwarded: [0, 0, 7],
       received: [0, 2 ** 35, 0],
-      awaiting: [...state.awaiting.entries()],
-      answered: [...state.answered.entries()],
+      pendingReplies: [...state.pendingReplies.entries()],
+      repliedTasks: [...state.repliedTasks.entries()],
     } satisfies Checkpoint);
     const again = new ShardState(3);
     again.dedup.importRing(readCheckpoint(bytes).ring);

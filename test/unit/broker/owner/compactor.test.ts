@@ -8,7 +8,7 @@ describe('compaction', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' });
     shard.cancel('a');
-    shard.turns(10);
+    shard.maintain(10);
     expect(shard.first).toBe(1);
   });
 
@@ -18,7 +18,7 @@ describe('compaction', () => {
     shard.publish(...ids.map((id) => ({ id })));
     shard.cancel(...ids);
     const append = jest.spyOn(shard.log, 'append');
-    shard.turns(3);
+    shard.maintain(3);
     const sizes = append.mock.calls.map(([, { bytes }]) => bytes.length);
     expect(sizes.length).toBeGreaterThan(4);
     expect(Math.max(...sizes)).toBeLessThan(300);
@@ -30,61 +30,61 @@ describe('compaction', () => {
   });
 
   test('the log is truncated below the oldest live task, and further when that task ends', () => {
-    const shard = new MaintenanceFixture({ ...EAGER, wasteBytes: Infinity });
+    const shard = new MaintenanceFixture({ ...EAGER, garbageBytes: Infinity });
     shard.publish({ id: 'a' });
     shard.publish({ id: 'b' });
     const { order } = shard.owner.state.tasks;
     const record = Math.floor(order[shard.tasks.get('b')!]! / 8192);
     shard.cancel('a');
-    shard.turns(10);
+    shard.maintain(10);
     expect(shard.first).toBe(record);
     shard.cancel('b');
-    shard.turns(10);
+    shard.maintain(10);
     expect(shard.first).toBeGreaterThan(record);
   });
 
   test('the log is not truncated past a result that has not been forwarded', () => {
-    const shard = new MaintenanceFixture({ ...EAGER, wasteBytes: Infinity });
+    const shard = new MaintenanceFixture({ ...EAGER, garbageBytes: Infinity });
     shard.publish({ id: 'a', requester: 'asker' });
     shard.cancel('a');
     const { outbox } = shard.owner.state;
     const record = outbox.oldest();
-    shard.turns(10);
+    shard.maintain(10);
     expect([shard.first, outbox.size]).toEqual([record, 1]);
     for (const done of shard.forwarding) done();
     shard.clock.advance(100);
-    shard.turns(10);
+    shard.maintain(10);
     expect([shard.first > record, outbox.size]).toEqual([true, 0]);
   });
 
   test('old entries are copied forward with their state, so that they do not pin the log', () => {
     const shard = new MaintenanceFixture(EAGER);
     shard.publish({ id: 'old', type: 'ocr', priority: 5 }, { id: 'dead', type: 'ocr' });
-    shard.kill('dead');
+    shard.deadLetter('dead');
     for (let number = 0; number < 20; number++) {
       shard.publish({ id: `${number}`, payload: 'x'.repeat(1000) });
       shard.cancel(`${number}`);
     }
     const ordered = shard.orders('planner');
-    shard.turns(20);
+    shard.maintain(20);
     expect(shard.first).toBeGreaterThan(40);
     shard.restart();
     expect([shard.orders('planner'), shard.orders('dead:planner')]).toEqual([ordered, [ordered[0]! + 1]]);
     const { state, ready } = shard.owner;
     expect(ready.peek(state.mailboxes.find('planner'))).toBe(shard.tasks.get('old'));
-    expect(state.deaths.get(shard.tasks.get('dead')!)?.error).toBe('too late');
+    expect(state.deadLetters.get(shard.tasks.get('dead')!)?.error).toBe('too late');
   });
 
   test('an idle log is truncated when a checkpoint alone frees enough', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 1000 });
+    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, garbageBytes: 1000 });
     shard.publish({ id: 'a', payload: 'x'.repeat(5000) });
     shard.cancel('a');
-    shard.turns(5);
+    shard.maintain(5);
     expect(shard.first).toBeGreaterThan(2);
   });
 
   test('a checkpoint that frees little is written if it lets old tasks be copied forward', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 2000 });
+    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, garbageBytes: 2000 });
     shard.publish({ id: 'gone' });
     shard.publish({ id: 'old' });
     shard.cancel('gone');
@@ -92,7 +92,7 @@ describe('compaction', () => {
       shard.publish({ id: `${number}`, payload: 'x'.repeat(1000) });
       shard.cancel(`${number}`);
     }
-    shard.turns(20);
+    shard.maintain(20);
     expect(shard.log.extent(0).bytes).toBeLessThan(5000);
     expect([...shard.tasks.keys()]).toEqual(['old']);
   });
@@ -101,63 +101,63 @@ describe('compaction', () => {
     const shard = new MaintenanceFixture({
       checkpointBytes: 2000,
       checkpointShare: 0,
-      wasteBytes: 2000,
+      garbageBytes: 2000,
       copyBytes: 500,
     });
     for (let number = 0; number < 40; number++) {
       shard.publish({ id: `old ${number}`, payload: 'x'.repeat(200) });
       shard.publish({ id: `${number}`, payload: 'x'.repeat(1000) });
       shard.cancel(`${number}`);
-      shard.turns();
+      shard.maintain();
     }
-    shard.turns(100);
+    shard.maintain(100);
     const { bytes } = shard.log.extent(0);
     expect(bytes).toBeLessThan(5 * shard.owner.state.bytes);
     const { last } = shard.log.extent(0);
-    shard.turns(50);
+    shard.maintain(50);
     expect(shard.log.extent(0).last).toBe(last);
   });
 
   test('an idle shard copies its old tasks once, and then stops writing', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: 200, checkpointShare: 0, wasteBytes: 200 });
+    const shard = new MaintenanceFixture({ checkpointBytes: 200, checkpointShare: 0, garbageBytes: 200 });
     for (let number = 0; number < 20; number++) {
       shard.publish({ id: `${number}`, payload: 'x'.repeat(500) });
       shard.publish({ id: `gone ${number}`, payload: 'x'.repeat(500) });
       shard.cancel(`gone ${number}`);
     }
-    shard.turns(200);
+    shard.maintain(200);
     const { last } = shard.log.extent(0);
-    shard.turns(50);
+    shard.maintain(50);
     expect([shard.log.extent(0).last, shard.tasks.size]).toEqual([last, 20]);
   });
 
   test('compaction does not copy entries again when all garbage is the overhead of their last copies', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 200 });
+    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, garbageBytes: 200 });
     // The error of a dead letter is part of every copy, but does not count as live bytes.
     for (const id of ['a', 'b']) {
       shard.publish({ id });
-      shard.kill(id, 'x'.repeat(900));
+      shard.deadLetter(id, 'x'.repeat(900));
     }
     const { last: beforeCopies } = shard.log.extent(0);
-    shard.turns(30);
+    shard.maintain(30);
     const { first, last, bytes } = shard.log.extent(0);
     expect(first).toBeGreaterThan(beforeCopies);
     expect(bytes).toBeGreaterThan(5 * shard.owner.state.bytes);
-    shard.turns(30);
+    shard.maintain(30);
     expect(shard.log.extent(0).last).toBe(last);
   });
 
   test('checkpoints do not pile up while old tasks are copied, even in urgent mode', () => {
     for (const makesRoom of [false, true]) {
-      const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 1000, copyBytes: 500 });
+      const shard = new MaintenanceFixture({ checkpointBytes: Infinity, garbageBytes: 1000, copyBytes: 500 });
       for (let number = 0; number < 30; number++) {
         shard.publish({ id: `old ${number}`, payload: 'x'.repeat(100) });
         shard.publish(...Array.from({ length: 5 }, (_, index) => ({ id: `${number}-${index}` })));
         shard.publish({ id: `${number}`, payload: 'x'.repeat(2000) });
         shard.cancel(`${number}`, ...Array.from({ length: 5 }, (_, index) => `${number}-${index}`));
       }
-      if (makesRoom) shard.compactor.makeRoom();
-      shard.turns(100);
+      if (makesRoom) shard.compactor.reclaim();
+      shard.maintain(100);
       const { state } = shard.owner;
       expect(shard.tasks.size).toBe(30);
       expect(shard.log.extent(0).bytes).toBeLessThan(3 * (state.bytes + checkpointBytes(state)));
@@ -168,12 +168,12 @@ describe('compaction', () => {
     const shard = new MaintenanceFixture(EAGER);
     shard.publish({ id: 'a' });
     shard.cancel('a');
-    shard.turns(10);
+    shard.maintain(10);
     expect(shard.first).toBeGreaterThan(2);
     shard.restart();
     shard.publish({ id: 'a' }, { id: 'b' });
     expect([...shard.tasks.keys()]).toEqual(['b']);
-    shard.turns(10);
+    shard.maintain(10);
     shard.restart();
     expect([...shard.tasks.keys()]).toEqual(['b']);
   });
@@ -182,11 +182,11 @@ describe('compaction', () => {
 describe('a log with truncateEveryMs of ten seconds', () => {
   /** Publishes and cancels a task every second for 30 seconds. Returns the seconds in which the log was truncated. */
   function truncations(
-    thrift: Partial<CompactionPolicy>,
+    compaction: Partial<CompactionPolicy>,
     prepare?: (shard: MaintenanceFixture) => void,
     number = 0,
   ): number[] {
-    const shard = new MaintenanceFixture({ ...EAGER, ...thrift }, number);
+    const shard = new MaintenanceFixture({ ...EAGER, ...compaction }, number);
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     prepare?.(shard);
     const seconds: number[] = [];
@@ -201,7 +201,7 @@ describe('a log with truncateEveryMs of ten seconds', () => {
     return seconds;
   }
   const filled = (taken: number) => (shard: MaintenanceFixture) =>
-    jest.spyOn(shard.log, 'fill').mockReturnValue({ taken, limit: 100 });
+    jest.spyOn(shard.log, 'usage').mockReturnValue({ taken, limit: 100 });
 
   test('the log is truncated once every ten seconds', () => {
     expect(truncations({})).toEqual([1, 11, 21]);
@@ -213,7 +213,7 @@ describe('a log with truncateEveryMs of ten seconds', () => {
   });
 
   test('a log that grows fast is truncated more often', () => {
-    expect(truncations({ restBytes: 3000 }).length).toBeGreaterThanOrEqual(10);
+    expect(truncations({ forceTruncateBytes: 3000 }).length).toBeGreaterThanOrEqual(10);
   });
 
   test('a log that uses a quarter of its capacity is truncated at every step', () => {
@@ -221,26 +221,26 @@ describe('a log with truncateEveryMs of ten seconds', () => {
   });
 
   test('a backlog that is worked off slowly does not make the log grow', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: 2000, checkpointShare: 0, wasteBytes: 2000 });
+    const shard = new MaintenanceFixture({ checkpointBytes: 2000, checkpointShare: 0, garbageBytes: 2000 });
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     for (let number = 0; number < 60; number++) shard.publish({ id: `old ${number}` });
     for (let second = 0; second < 150; second++) {
       shard.publish({ id: `${second}`, payload: 'x'.repeat(10_000) });
       shard.cancel(`${second}`, ...(second % 3 === 0 ? [`old ${second / 3}`] : []));
-      shard.turns();
+      shard.maintain();
     }
     expect(shard.log.extent(0).bytes).toBeLessThan(30 * 10_000);
   });
 
   test('rounds of copies do not wait for the next truncation period', () => {
-    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 2000 });
+    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, garbageBytes: 2000 });
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     for (let number = 0; number < 20; number++) {
       shard.publish({ id: `old ${number}`, payload: 'x'.repeat(200) });
       shard.publish({ id: `${number}`, payload: 'x'.repeat(5000) });
       shard.cancel(`${number}`);
     }
-    shard.turns(20);
+    shard.maintain(20);
     expect(shard.log.extent(0).bytes).toBeLessThan(20_000);
     expect(shard.tasks.size).toBe(20);
   });

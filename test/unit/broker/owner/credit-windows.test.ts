@@ -20,10 +20,10 @@ describe('leases of a removed attachment', () => {
     const program = new Workforce();
     for (let worker = 0; worker < 2000; worker++) program.attach(1);
     program.publish(2000);
-    const looks = jest.spyOn(program.owner.holders, 'heldBy');
+    const scans = jest.spyOn(program.owner.leaseTable, 'heldBy');
     for (let worker = 0; worker < 2000; worker++) program.detach(0);
     for (let worker = 0; worker < 2000; worker++) program.attach(1);
-    expect(looks).toHaveBeenCalledTimes(1);
+    expect(scans).toHaveBeenCalledTimes(1);
     expect(program.workers.every(({ inFlight }) => inFlight === 1)).toBe(true);
   });
 });

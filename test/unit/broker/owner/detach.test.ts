@@ -46,7 +46,7 @@ function serving(task: Partial<TaskFields> = {}): {
 }
 
 function ownerOf(log: MemoryLog, clock: VirtualClock, options: Partial<OwnerOptions> = {}): Owner {
-  const owner = new Owner(ownerOptions({ clock, log, strangersUntil: () => clock.now(), ...options }));
+  const owner = new Owner(ownerOptions({ clock, log, recoveryGraceUntil: () => clock.now(), ...options }));
   owner.follow(() => owner.begin(0, () => owner.deliver()));
   clock.advance(100);
   return owner;
@@ -63,7 +63,7 @@ test('detaching an attachment of an ended session again does not affect other at
   const { owner } = serving();
   owner.attach('ann', worker('000000000000000a'));
   const gone = owner.attach('ann', worker('000000000000000b'));
-  owner.sessionGone('000000000000000b', true);
+  owner.endSession('000000000000000b', true);
   // As happens when the link that reported the attachment closes.
   owner.detach(gone);
   expect(owner.audience.size(DEFAULT_NAMESPACE)).toBe(1);
@@ -86,11 +86,11 @@ test('an inherited lease is not reachable until its holder has reported it', () 
   const spec = worker('000000000000000e');
   owner.attach('ann', spec);
   clock.advance(100);
-  const [lease] = owner.holders.told();
+  const [lease] = owner.leaseTable.reachableLeases();
   const next = ownerOf(log, clock);
-  expect([...next.holders.told()]).toEqual([]);
+  expect([...next.leaseTable.reachableLeases()]).toEqual([]);
   next.reconcile(spec.sink, [lease!], 'all');
-  expect([...next.holders.told()]).toMatchObject([{ epoch: lease!.epoch }]);
+  expect([...next.leaseTable.reachableLeases()]).toMatchObject([{ epoch: lease!.epoch }]);
 });
 
 test('an inherited lease keeps its age, and is revoked when the task exceeds its run-time limit', () => {
@@ -102,7 +102,7 @@ test('an inherited lease keeps its age, and is revoked when the task exceeds its
   const { attempts } = next.state.tasks;
   next.attach('ann', worker('000000000000000f'));
   // A lease is logged shortly after the delivery.
-  expect(Math.abs(next.holders.since(0) - since)).toBeLessThan(1000);
+  expect(Math.abs(next.leaseTable.since(0) - since)).toBeLessThan(1000);
   expect(attempts[0]).toBe(0);
   clock.advance(10_000);
   expect(attempts[0]).toBe(1);
@@ -116,8 +116,8 @@ test('the inherited lease of a result keeps its age', () => {
   const since = clock.now();
   clock.advance(5000);
   const next = ownerOf(log, clock);
-  expect(next.holders.count()).toBe(1);
-  expect(Math.abs(next.holders.since(0) - since)).toBeLessThan(1000);
+  expect(next.leaseTable.count()).toBe(1);
+  expect(Math.abs(next.leaseTable.since(0) - since)).toBeLessThan(1000);
 });
 
 test('a task without a run-time limit gets the default one, which its worker can extend', () => {
@@ -127,8 +127,8 @@ test('a task without a run-time limit gets the default one, which its worker can
   const session = '00000000000000a0';
   owner.attach('ann', worker(session));
   clock.advance(9000);
-  const [lease] = owner.holders.told();
-  owner.holders.extend(lease!, session, 0);
+  const [lease] = owner.leaseTable.reachableLeases();
+  owner.leaseTable.extend(lease!, session, 0);
   clock.advance(9000);
   expect(owner.state.tasks.attempts[0]).toBe(0);
   clock.advance(2000);
@@ -142,7 +142,7 @@ test("tasks that waited for a worker go to listeners when that worker's session 
   owner.attach('ann', receiver('00000000000000a2', true, got));
   clock.advance(1000);
   expect(got).toEqual([]);
-  owner.sessionGone('00000000000000a1', true);
+  owner.endSession('00000000000000a1', true);
   expect(got).toEqual(['00000000000000a2']);
 });
 
@@ -153,7 +153,7 @@ test.each([
 ])('after a restart %s', (_what, incarnation, taken, afterMs) => {
   const { clock, log } = serving();
   const until = clock.now() + 10_000;
-  const owner = ownerOf(log, clock, { strangersUntil: () => (clock.now() < until ? until : 0) });
+  const owner = ownerOf(log, clock, { recoveryGraceUntil: () => (clock.now() < until ? until : 0) });
   const got: string[] = [];
   const attach = (name: string, listener: boolean): void => {
     const { sink, ...spec } = worker(name);
@@ -178,20 +178,23 @@ test('the result for a session that may still resume is not delivered to listene
   clock.advance(1000);
   expect(got).toEqual([]);
   alive.clear();
-  owner.dispatcher.lookAtLanes();
+  owner.dispatcher.pollReplyQueues();
   expect(got).toEqual(['00000000000000b2']);
 });
 
 /** Starts counting how often the owner checks a mailbox for deliverable tasks. */
-function looksOf(owner: Owner): () => number {
-  let looks = 0;
+function countChecks(owner: Owner): () => number {
+  let checks = 0;
   const count = owner.ready.count.bind(owner.ready);
-  owner.ready.count = (mailbox) => (looks++, count(mailbox));
-  return () => looks;
+  owner.ready.count = (mailbox) => (checks++, count(mailbox));
+  return () => checks;
 }
 
 /** Fifty sessions of one agent, and a log with a result for each. */
-function crowd(clock: VirtualClock): { readonly sessions: readonly string[]; readonly log: MemoryLog } {
+function manySessions(clock: VirtualClock): {
+  readonly sessions: readonly string[];
+  readonly log: MemoryLog;
+} {
   const sessions = Array.from({ length: 50 }, (_, number) => `00000000000000${number + 10}`);
   const log = new MemoryLog({ clock, shards: 1 });
   for (const [number, session] of sessions.entries()) {
@@ -202,7 +205,11 @@ function crowd(clock: VirtualClock): { readonly sessions: readonly string[]; rea
 }
 
 /** Attaches each session to its reply queue and to the agent's reply mailbox. */
-function seatAll(owner: Owner, sessions: readonly string[], specOf: (session: string) => ConsumerSpec): void {
+function attachAll(
+  owner: Owner,
+  sessions: readonly string[],
+  specOf: (session: string) => ConsumerSpec,
+): void {
   for (const session of sessions) {
     const spec = specOf(session);
     owner.attach(`reply:ann#${session}`, spec, owner.attach('reply:ann', spec));
@@ -211,45 +218,46 @@ function seatAll(owner: Owner, sessions: readonly string[], specOf: (session: st
 
 test('the result for an ended session goes to another session of its agent, without a scan of all reply queues', () => {
   const clock = new VirtualClock();
-  const { sessions, log } = crowd(clock);
+  const { sessions, log } = manySessions(clock);
   const gone = new Set<string>();
   const owner = ownerOf(log, clock, { isAway: (session) => !gone.has(session) });
-  seatAll(owner, sessions, (session) => receiver(session, false, []));
-  const heir = owner.attach('reply:ann', worker('00000000000000c1'));
-  const looks = looksOf(owner);
+  attachAll(owner, sessions, (session) => receiver(session, false, []));
+  const other = owner.attach('reply:ann', worker('00000000000000c1'));
+  const checks = countChecks(owner);
   gone.add(sessions[7]!);
-  owner.sessionGone(sessions[7]!, true);
+  owner.endSession(sessions[7]!, true);
   clock.advance(10);
-  expect(heir.inFlight).toBe(1);
-  expect(looks()).toBeLessThan(10);
+  expect(other.inFlight).toBe(1);
+  expect(checks()).toBeLessThan(10);
 });
 
 test("a settlement does not scan the reply queues of the agent's other sessions", () => {
   const clock = new VirtualClock();
-  const { sessions, log } = crowd(clock);
+  const { sessions, log } = manySessions(clock);
   const owner = ownerOf(log, clock);
-  seatAll(owner, sessions, worker);
+  attachAll(owner, sessions, worker);
   clock.advance(100);
-  const looks = looksOf(owner);
-  const [lease] = owner.holders.told();
-  const slot = owner.holders.held(lease!, lease!.sink.session);
-  owner.endings.succeed(slot, '', undefined, clock.now());
+  const checks = countChecks(owner);
+  const [lease] = owner.leaseTable.reachableLeases();
+  const slot = owner.leaseTable.slotOfHeld(lease!, lease!.sink.session);
+  owner.transitions.succeed(slot, '', undefined, clock.now());
   owner.settled(() => {});
-  expect(looks()).toBeLessThan(10);
+  expect(checks()).toBeLessThan(10);
 });
 
 test('a new attachment does not reconsider the empty reply queues of its agent', () => {
   const clock = new VirtualClock();
-  const { sessions, log } = crowd(clock);
+  const { sessions, log } = manySessions(clock);
   const owner = ownerOf(log, clock);
-  seatAll(owner, sessions, worker);
+  attachAll(owner, sessions, worker);
   clock.advance(100);
-  for (const slot of [...owner.state.tasks.slots()]) owner.endings.succeed(slot, '', undefined, clock.now());
+  for (const slot of [...owner.state.tasks.slots()])
+    owner.transitions.succeed(slot, '', undefined, clock.now());
   owner.settled(() => {});
   clock.advance(100);
-  let looks = 0;
+  let checks = 0;
   const reconsider = owner.ready.reconsider.bind(owner.ready);
-  owner.ready.reconsider = (mailbox) => (looks++, reconsider(mailbox));
+  owner.ready.reconsider = (mailbox) => (checks++, reconsider(mailbox));
   owner.attach('reply:ann', worker('00000000000000c2'));
-  expect(looks).toBeLessThan(10);
+  expect(checks).toBeLessThan(10);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
-import { takes } from '../../../../src/core/shard/subscription.ts';
+import { acceptsType } from '../../../../src/core/shard/subscription.ts';
 import { Workforce } from '../../../support/workforce.ts';
 
 describe('workers with type filters', () => {
@@ -23,7 +23,7 @@ describe('workers with type filters', () => {
           for (const type of types) {
             const all = published.flatMap((each, id) => (each === type ? [`${id}`] : []));
             const got = program.delivered.filter((task) => task.type === type).map(({ id }) => id);
-            const isWanted = program.workers.some((worker) => worker.free > 0 && takes(worker, type));
+            const isWanted = program.workers.some((worker) => worker.free > 0 && acceptsType(worker, type));
             expect(got).toEqual(isWanted ? all : all.slice(0, got.length));
           }
         }

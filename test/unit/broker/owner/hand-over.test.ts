@@ -25,7 +25,7 @@ test('an owner does not spin when a task becomes due during a slow hand-over', (
   log.append = (shard, record, done) => {
     if (answers) append.call(log, shard, record, done);
   };
-  const owner = new Owner(ownerOptions({ clock, log, strangersUntil: () => clock.now() }));
+  const owner = new Owner(ownerOptions({ clock, log, recoveryGraceUntil: () => clock.now() }));
   owner.follow(() => owner.begin(0, () => owner.deliver()));
   clock.advance(100);
   expect(owner.serving).toBe(true);
@@ -58,15 +58,15 @@ test('a task does not expire at a new owner before its holder has had the chance
   expect(owner.reconcile(sink, [lease], 'all')).toEqual([]);
   owner.deliver();
   clock.advance(100);
-  expect(owner.holders.count()).toBe(1);
-  expect([...owner.state.deaths.keys()]).toEqual([1]);
+  expect(owner.leaseTable.count()).toBe(1);
+  expect([...owner.state.deadLetters.keys()]).toEqual([1]);
 });
 
 test('a hand-over with a pending prologue completes although another broker has written a stale epoch', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
-  let gone = 0;
-  const lost = (): void => void gone++;
+  let stops = 0;
+  const lost = (): void => void stops++;
   const owner = new Owner(ownerOptions({ clock, log, lost }));
   owner.follow(() => owner.begin(1, () => owner.deliver()));
   clock.advance(100);
@@ -79,7 +79,7 @@ test('a hand-over with a pending prologue completes although another broker has 
   );
   owner.handOver(lost);
   clock.advance(1000);
-  expect(gone).toBe(1);
+  expect(stops).toBe(1);
 });
 
 test('a shard is not served if the last record of its truncated log is from a later version', () => {

@@ -4,7 +4,7 @@ import type { PlacementRule } from '../../../../src/core/placement/rules.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
 import type { Found } from '../../../support/town.ts';
-import { POOLS, SHARDS, Town } from '../../../support/town.ts';
+import { POOLS, SHARDS, PoolsFixture } from '../../../support/town.ts';
 
 const RULES: readonly (readonly PlacementRule[])[] = [
   [],
@@ -16,14 +16,14 @@ const RULES: readonly (readonly PlacementRule[])[] = [
 
 describe('migration', () => {
   test('tasks migrate with their order, deadlines and dead letters, and are deduplicated in both shards', () => {
-    const town = new Town();
+    const pools = new PoolsFixture();
     const ids = Array.from({ length: 50 }, (_, index) => `t${index}`);
-    town.publish(...ids.map((id) => ({ to: 'planner', id })));
-    town.publish({ to: 'planner', id: 'urgent', deadlineMs: 60_000 + town.clock.now() });
-    town.kill('t7');
-    town.place([{ pool: 'other', agents: 'planner' }], true);
-    town.settle();
-    const moved = town.tasks;
+    pools.publish(...ids.map((id) => ({ to: 'planner', id })));
+    pools.publish({ to: 'planner', id: 'urgent', deadlineMs: 60_000 + pools.clock.now() });
+    pools.deadLetter('t7');
+    pools.place([{ pool: 'other', agents: 'planner' }], true);
+    pools.settle();
+    const moved = pools.tasks;
     expect(new Set(moved.map(({ shard }) => shard)).size).toBe(1);
     expect(moved[0]!.shard).toBeGreaterThanOrEqual(2);
     expect(moved.filter(({ dead }) => !dead).map(({ id }) => id)).toEqual([
@@ -32,55 +32,55 @@ describe('migration', () => {
     ]);
     expect(moved.filter(({ dead }) => dead)).toMatchObject([{ id: 't7', mailbox: 'dead:planner' }]);
     // A gateway with the old rules still publishes to the old shard.
-    town.edge.change({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
-    town.publish(...ids.map((id) => ({ to: 'planner', id })));
-    town.settle();
-    town.place([{ pool: 'other', agents: 'planner' }], true);
-    town.publish(...ids.map((id) => ({ to: 'planner', id })));
-    town.settle();
-    expect(town.tasks).toHaveLength(51);
-    town.clock.advance(60_000);
-    expect(town.tasks.find(({ id }) => id === 'urgent')).toMatchObject({ dead: true });
+    pools.gatewayMap.change({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
+    pools.publish(...ids.map((id) => ({ to: 'planner', id })));
+    pools.settle();
+    pools.place([{ pool: 'other', agents: 'planner' }], true);
+    pools.publish(...ids.map((id) => ({ to: 'planner', id })));
+    pools.settle();
+    expect(pools.tasks).toHaveLength(51);
+    pools.clock.advance(60_000);
+    expect(pools.tasks.find(({ id }) => id === 'urgent')).toMatchObject({ dead: true });
   });
 
   test('kept results migrate too, so that their tasks do not run again', () => {
-    const town = new Town();
+    const pools = new PoolsFixture();
     const task = { to: 'type:ocr', id: 'a', requester: 'eve', keepResult: true };
-    const kept = (): Found[] => town.tasks.filter(({ mailbox }) => mailbox !== 'reply:eve');
-    town.publish(task);
-    town.complete('a');
+    const kept = (): Found[] => pools.tasks.filter(({ mailbox }) => mailbox !== 'reply:eve');
+    pools.publish(task);
+    pools.complete('a');
     expect(kept()).toMatchObject([{ id: 'a', mailbox: 'dead:reply:type:ocr', dead: true }]);
     for (const rules of [RULES[3]!, RULES[4]!, RULES[0]!]) {
-      town.place(rules, true);
-      town.settle();
-      town.publish(task);
-      town.settle();
+      pools.place(rules, true);
+      pools.settle();
+      pools.publish(task);
+      pools.settle();
       const [{ mailbox, shard } = { mailbox: '', shard: -1 }, ...others] = kept();
       expect(others).toEqual([]);
-      expect(town.owned.shardOf(mailbox)).toBe(shard);
+      expect(pools.ownerMap.shardOf(mailbox)).toBe(shard);
     }
   });
 
   test('a task can be cancelled at any step of its migration', () => {
     const rules = [{ pool: 'other', taskTypes: 'ocr', spread: 3 }];
     for (let steps = 0; steps < 50; steps++) {
-      const town = new Town();
-      town.publish({ to: 'type:ocr', id: 'a' });
-      town.place(rules, true);
+      const pools = new PoolsFixture();
+      pools.publish({ to: 'type:ocr', id: 'a' });
+      pools.place(rules, true);
       let left = steps;
-      town.clock.run(() => left-- === 0);
-      expect([steps, town.cancel('type:ocr', 'a')]).toEqual([steps, CancelOutcome.CANCELLED]);
-      town.settle();
-      expect(town.tasks).toEqual([]);
+      pools.clock.run(() => left-- === 0);
+      expect([steps, pools.cancel('type:ocr', 'a')]).toEqual([steps, CancelOutcome.CANCELLED]);
+      pools.settle();
+      expect(pools.tasks).toEqual([]);
     }
   });
 
   test('reconsidering a very large number of migrated tasks does not overflow the stack', () => {
-    const town = new Town();
-    town.publish({ to: 'planner', id: 'a' });
-    const { mover } = town.owners.find(({ state }) => state.tasks.count === 1)!;
-    for (let times = 0; times < 200_000; times++) mover.movedHere(0);
-    expect(() => mover.reconsider()).not.toThrow();
+    const pools = new PoolsFixture();
+    pools.publish({ to: 'planner', id: 'a' });
+    const { migrator } = pools.owners.find(({ state }) => state.tasks.count === 1)!;
+    for (let times = 0; times < 200_000; times++) migrator.movedHere(0);
+    expect(() => migrator.reconsider()).not.toThrow();
   });
 
   test('every task ends up once in the right shard, under random publishes, expiries, rule changes and restarts', () => {
@@ -93,30 +93,30 @@ describe('migration', () => {
     );
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
-        const town = new Town();
+        const pools = new PoolsFixture();
         const published: string[] = [];
         const publish = (to: string): void => {
           const id = `t${published.length}`;
           published.push(id);
-          town.publish({ to, id }, { to, id });
+          pools.publish({ to, id }, { to, id });
         };
         for (const one of steps) {
           if ('publish' in one) publish(one.publish);
-          else if ('kill' in one) town.kill(`t${one.kill}`);
-          else if ('rules' in one) town.place(RULES[one.rules]!, one.edgeFirst, () => publish('type:ocr'));
-          else if ('restart' in one) town.start(one.restart);
-          else town.clock.advance(one.advance);
+          else if ('kill' in one) pools.deadLetter(`t${one.kill}`);
+          else if ('rules' in one) pools.place(RULES[one.rules]!, one.edgeFirst, () => publish('type:ocr'));
+          else if ('restart' in one) pools.start(one.restart);
+          else pools.clock.advance(one.advance);
         }
-        town.settle();
-        const found = town.tasks;
+        pools.settle();
+        const found = pools.tasks;
         expect(found.map(({ id }) => id).sort()).toEqual([...published].sort());
         for (const { mailbox, shard } of found) {
-          expect(town.owned.shardOf(mailbox)).toBe(shard);
-          const living = mailbox.replace('dead:', '').replace(/~\d$/, '');
-          const lanes = town.owned.partitions(living);
-          expect(lanes.concat(lanes.map((lane) => `dead:${lane}`))).toContain(mailbox);
+          expect(pools.ownerMap.shardOf(mailbox)).toBe(shard);
+          const source = mailbox.replace('dead:', '').replace(/~\d$/, '');
+          const partitions = pools.ownerMap.partitions(source);
+          expect(partitions.concat(partitions.map((name) => `dead:${name}`))).toContain(mailbox);
         }
-        for (const { state } of town.owners) expect(state.outbox.size).toBe(0);
+        for (const { state } of pools.owners) expect(state.outbox.size).toBe(0);
       }),
       { numRuns: 60 },
     );

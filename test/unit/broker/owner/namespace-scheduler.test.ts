@@ -12,7 +12,7 @@ const PAYLOAD = Buffer.alloc(1024);
 const ENDLESS = 1_000_000;
 
 /** One owner with backlogs in several namespaces, and workers with unlimited windows. */
-class Crowd {
+class SchedulerFixture {
   /** The namespace of each delivery, in order. */
   readonly delivered: string[] = [];
   /** How many more deliveries the shared link accepts. */
@@ -25,8 +25,8 @@ class Crowd {
 
   constructor(weights: Readonly<Record<string, number>>) {
     const { clock, log } = this;
-    const turns = new NamespaceScheduler(clock, (namespace) => weights[namespace]!);
-    this.owner = new Owner(ownerOptions({ clock, log, turns, strangersUntil: () => clock.now() }));
+    const scheduler = new NamespaceScheduler(clock, (namespace) => weights[namespace]!);
+    this.owner = new Owner(ownerOptions({ clock, log, scheduler, recoveryGraceUntil: () => clock.now() }));
   }
 
   /** Queues `tasks` tasks in a mailbox of the namespace, and plans a worker for it. */
@@ -88,35 +88,35 @@ class Crowd {
 }
 
 test('a namespace with ten times the tasks and mailboxes gets only half of the deliveries while another one waits', () => {
-  const crowd = new Crowd({ greedy: 1, modest: 1 });
-  for (let mailbox = 0; mailbox < 10; mailbox++) crowd.add('greedy', `${mailbox}`, 1000);
-  crowd.add('modest', '0', 1000);
-  crowd.begin();
-  const { greedy = 0, modest } = crowd.counts(crowd.delivered.lastIndexOf('modest') + 1);
+  const fixture = new SchedulerFixture({ greedy: 1, modest: 1 });
+  for (let mailbox = 0; mailbox < 10; mailbox++) fixture.add('greedy', `${mailbox}`, 1000);
+  fixture.add('modest', '0', 1000);
+  fixture.begin();
+  const { greedy = 0, modest } = fixture.counts(fixture.delivered.lastIndexOf('modest') + 1);
   expect(modest).toBe(1000);
   expect(greedy).toBeGreaterThan(850);
   expect(greedy).toBeLessThan(1150);
-  expect(crowd.delivered).toHaveLength(11_000);
+  expect(fixture.delivered).toHaveLength(11_000);
 });
 
 test('deliveries follow the weights of namespaces, including the default namespace', () => {
-  const crowd = new Crowd({ '': 3, tenant: 1 });
-  crowd.add('tenant', 'a', 3000);
-  crowd.add('', 'a', 3000);
-  crowd.begin();
-  const { tenant = 0, '': rest = 0 } = crowd.counts(3000);
+  const fixture = new SchedulerFixture({ '': 3, tenant: 1 });
+  fixture.add('tenant', 'a', 3000);
+  fixture.add('', 'a', 3000);
+  fixture.begin();
+  const { tenant = 0, '': rest = 0 } = fixture.counts(3000);
   expect(rest / tenant).toBeGreaterThan(2.5);
   expect(rest / tenant).toBeLessThan(3.5);
 });
 
 test('a namespace does not get all the room of a link just because it is resumed first', () => {
-  const crowd = new Crowd({ first: 1, second: 1 });
-  crowd.add('first', 'a', 5000);
-  crowd.add('second', 'a', 5000);
-  crowd.room = 0;
-  crowd.begin();
-  for (let time = 0; time < 5; time++) crowd.drained(1000);
-  const { first = 0, second = 0 } = crowd.counts(5000);
+  const fixture = new SchedulerFixture({ first: 1, second: 1 });
+  fixture.add('first', 'a', 5000);
+  fixture.add('second', 'a', 5000);
+  fixture.room = 0;
+  fixture.begin();
+  for (let time = 0; time < 5; time++) fixture.drained(1000);
+  const { first = 0, second = 0 } = fixture.counts(5000);
   expect(first + second).toBe(5000);
   expect(Math.abs(first - second)).toBeLessThan(500);
 });

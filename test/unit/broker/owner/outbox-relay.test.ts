@@ -11,18 +11,18 @@ test('messages with a gap in their numbers are forwarded in separate appends', (
   for (const number of [1, 2, 1001, 1002])
     outbox.add(1, { number, mailbox: 'reply:planner', type: '', entry: new Uint8Array(8), sequence: 1 });
   const sent: number[][] = [];
-  const forwarder = new OutboxRelay({
+  const outboxRelay = new OutboxRelay({
     shard: 0,
     state: { outbox } as ShardState,
     journal: { record: { forwarded() {} }, touch() {} } as unknown as Journal,
-    forward: (_destination, _source, parcels, done) => {
-      sent.push(parcels.map(({ number }) => number));
+    forward: (_destination, _source, messages, done) => {
+      sent.push(messages.map(({ number }) => number));
       done(undefined);
     },
     clock: new VirtualClock(),
     random: new SeededRandom(1),
   });
-  forwarder.runAll();
+  outboxRelay.runAll();
   expect(sent).toEqual([
     [1, 2],
     [1001, 1002],

@@ -6,7 +6,7 @@ import type { HubError } from '../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { SeededRandom } from '../../../support/random.ts';
-import { SleepyLog } from '../../../support/sleepy-log.ts';
+import { SuspendableLog } from '../../../support/sleepy-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 /** Longer than the failure detector's timeout. */
@@ -16,22 +16,22 @@ const clock = new VirtualClock();
 const random = new SeededRandom(1);
 
 /** An owner, its deliveries, and the error that stopped it. */
-class Place {
-  readonly log: SleepyLog;
+class OwnerFixture {
+  readonly log: SuspendableLog;
   readonly owner: Owner;
   /** Since when its broker's heartbeats have been uninterrupted. */
-  heardSince = -Infinity;
+  reachableSince = -Infinity;
   readonly delivered: string[] = [];
   error: HubError | undefined;
 
   constructor(log: MemoryLog) {
-    this.log = new SleepyLog(log, clock);
+    this.log = new SuspendableLog(log, clock);
     this.owner = new Owner(
       ownerOptions({
         clock,
         log: this.log,
         random,
-        heardSince: () => this.heardSince,
+        reachableSince: () => this.reachableSince,
         lost: (error) => (this.error = error),
       }),
     );
@@ -50,7 +50,7 @@ class Place {
       leaseKept() {},
       leaseEnded() {},
       abort() {},
-      tell() {},
+      sendProgress() {},
     };
     this.owner.attach('ann', {
       ...{ number: 1, listener: false, types: new Set<string>(), taskIds: new Set<string>(), agent: '' },
@@ -70,19 +70,19 @@ test.each([
   [', even if its clock was set back', -3_600_000],
 ])('an owner that was suspended during a takeover delivers nothing from its stale state%s', (_, setMs) => {
   const log = new MemoryLog({ clock, shards: 1 });
-  const former = new Place(log);
+  const former = new OwnerFixture(log);
   publish(log, 'task-1');
   former.log.asleep = true;
-  former.heardSince = Infinity;
+  former.reachableSince = Infinity;
   clock.advance(LONG_MS);
-  const next = new Place(log);
+  const next = new OwnerFixture(log);
   next.attach('000000000000000b');
   expect(next.delivered).toEqual(['task-1']);
 
   clock.set(setMs);
   // The former owner resumes, and gets a worker before it reads the new epoch from the log.
   former.attach('000000000000000a');
-  former.heardSince = clock.now();
+  former.reachableSince = clock.now();
   former.attach('000000000000000c');
   clock.advance(100);
   former.log.readOn();
@@ -93,26 +93,26 @@ test.each([
 
 test('an owner that was suspended but not replaced delivers again once the log has confirmed it', () => {
   const log = new MemoryLog({ clock, shards: 1 });
-  const place = new Place(log);
+  const fixture = new OwnerFixture(log);
   publish(log, 'task-1');
-  place.heardSince = Infinity;
+  fixture.reachableSince = Infinity;
   clock.advance(LONG_MS);
-  const before = place.log.appended.length;
-  place.attach('000000000000000a');
-  expect(place.delivered).toEqual([]);
+  const before = fixture.log.appended.length;
+  fixture.attach('000000000000000a');
+  expect(fixture.delivered).toEqual([]);
   clock.advance(10);
-  expect(place.delivered).toEqual(['task-1']);
-  expect(place.log.appended.length).toBe(before + 1);
-  expect(place.error).toBeUndefined();
+  expect(fixture.delivered).toEqual(['task-1']);
+  expect(fixture.log.appended.length).toBe(before + 1);
+  expect(fixture.error).toBeUndefined();
 });
 
 test('an idle owner with uninterrupted heartbeats delivers without a confirmation', () => {
   const log = new MemoryLog({ clock, shards: 1 });
-  const place = new Place(log);
-  place.attach('000000000000000a');
+  const fixture = new OwnerFixture(log);
+  fixture.attach('000000000000000a');
   clock.advance(100 * LONG_MS);
-  const before = place.log.appended.length;
+  const before = fixture.log.appended.length;
   publish(log, 'task-1');
-  expect(place.delivered).toEqual(['task-1']);
-  expect(place.log.appended.length).toBe(before);
+  expect(fixture.delivered).toEqual(['task-1']);
+  expect(fixture.log.appended.length).toBe(before);
 });

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { PendingLeases } from '../../../../src/broker/owner/pending-leases.ts';
 
-function taken(queue: PendingLeases, until: number): string[] {
+function drained(queue: PendingLeases, until: number): string[] {
   const leases: string[] = [];
-  queue.take(until, Infinity, ({ slot, order, delivery, session }) =>
+  queue.drain(until, Infinity, ({ slot, order, delivery, session }) =>
     leases.push(`${slot} ${order} ${delivery} ${session}`),
   );
   return leases;
@@ -16,10 +16,10 @@ describe('PendingLeases', () => {
     queue.push(2, 20, 3, 'b', 105);
     queue.push(3, 30, 1, 'a', 110);
     expect([queue.size, queue.oldest]).toEqual([3, 100]);
-    expect(taken(queue, 99)).toEqual([]);
-    expect(taken(queue, 105)).toEqual(['1 10 1 a', '2 20 3 b']);
+    expect(drained(queue, 99)).toEqual([]);
+    expect(drained(queue, 105)).toEqual(['1 10 1 a', '2 20 3 b']);
     expect([queue.size, queue.oldest, queue.slotsOf('a'), queue.slotsOf('b')]).toEqual([1, 110, [3], []]);
-    expect(taken(queue, Infinity)).toEqual(['3 30 1 a']);
+    expect(drained(queue, Infinity)).toEqual(['3 30 1 a']);
     expect([queue.size, queue.oldest]).toEqual([0, Infinity]);
   });
 
@@ -29,7 +29,7 @@ describe('PendingLeases', () => {
     const lease = (slot: number): string => `${slot} ${2 ** 40 + slot} ${slot % 7} s${slot}`;
     for (let slot = 0; slot < 60_000; slot++) {
       queue.push(slot, 2 ** 40 + slot, slot % 7, `s${slot}`, slot);
-      seen.push(...taken(queue, slot < 50_000 ? slot / 3 : slot));
+      seen.push(...drained(queue, slot < 50_000 ? slot / 3 : slot));
     }
     expect(seen).toEqual(Array.from({ length: 60_000 }, (_, slot) => lease(slot)));
   });
@@ -39,7 +39,7 @@ describe('PendingLeases', () => {
     const seen: number[] = [];
     for (let slot = 0; slot < 10_000; slot++) {
       queue.push(slot, slot, 1, slot % 2 ? 'odd' : 'even', slot);
-      queue.take(slot - 100, Infinity, (lease) => seen.push(lease.slot));
+      queue.drain(slot - 100, Infinity, (lease) => seen.push(lease.slot));
     }
     expect(seen).toEqual(Array.from({ length: 9900 }, (_, slot) => slot));
     expect(queue.slotsOf('odd')).toEqual(Array.from({ length: 50 }, (_, index) => 9901 + 2 * index));

@@ -5,43 +5,43 @@ import { HeldLog } from '../../../support/held-log.ts';
 
 /** A barrier on a log whose last sequence number the test reports. */
 function store() {
-  const asked: ((error: HubError | undefined, sequence: number) => void)[] = [];
+  const queries: ((error: HubError | undefined, sequence: number) => void)[] = [];
   const log = Object.assign(new HeldLog(), {
-    last: (_shard: number, done: (typeof asked)[0]) => void asked.push(done),
+    last: (_shard: number, done: (typeof queries)[0]) => void queries.push(done),
   });
   const shard = { applied: 0 };
-  const catchUp = new ReadBarrier({ log, shard: 0, applied: () => shard.applied });
-  const told: string[] = [];
+  const readBarrier = new ReadBarrier({ log, shard: 0, applied: () => shard.applied });
+  const notified: string[] = [];
   return {
-    asked,
-    told,
+    asked: queries,
+    told: notified,
     wait: (name: string): void =>
-      catchUp.toEnd((error) => told.push(error ? `${name}: ${error.code}` : name)),
+      readBarrier.waitForEnd((error) => notified.push(error ? `${name}: ${error.code}` : name)),
     apply(sequence: number): void {
       shard.applied = sequence;
-      catchUp.moved();
+      readBarrier.advanced();
     },
   };
 }
 
 test('a waiter is called when everything that was stored has been applied', () => {
-  const { asked, told, wait, apply } = store();
+  const { asked: queries, told: notified, wait, apply } = store();
   wait('a');
-  asked[0]!(undefined, 3);
+  queries[0]!(undefined, 3);
   apply(2);
-  expect(told).toEqual([]);
+  expect(notified).toEqual([]);
   apply(3);
-  expect(told).toEqual(['a']);
+  expect(notified).toEqual(['a']);
 });
 
 test('waiters that arrive during a query share one later query', () => {
-  const { asked, told, wait } = store();
+  const { asked: queries, told: notified, wait } = store();
   for (const name of ['a', 'b', 'c']) wait(name);
-  expect(asked).toHaveLength(1);
-  asked[0]!(undefined, 0);
-  expect(told).toEqual(['a']);
-  expect(asked).toHaveLength(2);
-  asked[1]!(new HubError('unavailable', 'nobody leads'), 0);
-  expect(told).toEqual(['a', 'b: unavailable', 'c: unavailable']);
-  expect(asked).toHaveLength(2);
+  expect(queries).toHaveLength(1);
+  queries[0]!(undefined, 0);
+  expect(notified).toEqual(['a']);
+  expect(queries).toHaveLength(2);
+  queries[1]!(new HubError('unavailable', 'nobody leads'), 0);
+  expect(notified).toEqual(['a', 'b: unavailable', 'c: unavailable']);
+  expect(queries).toHaveLength(2);
 });

@@ -30,7 +30,7 @@ function tasks(...ids: readonly string[]): Buffer {
   return writer.finish(TAG, 1000);
 }
 
-function decisions(write: (record: OwnerRecordWriter) => void, counter = 1): Uint8Array {
+function ownerRecord(write: (record: OwnerRecordWriter) => void, counter = 1): Uint8Array {
   const record = new OwnerRecordWriter();
   write(record);
   return record.finishRecord(TAG, { revision: 0, counter }, 1000, false);
@@ -38,29 +38,29 @@ function decisions(write: (record: OwnerRecordWriter) => void, counter = 1): Uin
 
 class Reader {
   readonly state = new ShardState(2);
-  readonly applier = new Replayer(this.state, new TextCache(64), KEY);
-  readonly told: string[] = [];
+  readonly replayer = new Replayer(this.state, new TextCache(64), KEY);
+  readonly events: string[] = [];
 
   /** Ends the replay, and records the listener's calls. */
   live(): void {
     const note =
       (what: string) =>
       (...details: number[]): void => {
-        this.told.push([what, ...details].join(' '));
+        this.events.push([what, ...details].join(' '));
       };
-    const applied: StateListener = {
+    const listener: StateListener = {
       arrived: note('arrived'),
-      movedHere: note('moved here'),
+      migratedIn: note('moved here'),
       queued: note('queued'),
       broadcast: note('broadcast'),
       leased: note('leased'),
-      died: note('died'),
-      ending: note('ending'),
+      deadLettered: note('died'),
+      removing: note('ending'),
       duplicate: note('duplicate'),
       posted: note('posted'),
       epochBegan: note('epochBegan'),
     };
-    this.applier.live(applied);
+    this.replayer.goLive(listener);
   }
 }
 
@@ -70,7 +70,7 @@ describe('replay', () => {
       fc.property(fc.nat(), fc.integer({ min: 1, max: 150 }), (seed, steps) => {
         const history = new History(seed);
         for (let step = 0; step < steps; step++) history.step();
-        const different = difference(snapshot(history.witness.state), snapshot(history.replay()));
+        const different = difference(snapshot(history.reference.state), snapshot(history.replay()));
         if (different !== undefined) throw new Error(different);
       }),
       { numRuns: 300, endOnFailure: true },
@@ -78,17 +78,17 @@ describe('replay', () => {
   }, 120_000);
 
   test('a record from a former owner changes nothing', () => {
-    const { applier, state } = new Reader();
-    applier.apply(1, 'tasks', tasks('a'));
-    applier.apply(
+    const { replayer, state } = new Reader();
+    replayer.apply(1, 'tasks', tasks('a'));
+    replayer.apply(
       2,
       'owner',
-      decisions(() => {}, 2),
+      ownerRecord(() => {}, 2),
     );
-    applier.apply(
+    replayer.apply(
       3,
       'owner',
-      decisions((record) => record.finish(1 * 8192, TAG, 0, 1), 1),
+      ownerRecord((record) => record.finish(1 * 8192, TAG, 0, 1), 1),
     );
     expect([state.tasks.count, state.epoch.counter, state.ownerSequence]).toEqual([1, 2, 3]);
   });
@@ -98,42 +98,42 @@ describe('replay', () => {
     ['may get its order', 3],
   ])('the copy of a kept result from a lost record is dropped if a new task %s', (_, lost) => {
     const reader = new Reader();
-    const { applier, state } = reader;
+    const { replayer, state } = reader;
     reader.live();
-    applier.apply(1, 'tasks', tasks('a'));
+    replayer.apply(1, 'tasks', tasks('a'));
     const name = { order: lost * 8192, tag: TAG + 1, slot: 0, mailbox: 'dead:reply:planner', type: 'ocr' };
     const past = { accepted: 1000, attempts: 0, deliveries: 1, notBefore: 0, deadline: 0, flags: 0 };
     const death = { reason: 'retention', error: '', at: 1000 } as const;
     const entry = encodeEntry(head('a', Kind.result), Buffer.from('a'));
-    applier.apply(
+    replayer.apply(
       2,
       'owner',
-      decisions((record) => record.copy({ ...name, ...past, session: '', death }, entry)),
+      ownerRecord((record) => record.copy({ ...name, ...past, session: '', death }, entry)),
     );
     expect([state.tasks.count, state.find(1 * 8192, TAG)]).toEqual([1, 0]);
-    expect(reader.told.at(-1)).toBe(`duplicate ${name.order} ${name.tag}`);
-    applier.apply(
+    expect(reader.events.at(-1)).toBe(`duplicate ${name.order} ${name.tag}`);
+    replayer.apply(
       3,
       'owner',
-      decisions((record) => record.drop(name.order, name.tag, 0)),
+      ownerRecord((record) => record.drop(name.order, name.tag, 0)),
     );
     expect([state.tasks.count, state.undropped.size]).toEqual([1, 0]);
   });
 
   test('the entries before a corrupt position in a record are applied', () => {
-    const { applier, state } = new Reader();
+    const { replayer, state } = new Reader();
     const record = tasks('a', 'b');
     record.writeUInt32LE(record.length, 24 + record.readUInt32LE(24));
-    expect(() => applier.apply(1, 'tasks', record)).toThrow(expect.objectContaining({ code: 'corrupt' }));
+    expect(() => replayer.apply(1, 'tasks', record)).toThrow(expect.objectContaining({ code: 'corrupt' }));
     expect([state.tasks.count, state.mailboxes.size, state.sequence]).toEqual([1, 1, 1]);
-    applier.apply(2, 'tasks', tasks('b'));
+    replayer.apply(2, 'tasks', tasks('b'));
     expect(state.tasks.count).toBe(2);
   });
 
   test('an empty record from a repair is skipped', () => {
-    const { applier, state } = new Reader();
-    applier.apply(1, 'tasks', tasks('a'));
-    applier.apply(2, 'tasks', new Uint8Array(0));
+    const { replayer, state } = new Reader();
+    replayer.apply(1, 'tasks', tasks('a'));
+    replayer.apply(2, 'tasks', new Uint8Array(0));
     expect([state.tasks.count, state.sequence]).toEqual([1, 2]);
   });
 });
@@ -146,21 +146,21 @@ describe('a record from a later version in a truncated log', () => {
   const refusal = expect.objectContaining({ code: 'precondition' });
 
   test('a record from a later version is reported even after a corrupt record', () => {
-    const { applier } = new Reader();
-    applier.apply(5, 'tasks', unreadable);
-    applier.apply(6, 'tasks', later);
+    const { replayer } = new Reader();
+    replayer.apply(5, 'tasks', unreadable);
+    replayer.apply(6, 'tasks', later);
     expect(() =>
-      applier.apply(
+      replayer.apply(
         7,
         'owner',
-        decisions(() => {}),
+        ownerRecord(() => {}),
       ),
     ).toThrow(refusal);
   });
 
   test('a record from a later version is reported even if the replay ends before the next owner record', () => {
     const reader = new Reader();
-    reader.applier.apply(5, 'tasks', later);
+    reader.replayer.apply(5, 'tasks', later);
     expect(() => reader.live()).toThrow(refusal);
   });
 });
@@ -168,37 +168,37 @@ describe('a record from a later version in a truncated log', () => {
 describe('StateListener', () => {
   test('the listener is notified of live records, and not of replayed ones', () => {
     const reader = new Reader();
-    reader.applier.apply(1, 'tasks', tasks('a'));
+    reader.replayer.apply(1, 'tasks', tasks('a'));
     reader.live();
-    reader.applier.apply(2, 'tasks', tasks('b', 'a'));
+    reader.replayer.apply(2, 'tasks', tasks('b', 'a'));
     const name = [1 * 8192, TAG, 0] as const;
-    const { applier } = reader;
-    applier.apply(
+    const { replayer } = reader;
+    replayer.apply(
       3,
       'owner',
-      decisions((record) => record.lease('00000000000000a1', ...name, false)),
+      ownerRecord((record) => record.lease('00000000000000a1', ...name, false)),
     );
-    applier.apply(
+    replayer.apply(
       4,
       'owner',
-      decisions((record) => record.release(...name, 1, 0, true, 0)),
+      ownerRecord((record) => record.release(...name, 1, 0, true, 0)),
     );
-    applier.apply(
+    replayer.apply(
       5,
       'owner',
-      decisions((record) => record.kill(...name, 1, 'attempts', '', true)),
+      ownerRecord((record) => record.deadLetter(...name, 1, 'attempts', '', true)),
     );
-    applier.apply(
+    replayer.apply(
       6,
       'owner',
-      decisions((record) => record.revive(...name)),
+      ownerRecord((record) => record.redrive(...name)),
     );
-    applier.apply(
+    replayer.apply(
       7,
       'owner',
-      decisions((record) => record.finish(...name, 1)),
+      ownerRecord((record) => record.finish(...name, 1)),
     );
-    expect(reader.told).toEqual([
+    expect(reader.events).toEqual([
       'arrived 1',
       `duplicate ${2 * 8192 + 1} ${TAG}`,
       'epochBegan',
@@ -213,15 +213,15 @@ describe('StateListener', () => {
 
   test('the listener is notified of replayed duplicates that the former owner did not drop', () => {
     const reader = new Reader();
-    const { applier } = reader;
-    applier.apply(1, 'tasks', tasks('a', 'a', 'a'));
-    applier.apply(
+    const { replayer } = reader;
+    replayer.apply(1, 'tasks', tasks('a', 'a', 'a'));
+    replayer.apply(
       2,
       'owner',
-      decisions((record) => record.drop(8192 + 1, TAG, 0)),
+      ownerRecord((record) => record.drop(8192 + 1, TAG, 0)),
     );
     reader.live();
-    expect(reader.told).toEqual([`duplicate ${8192 + 2} ${TAG}`]);
+    expect(reader.events).toEqual([`duplicate ${8192 + 2} ${TAG}`]);
   });
 
   test('an outbox message that was forwarded twice arrives once', () => {
@@ -231,20 +231,20 @@ describe('StateListener', () => {
     for (let sequence = 1; sequence <= 2; sequence++) {
       const writer = new TasksRecordWriter();
       writer.forward(1, 1, [{ mailbox: 'reply:planner', type: '', entry }]);
-      reader.applier.apply(sequence, 'tasks', writer.finish(TAG, 1000));
+      reader.replayer.apply(sequence, 'tasks', writer.finish(TAG, 1000));
     }
-    expect(reader.told).toEqual(['arrived 0', `duplicate ${2 * 8192} ${TAG}`]);
+    expect(reader.events).toEqual(['arrived 0', `duplicate ${2 * 8192} ${TAG}`]);
   });
 
   test('each copy of a broadcast is found in its mailbox by the id of the broadcast', () => {
-    const { applier, state } = new Reader();
+    const { replayer, state } = new Reader();
     const broadcast = head('news', Kind.broadcast);
     taskHash(KEY, '*', 'news', broadcast.hash);
     const entry = encodeEntry(broadcast, Buffer.from('news'));
-    applier.apply(
+    replayer.apply(
       1,
       'owner',
-      decisions((record) => record.fanout(['planner', 'coder'], 'ocr', entry)),
+      ownerRecord((record) => record.fanout(['planner', 'coder'], 'ocr', entry)),
     );
     const hash = new Uint32Array(4);
     const slots = ['planner', 'coder'].map((mailbox) => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { census } from '../../../../src/api/admin/mailbox-totals.ts';
+import { mailboxTotals } from '../../../../src/api/admin/mailbox-totals.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { DAY, EAGER, MaintenanceFixture, NEVER, RETENTION } from '../../../support/maintenance-fixture.ts';
 
@@ -8,14 +8,14 @@ describe('retention', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' });
     shard.clock.advance(RETENTION.taskMs - 200);
-    shard.turns();
+    shard.maintain();
     expect(shard.orders('planner')).toHaveLength(1);
-    shard.turns(2);
+    shard.maintain(2);
     const slot = shard.tasks.get('a')!;
     expect([shard.orders('planner'), shard.owner.state.tasks.state[slot]]).toEqual([[], State.dead]);
-    expect(shard.owner.state.deaths.get(slot)?.reason).toBe('retention');
+    expect(shard.owner.state.deadLetters.get(slot)?.reason).toBe('retention');
     shard.clock.advance(RETENTION.deadLetterMs);
-    shard.turns();
+    shard.maintain();
     expect(shard.tasks.size).toBe(0);
     expect(shard.discarded).toEqual({ 'retention.deadLetterMs': 1 });
   });
@@ -24,9 +24,9 @@ describe('retention', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.result('reply:asker');
     shard.clock.advance(RETENTION.resultMs - 200);
-    shard.turns();
+    shard.maintain();
     expect(shard.orders('reply:asker')).toHaveLength(1);
-    shard.turns(2);
+    shard.maintain(2);
     expect(shard.orders('reply:asker')).toEqual([]);
     expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
   });
@@ -39,20 +39,20 @@ describe('retention', () => {
     for (const done of shard.forwarding) done();
     // A kept result counts neither as reclaimable space nor as a backlog.
     expect(shard.owner.state.resultBytes).toBe(0);
-    expect(await census([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask })).toMatchObject(
-      {
-        queued: 0,
-        deadLetters: 0,
-        unserved: 0,
-      },
-    );
-    shard.turns(10);
+    expect(
+      await mailboxTotals([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask }),
+    ).toMatchObject({
+      queued: 0,
+      deadLetters: 0,
+      unserved: 0,
+    });
+    shard.maintain(10);
     shard.restart();
     shard.clock.advance(RETENTION.resultMs - 15_000);
-    shard.turns();
+    shard.maintain();
     expect(kept()).toBe(1);
     shard.clock.advance(15_000);
-    shard.turns();
+    shard.maintain();
     expect([kept(), shard.owner.state.resultBytes]).toEqual([0, 0]);
     expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
     shard.publish({ id: 'a' });
@@ -64,15 +64,15 @@ describe('retention', () => {
     const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
     shard.publish({ id: 'delayed', notBeforeMs }, { id: 'died' });
     shard.clock.advance(RETENTION.taskMs);
-    shard.turns();
+    shard.maintain();
     expect(shard.orders('dead:planner')).toHaveLength(1);
     shard.clock.advance(RETENTION.taskMs);
-    shard.owner.endings.redrive(shard.tasks.get('died')!);
+    shard.owner.transitions.redrive(shard.tasks.get('died')!);
     shard.clock.advance(RETENTION.taskMs - DAY);
-    shard.turns();
+    shard.maintain();
     expect(shard.orders('planner')).toHaveLength(2);
     shard.clock.advance(DAY);
-    shard.turns();
+    shard.maintain();
     expect(shard.orders('dead:planner')).toHaveLength(2);
   });
 
@@ -80,11 +80,11 @@ describe('retention', () => {
     const shard = new MaintenanceFixture(NEVER);
     // Reuse a slot, so that slot order differs from age.
     for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
-    shard.owner.endings.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
+    shard.owner.transitions.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
     shard.clock.advance(100);
     for (let number = 0; number < 3; number++) shard.result('reply:asker');
     const before = shard.orders('reply:asker');
-    shard.turns(5);
+    shard.maintain(5);
     expect(shard.orders('reply:asker')).toEqual(before.slice(-2));
     expect(shard.orders('reply:other')).toHaveLength(1);
     expect(shard.discarded).toEqual({ 'retention.resultsPerMailbox': before.length - 2 });
@@ -93,8 +93,8 @@ describe('retention', () => {
   test('the dead letters beyond deadPerMailbox are deleted in the order in which they were dead-lettered', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' }, { id: 'b' }, { id: 'c' }, { id: 'd' });
-    for (const id of ['d', 'b', 'a', 'c']) shard.kill(id);
-    shard.turns(5);
+    for (const id of ['d', 'b', 'a', 'c']) shard.deadLetter(id);
+    shard.maintain(5);
     expect([...shard.tasks.keys()]).toEqual(['a', 'c']);
     expect(shard.discarded).toEqual({ 'retention.deadPerMailbox': 2 });
   });

@@ -8,7 +8,7 @@ import { SettlementScan } from '../../../../src/wire/native/client-frame.ts';
 import { entryBody } from '../../../../src/wire/records/entry.ts';
 import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { Delivery } from '../../../../src/wire/native/delivery.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { Lease } from '../../../../src/wire/native/lease.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
@@ -17,11 +17,11 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 const RUN_MS = 10_000;
 
 /** A task for the capability `ask` that may run for 10 s, and workers that each accept it once. */
-class Desk {
+class SettlementFixture {
   readonly clock = new VirtualClock();
   readonly owner: Owner;
   /** The agents that got the task, with their leases. */
-  readonly given: { readonly agent: string; readonly lease: LeaseName }[] = [];
+  readonly deliveries: { readonly agent: string; readonly lease: LeaseId }[] = [];
   readonly executors: string[] = [];
 
   constructor() {
@@ -33,9 +33,9 @@ class Desk {
       ownerOptions({
         clock,
         log,
-        strangersUntil: () => clock.now(),
-        forward: (_destination, _source, parcels) => {
-          for (const { entry } of parcels)
+        recoveryGraceUntil: () => clock.now(),
+        forward: (_destination, _source, messages) => {
+          for (const { entry } of messages)
             this.executors.push(fromBinary(ResultSchema, entryBody(entry, 0)).executor);
         },
       }),
@@ -47,8 +47,8 @@ class Desk {
   attach(agent: string): void {
     const sink = {
       session: sessionOf(agent),
-      ready: () => !this.given.some((one) => one.agent === agent),
-      deliver: ({ lease }: Delivery) => this.given.push({ agent, lease: { ...lease! } }),
+      ready: () => !this.deliveries.some((one) => one.agent === agent),
+      deliver: ({ lease }: Delivery) => this.deliveries.push({ agent, lease: { ...lease! } }),
       leaseKept() {},
       leaseEnded() {},
       abort() {},
@@ -67,8 +67,8 @@ class Desk {
 
   /** Completes the task under the agent's lease. */
   complete(agent: string): void {
-    const { owner, clock, given } = this;
-    const lease = Object.assign(new Lease(), given.find((one) => one.agent === agent)!.lease);
+    const { owner, clock, deliveries } = this;
+    const lease = Object.assign(new Lease(), deliveries.find((one) => one.agent === agent)!.lease);
     settle(owner, sessionOf(agent), lease, new SettlementScan(), new Uint8Array(), clock.now());
     owner.settled(() => {});
     clock.advance(100);
@@ -80,19 +80,19 @@ function sessionOf(agent: string): string {
 }
 
 test('the executor of a result is the worker that completed the task, even if its lease had ended', () => {
-  const taken = new Desk();
-  for (const agent of ['ann', 'bob']) taken.attach(agent);
-  taken.clock.advance(RUN_MS + 1000);
-  expect(taken.given.map(({ agent }) => agent)).toEqual(['ann', 'bob']);
-  taken.complete('ann');
-  expect(taken.executors).toEqual(['ann']);
+  const redelivered = new SettlementFixture();
+  for (const agent of ['ann', 'bob']) redelivered.attach(agent);
+  redelivered.clock.advance(RUN_MS + 1000);
+  expect(redelivered.deliveries.map(({ agent }) => agent)).toEqual(['ann', 'bob']);
+  redelivered.complete('ann');
+  expect(redelivered.executors).toEqual(['ann']);
 
-  const waiting = new Desk();
+  const waiting = new SettlementFixture();
   waiting.attach('ann');
   waiting.clock.advance(RUN_MS - 100);
   waiting.owner.dispatcher.pause(true);
   waiting.clock.advance(1000);
-  expect(waiting.owner.holders.count()).toBe(0);
+  expect(waiting.owner.leaseTable.count()).toBe(0);
   waiting.complete('ann');
   expect(waiting.executors).toEqual(['ann']);
 });

@@ -9,7 +9,7 @@ import { Throttles } from '../../../../src/core/throttles.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Delivery } from '../../../../src/wire/native/delivery.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
@@ -20,11 +20,11 @@ const SESSION = '000000000000000a';
 class Shard {
   throttles = Throttles.none;
   readonly clock = new VirtualClock();
-  readonly running: LeaseName[] = [];
+  readonly running: LeaseId[] = [];
   owner: Owner;
   private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
 
-  constructor(...written: { most: number; perMs: number }[]) {
+  constructor(...written: { max: number; perMs: number }[]) {
     this.throttle(...written);
     const tasks = Array.from({ length: 20 }, (_, index) => taskBytes({ id: `${index}`, to: 'type:ask' }));
     const bytes = taskRecord(this.clock.now(), ...tasks);
@@ -32,7 +32,7 @@ class Shard {
     this.owner = this.begin();
   }
 
-  throttle(...written: { most: number; perMs: number }[]): void {
+  throttle(...written: { max: number; perMs: number }[]): void {
     this.throttles = new Throttles(written.map((one) => ({ mailboxes: 'type:ask', ...one })));
   }
 
@@ -40,7 +40,7 @@ class Shard {
   begin(spec = this.worker()): Owner {
     const { clock, log } = this;
     const throttles = (): Throttles => this.throttles;
-    const owner = new Owner(ownerOptions({ clock, log, throttles, strangersUntil: () => clock.now() }));
+    const owner = new Owner(ownerOptions({ clock, log, throttles, recoveryGraceUntil: () => clock.now() }));
     owner.follow(() => owner.begin(0, () => {}));
     clock.advance(10);
     owner.reconcile(spec.sink, [...this.running], 'all');
@@ -54,14 +54,14 @@ class Shard {
   /** Completes the oldest running task. */
   complete(): void {
     const { owner, clock } = this;
-    const slot = owner.holders.open(this.running.shift()!);
-    owner.endings.succeed(slot, 'ann', undefined, clock.now());
+    const slot = owner.leaseTable.slotOfLive(this.running.shift()!);
+    owner.transitions.succeed(slot, 'ann', undefined, clock.now());
     owner.settled(() => {});
     clock.advance(0);
   }
 
   /** The wait reason of the last task. */
-  why(): { readonly cause?: WaitCause; readonly untilMs?: bigint } | undefined {
+  waitReason(): { readonly cause?: WaitCause; readonly untilMs?: bigint } | undefined {
     return waitOf(this.owner, 19, this.clock.now());
   }
 
@@ -89,9 +89,9 @@ class Shard {
 }
 
 test('a concurrency limit is never exceeded, and a task starts when another ends', () => {
-  const shard = new Shard({ most: 3, perMs: 0 });
+  const shard = new Shard({ max: 3, perMs: 0 });
   expect(shard.running).toHaveLength(3);
-  expect(shard.why()).toMatchObject({ cause: WaitCause.THROTTLE });
+  expect(shard.waitReason()).toMatchObject({ cause: WaitCause.THROTTLE });
   for (let ended = 0; ended < 17; ended++) {
     shard.complete();
     expect(shard.running).toHaveLength(3);
@@ -101,18 +101,18 @@ test('a concurrency limit is never exceeded, and a task starts when another ends
 });
 
 test('starting the next task does not scan the running ones', () => {
-  const shard = new Shard({ most: 10, perMs: 0 });
-  const { holders } = shard.owner;
-  let looks = 0;
-  const isHeld = holders.isHeld.bind(holders);
-  holders.isHeld = (slot) => (looks++, isHeld(slot));
+  const shard = new Shard({ max: 10, perMs: 0 });
+  const { leaseTable } = shard.owner;
+  let checks = 0;
+  const isHeld = leaseTable.isHeld.bind(leaseTable);
+  leaseTable.isHeld = (slot) => (checks++, isHeld(slot));
   shard.complete();
   expect(shard.running).toHaveLength(10);
-  expect(looks).toBeLessThan(5);
+  expect(checks).toBeLessThan(5);
 });
 
 test('running tasks count against the limit at the next owner', () => {
-  const shard = new Shard({ most: 3, perMs: 0 });
+  const shard = new Shard({ max: 3, perMs: 0 });
   shard.clock.advance(100);
   shard.owner.stop();
   shard.begin();
@@ -122,7 +122,7 @@ test('running tasks count against the limit at the next owner', () => {
 });
 
 test('unlogged leases count against the limit when their session reconnects after other workers', () => {
-  const shard = new Shard({ most: 3, perMs: 0 });
+  const shard = new Shard({ max: 3, perMs: 0 });
   const held = shard.running.splice(0);
   shard.owner.stop();
   const owner = shard.begin(shard.worker('000000000000000b', 1));
@@ -135,14 +135,14 @@ test('unlogged leases count against the limit when their session reconnects afte
 });
 
 test('a rate limit is never exceeded, however fast tasks end', () => {
-  const shard = new Shard({ most: 5, perMs: 1000 });
+  const shard = new Shard({ max: 5, perMs: 1000 });
   let ended = 0;
   while (shard.running.length > 0) {
     shard.complete();
     ended++;
   }
   expect(ended).toBe(5);
-  expect(shard.why()).toMatchObject({
+  expect(shard.waitReason()).toMatchObject({
     cause: WaitCause.THROTTLE,
     untilMs: BigInt(Math.floor(shard.clock.now() + 1000)),
   });
@@ -155,10 +155,10 @@ test('a rate limit is never exceeded, however fast tasks end', () => {
 test.each([3_600_000, -3_600_000])(
   'the period of a rate limit is unaffected when the clock is set by %i ms',
   (setMs) => {
-    const shard = new Shard({ most: 5, perMs: 1000 });
+    const shard = new Shard({ max: 5, perMs: 1000 });
     while (shard.running.length > 0) shard.complete();
     shard.clock.set(setMs);
-    shard.owner.dispatcher.lookAtAll();
+    shard.owner.dispatcher.pollAll();
     shard.clock.advance(999);
     expect(shard.running).toHaveLength(0);
     shard.clock.advance(1);
@@ -169,14 +169,14 @@ test.each([3_600_000, -3_600_000])(
 test('a rate limit survives the deletion of its mailbox, even with thousands of mailboxes', () => {
   const clock = new VirtualClock();
   const state = new ShardState(1);
-  const throttles = new Throttles([{ mailboxes: '*', most: 1, perMs: 1000 }]);
-  const holders = { isHeld: () => false } as unknown as LeaseTable;
-  const throttling = new Throttling({ state, holders, clock, throttles: () => throttles, look() {} });
+  const throttles = new Throttles([{ mailboxes: '*', max: 1, perMs: 1000 }]);
+  const leaseTable = { isHeld: () => false } as unknown as LeaseTable;
+  const throttling = new Throttling({ state, leaseTable, clock, throttles: () => throttles, poll() {} });
   const begin = (name: string): number => {
     const mailbox = state.mailboxes.acquire(name);
     const gate = throttling.gate(mailbox)!;
     const wait = gate.wait();
-    if (wait === 0) gate.began();
+    if (wait === 0) gate.countStart();
     state.mailboxes.release(mailbox);
     return wait;
   };
@@ -187,9 +187,9 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
 });
 
 test('a paused mailbox resumes when its throttle is removed at run time', () => {
-  const shard = new Shard({ most: 0, perMs: 0 });
+  const shard = new Shard({ max: 0, perMs: 0 });
   expect(shard.running).toHaveLength(0);
   shard.throttle();
-  shard.owner.dispatcher.lookAtAll();
+  shard.owner.dispatcher.pollAll();
   expect(shard.running).toHaveLength(20);
 });

@@ -5,12 +5,12 @@ import { VirtualClock } from '../../../support/clock.ts';
 test('many timers with the same time fire in batches, with the event loop running in between', () => {
   const clock = new VirtualClock();
   const events: (number | string)[] = [];
-  const alarms = new TimerQueue(clock, (slots) => {
+  const queue = new TimerQueue(clock, (slots) => {
     events.push([...slots].length);
     clock.soon(() => events.push('others'));
   });
-  for (let slot = 0; slot < 2500; slot++) alarms.set(slot, clock.now() + 100);
-  alarms.open();
+  for (let slot = 0; slot < 2500; slot++) queue.set(slot, clock.now() + 100);
+  queue.open();
   clock.advance(99);
   expect(events).toEqual([]);
   clock.advance(1);

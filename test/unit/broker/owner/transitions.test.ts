@@ -27,62 +27,68 @@ import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { HeldLog, operations, postings } from '../../../support/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';
-import { partRecord, resultRecord, sessionRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';
+import {
+  partitionRecord,
+  resultRecord,
+  sessionRecord,
+  taskBytes,
+  taskRecord,
+} from '../../../support/tasks.ts';
 
 const NOW = 5000;
 const SHARDS = 2;
 const SESSION = '00000000000000a1';
 
-class Desk {
+class TransitionsFixture {
   readonly clock = new VirtualClock();
   readonly log = new HeldLog(SHARDS);
   readonly state = new ShardState(SHARDS);
-  readonly decisions = new Uncommitted();
+  readonly uncommitted = new Uncommitted();
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
-  private readonly applier = new Replayer(this.state, new TextCache(64), idKey(''));
+  private readonly replayer = new Replayer(this.state, new TextCache(64), idKey(''));
   private readonly journal = new Journal({
     log: this.log,
     clock: this.clock,
     random: new SeededRandom(1),
     logger: silent,
     shard: 0,
-    tick: new GroupCommitWindow(this.clock, 1),
+    groupCommit: new GroupCommitWindow(this.clock, 1),
     leaseTag: () => undefined,
     applied: () => this.state.ownerSequence,
     fenced: (error) => {
       throw error;
     },
   });
-  private readonly holders = new LeaseTable({
+  private readonly leaseTable = new LeaseTable({
     shard: 0,
     state: this.state,
     ready: new ReadyQueues(this.state),
-    agenda: new TaskTimers(this.state, this.clock, () => {}),
+    timers: new TaskTimers(this.state, this.clock, () => {}),
     subscriptions: new Subscriptions('round-robin'),
-    decisions: this.decisions,
+    uncommitted: this.uncommitted,
     journal: this.journal,
-    trials: new PoisonDetector(1000),
+    poisonDetector: new PoisonDetector(1000),
     maxRunMs: 0,
-    retaken: () => {},
+    reclaimed: () => {},
     aborted: () => {},
     freed: () => {},
     ended: () => {},
   });
-  readonly parcels = new OutboxWriter({
+  readonly outbox = new OutboxWriter({
     shard: 0,
-    atlas: ShardMap.plain(SHARDS),
+    shardMap: ShardMap.plain(SHARDS),
     state: this.state,
     journal: this.journal,
-    known: new TextCache(64),
+    textCache: new TextCache(64),
   });
-  readonly endings = new Transitions({
+  readonly transitions = new Transitions({
     state: this.state,
     journal: this.journal,
-    parcels: this.parcels,
-    decisions: this.decisions,
-    holders: this.holders,
-    trials: new PoisonDetector(1000),
-    recorder: new WatchBuffer({ state: this.state, clock: this.clock, holders: this.holders }),
+    outbox: this.outbox,
+    uncommitted: this.uncommitted,
+    leaseTable: this.leaseTable,
+    poisonDetector: new PoisonDetector(1000),
+    watchBuffer: new WatchBuffer({ state: this.state, clock: this.clock, leaseTable: this.leaseTable }),
     shard: 0,
     delivery: { maxAttempts: 2, backoffInitialMs: 100, backoffMaxMs: 1000, maxRunMs: 0 },
     metrics: this.metrics,
@@ -100,7 +106,9 @@ class Desk {
   }
 
   taskIn(part: string, to: string): number {
-    return this.apply(partRecord(part, 1000, taskBytes({ id: 'a', type: 'ocr', to, requester: 'asker' })));
+    return this.apply(
+      partitionRecord(part, 1000, taskBytes({ id: 'a', type: 'ocr', to, requester: 'asker' })),
+    );
   }
 
   /** A task from `asker` that `session` has published. */
@@ -114,12 +122,12 @@ class Desk {
 
   /** Applies an owner record. */
   replay(record: Uint8Array): void {
-    this.applier.apply(++this.sequence, 'owner', record);
+    this.replayer.apply(++this.sequence, 'owner', record);
   }
 
   private apply(record: Uint8Array): number {
-    this.applier.apply(++this.sequence, 'tasks', record);
-    this.decisions.fit(this.state.tasks.capacity);
+    this.replayer.apply(++this.sequence, 'tasks', record);
+    this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     return [...this.state.tasks.slots()].at(-1)!;
   }
 
@@ -134,7 +142,7 @@ class Desk {
   }
 
   /** The names of the operations in each of these records. */
-  said(): string[] {
+  operationNames(): string[] {
     return this.written().map((record) =>
       operations(record)
         .map((one) => one.split(' ')[0])
@@ -152,15 +160,15 @@ function posted(records: readonly Uint8Array[]): { posting: OutboxMessageFields;
 
 describe('delivery numbers', () => {
   test('a task is dead-lettered before its delivery number overflows', () => {
-    const desk = new Desk();
-    const slot = desk.task({ requester: 'asker' });
-    desk.state.tasks.deliveries[slot] = 0xfffe;
-    desk.endings.requeue(slot, NOW);
-    expect(desk.said()).toEqual(['release']);
-    desk.decisions.clear(slot);
-    desk.state.tasks.deliveries[slot] = 0xffff;
-    desk.endings.requeue(slot, NOW);
-    const [posting] = posted(desk.written());
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ requester: 'asker' });
+    fixture.state.tasks.deliveries[slot] = 0xfffe;
+    fixture.transitions.requeue(slot, NOW);
+    expect(fixture.operationNames()).toEqual(['release']);
+    fixture.uncommitted.clear(slot);
+    fixture.state.tasks.deliveries[slot] = 0xffff;
+    fixture.transitions.requeue(slot, NOW);
+    const [posting] = posted(fixture.written());
     expect(posting?.result).toMatchObject({
       outcome: Outcome.failed,
       error: expect.stringContaining('65535'),
@@ -168,18 +176,18 @@ describe('delivery numbers', () => {
   });
 
   test('a result is deleted before its delivery number overflows', () => {
-    const desk = new Desk();
-    const slot = desk.result();
-    desk.state.tasks.deliveries[slot] = 0xffff;
-    desk.endings.retry(slot, '', 0, NOW);
-    expect(desk.said()).toEqual(['finish']);
+    const fixture = new TransitionsFixture();
+    const slot = fixture.result();
+    fixture.state.tasks.deliveries[slot] = 0xffff;
+    fixture.transitions.retry(slot, '', 0, NOW);
+    expect(fixture.operationNames()).toEqual(['finish']);
   });
 });
 
 describe('completion', () => {
   test('a completion and its result are written in one record', () => {
-    const desk = new Desk();
-    const slot = desk.task({ requester: 'asker', contextId: 'talk' });
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ requester: 'asker', contextId: 'talk' });
     const payload = {
       bytes: Buffer.from('done!'),
       payloadStart: 0,
@@ -187,9 +195,9 @@ describe('completion', () => {
       contentTypeStart: 0,
       contentTypeEnd: 0,
     };
-    desk.endings.succeed(slot, 'worker', { ...payload, headers: undefined }, NOW);
-    expect(desk.decisions.decided[slot]).toBe(PendingTransition.ending);
-    const records = desk.written();
+    fixture.transitions.succeed(slot, 'worker', { ...payload, headers: undefined }, NOW);
+    expect(fixture.uncommitted.transition[slot]).toBe(PendingTransition.ending);
+    const records = fixture.written();
     expect(records.map((record) => operations(record).map((one) => one.split(' ')[0]))).toEqual([
       ['finish', 'post'],
     ]);
@@ -210,11 +218,16 @@ describe('completion', () => {
 
   test('a keep_result task stores its result, or fails if the result is too large for one record', () => {
     const succeed = (length: number): { said: string[]; result: Result | undefined } => {
-      const desk = new Desk();
-      const slot = desk.task({ requester: 'asker', keepResult: true });
+      const fixture = new TransitionsFixture();
+      const slot = fixture.task({ requester: 'asker', keepResult: true });
       const range = { payloadStart: 0, payloadEnd: length, contentTypeStart: 0, contentTypeEnd: 0 };
-      desk.endings.succeed(slot, '', { bytes: Buffer.alloc(length), ...range, headers: undefined }, NOW);
-      const records = desk.written();
+      fixture.transitions.succeed(
+        slot,
+        '',
+        { bytes: Buffer.alloc(length), ...range, headers: undefined },
+        NOW,
+      );
+      const records = fixture.written();
       expect(Math.max(...records.map((record) => record.length))).toBeLessThan(7 * 1024 * 1024);
       const said = records.flatMap(operations).map((one) => one.split(' ')[0]!);
       return { said, result: posted(records)[0]?.result };
@@ -224,7 +237,7 @@ describe('completion', () => {
       result: { outcome: Outcome.succeeded },
     });
     const { said, result } = succeed(6_000_000);
-    expect(said).toEqual(['kill', 'post']);
+    expect(said).toEqual(['deadLetter', 'post']);
     expect(result).toMatchObject({
       outcome: Outcome.failed,
       error: expect.stringMatching(/^its result has 6000000 bytes, and at most 3145728 can be kept/),
@@ -233,21 +246,21 @@ describe('completion', () => {
   });
 
   test('results for different shards have different ids, because migration may bring them together', () => {
-    const desk = new Desk();
-    const atlas = ShardMap.plain(SHARDS);
-    const asking = (shard: number): string =>
+    const fixture = new TransitionsFixture();
+    const shardMap = ShardMap.plain(SHARDS);
+    const requesterIn = (shard: number): string =>
       Array.from({ length: 100 }, (_, index) => `asker-${index}`).find(
-        (name) => atlas.shardOf(`reply:${name}`) === shard,
+        (name) => shardMap.shardOf(`reply:${name}`) === shard,
       )!;
     for (const shard of [0, 1]) {
-      desk.endings.succeed(
-        desk.task({ id: `to ${shard}`, requester: asking(shard) }),
+      fixture.transitions.succeed(
+        fixture.task({ id: `to ${shard}`, requester: requesterIn(shard) }),
         'worker',
         undefined,
         NOW,
       );
     }
-    const results = posted(desk.written()).map(({ posting }) => posting);
+    const results = posted(fixture.written()).map(({ posting }) => posting);
     expect(results.map(({ destination }) => destination)).toEqual([0, 1]);
     expect(results[0]!.number).toBe(results[1]!.number);
     const [one, other] = results.map(({ entry }) => entryHash(entry, 0).join(' '));
@@ -255,25 +268,26 @@ describe('completion', () => {
   });
 
   test('a result names the capability, not the partition, even before this broker knows of the split', () => {
-    const desk = new Desk();
-    desk.endings.succeed(desk.taskIn('type:ocr~1', 'type:ocr'), 'worker', undefined, NOW);
-    expect(posted(desk.written())[0]?.result.to).toBe('type:ocr');
+    const fixture = new TransitionsFixture();
+    fixture.transitions.succeed(fixture.taskIn('type:ocr~1', 'type:ocr'), 'worker', undefined, NOW);
+    expect(posted(fixture.written())[0]?.result.to).toBe('type:ocr');
   });
 
   test('a task without a requester ends without a result', () => {
-    const desk = new Desk();
-    desk.endings.succeed(desk.task(), 'worker', undefined, NOW);
-    expect(desk.said()).toEqual(['finish']);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.succeed(fixture.task(), 'worker', undefined, NOW);
+    expect(fixture.operationNames()).toEqual(['finish']);
   });
 
   test('outbox numbers continue from the last one, including uncommitted messages', () => {
-    const desk = new Desk();
+    const fixture = new TransitionsFixture();
     const known = (NOW + 5000) * 1000;
-    desk.state.outbox.forwarded(0, known);
-    desk.state.outbox.forwarded(1, known);
-    for (const id of ['a', 'b']) desk.endings.cancel(desk.task({ id, requester: 'asker' }), 'why', NOW);
+    fixture.state.outbox.forwarded(0, known);
+    fixture.state.outbox.forwarded(1, known);
+    for (const id of ['a', 'b'])
+      fixture.transitions.cancel(fixture.task({ id, requester: 'asker' }), 'why', NOW);
     expect(
-      posted(desk.written()).map(({ posting, result }) => [posting.number, result.taskId, result.error]),
+      posted(fixture.written()).map(({ posting, result }) => [posting.number, result.taskId, result.error]),
     ).toEqual([
       [known + 1, 'a', 'why'],
       [known + 2, 'b', 'why'],
@@ -281,10 +295,10 @@ describe('completion', () => {
   });
 
   test('outbox numbers restart from the clock after a pause, so that no other owner has used them', () => {
-    const desk = new Desk();
+    const fixture = new TransitionsFixture();
     const numberAt = (id: string, now: number): number => {
-      desk.endings.cancel(desk.task({ id, requester: 'asker' }), 'why', now);
-      return posted(desk.written()).at(-1)!.posting.number;
+      fixture.transitions.cancel(fixture.task({ id, requester: 'asker' }), 'why', now);
+      return posted(fixture.written()).at(-1)!.posting.number;
     };
     expect(numberAt('a', NOW)).toBe(NOW * 1000 + 1);
     expect(numberAt('b', NOW + 900)).toBe(NOW * 1000 + 2);
@@ -300,41 +314,41 @@ describe.each([
   ['any session of the requester, because the publishing one reads no results', Flag.shared, 'asker'],
 ])('the recipient of a result is %s', (_, flags, recipient) => {
   test('the result of a leased task is addressed to that recipient', () => {
-    const desk = new Desk();
-    desk.endings.succeed(desk.taskFrom(SESSION, flags), 'worker', undefined, NOW);
-    expect(posted(desk.written()).map(({ posting }) => posting.mailbox)).toEqual([`reply:${recipient}`]);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.succeed(fixture.taskFrom(SESSION, flags), 'worker', undefined, NOW);
+    expect(posted(fixture.written()).map(({ posting }) => posting.mailbox)).toEqual([`reply:${recipient}`]);
   });
 
   test('the pending reply of a task that only listeners received has that recipient', () => {
-    const desk = new Desk();
-    desk.endings.delivered(desk.taskFrom(SESSION, flags), NOW);
-    expect(desk.endings.awaited('a')?.requester).toBe(recipient);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.delivered(fixture.taskFrom(SESSION, flags), NOW);
+    expect(fixture.transitions.pendingReply('a')?.requester).toBe(recipient);
   });
 });
 
 describe('failed attempts', () => {
   test('a failed task is retried after an exponential back-off, or after the delay that its worker requested', () => {
-    const desk = new Desk();
-    const slot = desk.task({ maxAttempts: 9 });
-    const release = (attempts: number, asked: number): string => {
-      desk.state.tasks.attempts[slot] = attempts;
-      desk.endings.retry(slot, 'it broke', asked, NOW);
-      return operations(desk.written()[0]!)[0]!;
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ maxAttempts: 9 });
+    const release = (attempts: number, retryAfterMs: number): string => {
+      fixture.state.tasks.attempts[slot] = attempts;
+      fixture.transitions.retry(slot, 'it broke', retryAfterMs, NOW);
+      return operations(fixture.written()[0]!)[0]!;
     };
-    const { order } = desk.state.tasks;
+    const { order } = fixture.state.tasks;
     expect(release(0, 0)).toBe(`release ${order[slot]} 7 ${slot} 0 ${NOW + 100} 0`);
     expect(release(1, 0)).toContain(` ${NOW + 200}`);
     expect(release(7, 0)).toContain(` ${NOW + 1000}`);
     expect(release(0, 77)).toContain(` ${NOW + 77}`);
-    expect(desk.decisions.decided[slot]).toBe(PendingTransition.returning);
+    expect(fixture.uncommitted.transition[slot]).toBe(PendingTransition.requeuing);
   });
 
   test('the last failed attempt writes the dead letter and the result in one record', () => {
-    const desk = new Desk();
-    const slot = desk.task({ requester: 'asker' });
-    desk.state.tasks.attempts[slot] = 1;
-    desk.endings.retry(slot, 'it broke', 0, NOW);
-    const records = desk.written();
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ requester: 'asker' });
+    fixture.state.tasks.attempts[slot] = 1;
+    fixture.transitions.retry(slot, 'it broke', 0, NOW);
+    const records = fixture.written();
     expect(operations(records[0]!)[0]).toContain('attempts it broke');
     expect(records).toHaveLength(1);
     expect(posted(records)[0]!.result).toMatchObject({
@@ -342,22 +356,23 @@ describe('failed attempts', () => {
       error: 'it broke',
       attempts: 2,
     });
-    expect([desk.metrics.dead.of('attempts').value, desk.metrics.taskTypes.of('ocr').failed.value]).toEqual([
-      1, 1,
-    ]);
+    expect([
+      fixture.metrics.dead.of('attempts').value,
+      fixture.metrics.taskTypes.of('ocr').failed.value,
+    ]).toEqual([1, 1]);
   });
 
   test('the payload of a failure is stored in the dead letter if it is text', () => {
     const deadLetter = (payload: Buffer, type = ''): string | undefined => {
-      const desk = new Desk();
+      const fixture = new TransitionsFixture();
       const bytes = Buffer.concat([payload, Buffer.from(type)]);
       const [payloadEnd, contentTypeEnd] = [payload.length, bytes.length];
       const range = { payloadStart: 0, payloadEnd, contentTypeStart: payloadEnd, contentTypeEnd };
       const by = { executor: 'worker', payload: { bytes, ...range, headers: undefined } };
-      const slot = desk.task();
-      desk.endings.deadLetter(slot, 'rejected', 'it broke', NOW, by);
-      for (const record of desk.written()) desk.replay(record);
-      return readFailure(desk.state.deaths.get(slot)!.error).error;
+      const slot = fixture.task();
+      fixture.transitions.deadLetter(slot, 'rejected', 'it broke', NOW, by);
+      for (const record of fixture.written()) fixture.replay(record);
+      return readFailure(fixture.state.deadLetters.get(slot)!.error).error;
     };
     expect(deadLetter(Buffer.from('on page 7'))).toBe('it broke\non page 7');
     expect(deadLetter(Buffer.from('{"page":7}'), 'application/json')).toBe('it broke\n{"page":7}');
@@ -368,94 +383,102 @@ describe('failed attempts', () => {
   });
 
   test('a failed copy of a broadcast is neither retried nor dead-lettered', () => {
-    const desk = new Desk();
-    const slot = desk.task({ maxAttempts: 9, requester: 'asker' });
-    desk.state.tasks.flags[slot] = desk.state.tasks.flags[slot]! | Flag.once;
-    desk.endings.retry(slot, 'it broke', 0, NOW);
-    expect(desk.said()).toEqual(['finish post']);
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ maxAttempts: 9, requester: 'asker' });
+    fixture.state.tasks.flags[slot] = fixture.state.tasks.flags[slot]! | Flag.once;
+    fixture.transitions.retry(slot, 'it broke', 0, NOW);
+    expect(fixture.operationNames()).toEqual(['finish post']);
   });
 
   test.each([
     [0, 100],
     [77, 77],
-  ])('a failed result is always retried, after the requested delay (%d) or the default', (asked, pause) => {
-    const desk = new Desk();
-    const slot = desk.result();
-    desk.state.tasks.attempts[slot] = 200;
-    desk.endings.retry(slot, 'it broke', asked, NOW);
-    expect(operations(desk.written()[0]!)[0]).toContain(` ${NOW + pause}`);
-  });
+  ])(
+    'a failed result is always retried, after the requested delay (%d) or the default',
+    (retryAfterMs, pause) => {
+      const fixture = new TransitionsFixture();
+      const slot = fixture.result();
+      fixture.state.tasks.attempts[slot] = 200;
+      fixture.transitions.retry(slot, 'it broke', retryAfterMs, NOW);
+      expect(operations(fixture.written()[0]!)[0]).toContain(` ${NOW + pause}`);
+    },
+  );
 
   test('a requeue counts a delivery whose lease is not committed yet', () => {
-    const desk = new Desk();
-    const slot = desk.task();
-    desk.decisions.decided[slot] = PendingTransition.leasing;
-    desk.endings.requeue(slot, NOW);
-    expect(operations(desk.written()[0]!)[0]).toBe(`release ${desk.state.tasks.order[slot]} 7 ${slot} 1 0 0`);
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task();
+    fixture.uncommitted.transition[slot] = PendingTransition.leasing;
+    fixture.transitions.requeue(slot, NOW);
+    expect(operations(fixture.written()[0]!)[0]).toBe(
+      `release ${fixture.state.tasks.order[slot]} 7 ${slot} 1 0 0`,
+    );
   });
 });
 
 describe('expiry', () => {
   test('an expired task is dead-lettered, and its result shows no attempts', () => {
-    const desk = new Desk();
-    desk.endings.deadLetter(desk.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
-    const [{ result }] = posted(desk.written()) as [ReturnType<typeof posted>[0]];
+    const fixture = new TransitionsFixture();
+    fixture.transitions.deadLetter(fixture.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
+    const [{ result }] = posted(fixture.written()) as [ReturnType<typeof posted>[0]];
     expect(result).toMatchObject({ outcome: Outcome.expired, attempts: 0, error: 'too late' });
-    expect(desk.metrics.taskTypes.of('ocr').expired.value).toBe(1);
+    expect(fixture.metrics.taskTypes.of('ocr').expired.value).toBe(1);
   });
 
   test('the error of an expired task includes its last failure', () => {
-    const desk = new Desk();
-    const slot = desk.task({ requester: 'asker' });
-    desk.endings.retry(slot, 'the model was busy', 0, NOW);
-    desk.written();
-    desk.decisions.decided[slot] = PendingTransition.nothing;
-    desk.endings.overdue(slot, true, NOW);
-    expect(posted(desk.written()).map(({ result }) => result.error)).toEqual([
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ requester: 'asker' });
+    fixture.transitions.retry(slot, 'the model was busy', 0, NOW);
+    fixture.written();
+    fixture.uncommitted.transition[slot] = PendingTransition.none;
+    fixture.transitions.overdue(slot, true, NOW);
+    expect(posted(fixture.written()).map(({ result }) => result.error)).toEqual([
       'the deadline passed after an attempt that failed: the model was busy',
     ]);
   });
 
   test('an expired result is deleted without a notification', () => {
-    const desk = new Desk();
-    desk.endings.deadLetter(desk.result(), 'retention', '', NOW);
-    expect(desk.said()).toEqual(['finish']);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.deadLetter(fixture.result(), 'retention', '', NOW);
+    expect(fixture.operationNames()).toEqual(['finish']);
   });
 });
 
 describe('tasks that only listeners received', () => {
   test('a task that only listeners received is finished, and its reply stays pending until the final result', () => {
-    const desk = new Desk();
-    desk.endings.delivered(desk.task({ requester: 'asker' }), NOW);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.delivered(fixture.task({ requester: 'asker' }), NOW);
     const awaited = { mailbox: 'planner', type: 'ocr', requester: 'asker' };
-    expect(desk.endings.awaited('a')).toMatchObject(awaited);
-    expect(desk.endings.awaited('a', 'coder')).toBeUndefined();
-    desk.endings.resolve('a', awaited, 0, Buffer.alloc(0), NOW);
-    expect(desk.endings.awaited('a', 'planner')).toMatchObject(awaited);
-    desk.endings.resolve('a', awaited, Outcome.succeeded, Buffer.alloc(0), NOW);
-    expect(desk.endings.awaited('a')).toBeUndefined();
-    expect(desk.said()).toEqual(['expect finish post resolved post']);
+    expect(fixture.transitions.pendingReply('a')).toMatchObject(awaited);
+    expect(fixture.transitions.pendingReply('a', 'coder')).toBeUndefined();
+    fixture.transitions.resolve('a', awaited, 0, Buffer.alloc(0), NOW);
+    expect(fixture.transitions.pendingReply('a', 'planner')).toMatchObject(awaited);
+    fixture.transitions.resolve('a', awaited, Outcome.succeeded, Buffer.alloc(0), NOW);
+    expect(fixture.transitions.pendingReply('a')).toBeUndefined();
+    expect(fixture.operationNames()).toEqual(['expect finish post resolved post']);
   });
 
   test('a task without a requester leaves no pending reply', () => {
-    const desk = new Desk();
-    desk.endings.delivered(desk.task(), NOW);
-    expect([desk.endings.awaited('a'), desk.said()]).toEqual([undefined, ['finish']]);
+    const fixture = new TransitionsFixture();
+    fixture.transitions.delivered(fixture.task(), NOW);
+    expect([fixture.transitions.pendingReply('a'), fixture.operationNames()]).toEqual([
+      undefined,
+      ['finish'],
+    ]);
   });
 });
 
 describe('lost workers', () => {
   /** Loses the worker of a task with this history. Returns the task's resulting flags and attempts. */
   function lose(maxAttempts: number, attempts: number, flags: number, counts: boolean): string {
-    const desk = new Desk();
-    const slot = desk.task({ maxAttempts });
-    desk.state.tasks.attempts[slot] = attempts;
-    desk.state.tasks.flags[slot] = flags;
-    const order = desk.state.tasks.order[slot]!;
-    desk.endings.lose(slot, { shard: 0, order: counts ? order : order + 1 }, NOW);
-    const [written] = desk.written();
-    desk.replay(written!);
-    const { tasks } = desk.state;
+    const fixture = new TransitionsFixture();
+    const slot = fixture.task({ maxAttempts });
+    fixture.state.tasks.attempts[slot] = attempts;
+    fixture.state.tasks.flags[slot] = flags;
+    const order = fixture.state.tasks.order[slot]!;
+    fixture.transitions.workerLost(slot, { shard: 0, order: counts ? order : order + 1 }, NOW);
+    const [written] = fixture.written();
+    fixture.replay(written!);
+    const { tasks } = fixture.state;
     if (tasks.state[slot] === State.dead) return 'dead';
     const marks = { [Flag.lost]: 'lost', [Flag.lost | Flag.suspect]: 'suspect' }[tasks.flags[slot]!];
     return `${marks} after ${tasks.attempts[slot]}`;

@@ -3,26 +3,26 @@ import { beforeEach, expect, test } from '@jest/globals';
 import type { WatchBuffer } from '../../../../src/broker/owner/watch-buffer.ts';
 import type { WatchTasksResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WatchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { Town } from '../../../support/town.ts';
+import { PoolsFixture } from '../../../support/town.ts';
 
-let town: Town;
-const recorder = (): WatchBuffer => town.owners[town.edge.shardOf('planner')]!.recorder;
+let pools: PoolsFixture;
+const watchBuffer = (): WatchBuffer => pools.owners[pools.gatewayMap.shardOf('planner')]!.watchBuffer;
 const read = (after = '', types: string[] = [], mailbox = 'planner'): WatchTasksResponse =>
-  recorder().read(create(WatchTasksRequestSchema, { mailbox, types, after }));
+  watchBuffer().read(create(WatchTasksRequestSchema, { mailbox, types, after }));
 const ids = ({ events }: WatchTasksResponse): string[] => events.map(({ id }) => id);
 
 beforeEach(() => {
-  town = new Town();
+  pools = new PoolsFixture();
 });
 
 test('a read returns the events since its cursor, and nothing from before the first read', () => {
-  town.publish({ id: 'before' });
+  pools.publish({ id: 'before' });
   const first = read();
   expect(first).toMatchObject({ events: [], incomplete: false });
-  town.publish({ id: 'a', type: 'x' }, { id: 'b' }, { id: 'other', to: 'worker' });
+  pools.publish({ id: 'a', type: 'x' }, { id: 'b' }, { id: 'other', to: 'worker' });
   const second = read(first.next);
   expect(ids(second)).toEqual(['a', 'b']);
-  town.complete('a');
+  pools.complete('a');
   expect(read(second.next).events).toMatchObject([{ id: 'a', state: TaskState.SUCCEEDED, executor: 'ann' }]);
   expect(ids(read(first.next, ['x']))).toEqual(['a', 'a']);
   expect(read(read(second.next).next)).toMatchObject({ events: [], incomplete: false });
@@ -30,25 +30,25 @@ test('a read returns the events since its cursor, and nothing from before the fi
 
 test('recording stops ten seconds after the last read, and a later read is marked incomplete', () => {
   const first = read();
-  town.clock.advance(9_000);
-  recorder().rest();
-  town.publish({ id: 'a' });
+  pools.clock.advance(9_000);
+  watchBuffer().prune();
+  pools.publish({ id: 'a' });
   const second = read(first.next);
   expect(ids(second)).toEqual(['a']);
-  town.clock.advance(11_000);
+  pools.clock.advance(11_000);
   // Another mailbox is still watched.
   read('', [], 'worker');
-  recorder().rest();
-  town.publish({ id: 'b' });
+  watchBuffer().prune();
+  pools.publish({ id: 'b' });
   expect(read(second.next)).toMatchObject({ events: [], incomplete: true });
 });
 
 test('a read is marked incomplete after a takeover', () => {
   const { next } = read();
-  town.start(town.edge.shardOf('planner'));
+  pools.start(pools.gatewayMap.shardOf('planner'));
   const answer = read(next);
   expect(answer).toMatchObject({ events: [], incomplete: true });
-  town.publish({ id: 'a' });
+  pools.publish({ id: 'a' });
   expect(read(answer.next)).toMatchObject({ events: [{ id: 'a' }], incomplete: false });
 });
 
@@ -56,14 +56,14 @@ test('at most 2000 events are recorded per second', () => {
   const { next } = read();
   const publish = (name: string): void => {
     for (let batch = 0; batch < 3; batch++)
-      town.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${name}-${batch}-${index}` })));
+      pools.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${name}-${batch}-${index}` })));
   };
   publish('first');
   const first = read(next);
   expect(first.incomplete).toBe(true);
   expect(ids(first)).toHaveLength(2000);
-  town.clock.advance(1000);
-  town.publish({ id: 'later' });
+  pools.clock.advance(1000);
+  pools.publish({ id: 'later' });
   expect(read(first.next)).toMatchObject({ events: [{ id: 'later' }], incomplete: false });
 });
 
@@ -71,7 +71,7 @@ test('the buffer keeps the latest events of large tasks within its size limit', 
   const { next } = read();
   const payload = 'x'.repeat(900);
   for (let batch = 0; batch < 4; batch++)
-    town.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${batch}-${index}`, payload })));
+    pools.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${batch}-${index}`, payload })));
   const { events, incomplete } = read(next);
   expect(incomplete).toBe(true);
   expect(events.length).toBeGreaterThan(1000);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { ConsumerSpec } from '../../../../src/broker/owner/consumer.ts';
-import { seatOf } from '../../../../src/broker/sessions/binding.ts';
+import { createBinding } from '../../../../src/broker/sessions/binding.ts';
 import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { RelayClient } from '../../../../src/broker/remote/relay-client.ts';
 import { PoisonDetector } from '../../../../src/broker/owner/poison-detector.ts';
@@ -8,10 +8,10 @@ import type { Claim, Cluster } from '../../../../src/cluster/cluster.ts';
 import type { Link } from '../../../../src/cluster/link.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
-import type { EdgeVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
-import { EdgeOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { GatewayVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
+import { GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
@@ -20,7 +20,7 @@ const SESSION = {
   incarnation: 1,
   client: 'test',
   connected: true,
-  seats: () => [],
+  bindings: () => [],
 } as unknown as LocalSession;
 const UNAVAILABLE = new HubError('unavailable', 'it is being taken over');
 const TOO_LATE = new HubError('precondition', 'the lease has ended');
@@ -29,16 +29,16 @@ const TOO_LATE = new HubError('precondition', 'the lease has ended');
 class FakeOwner {
   readonly link: Link;
   /** The call numbers of the received settlements. */
-  readonly asked: number[] = [];
+  readonly settleCalls: number[] = [];
   /** The call numbers of the received reconcile operations. */
   readonly reconciles: number[] = [];
   /** The names of all received operations. */
-  readonly told: string[] = [];
+  readonly operations: string[] = [];
   /** The reference numbers of the introduced sessions. */
   readonly refs: number[] = [];
   private readonly relay: RelayClient;
   private readonly written = new ByteWriter(1024);
-  private readonly reader = new EdgeOpsReader();
+  private readonly reader = new GatewayOpsReader();
 
   constructor(peer: string, relay: RelayClient) {
     this.relay = relay;
@@ -47,13 +47,13 @@ class FakeOwner {
   }
 
   /** Reads the operations that were sent since the last call. */
-  hear(): readonly number[] {
-    const settle: EdgeVisitor['settle'] = (_ref, call) => this.asked.push(call);
+  receive(): readonly number[] {
+    const settle: GatewayVisitor['settle'] = (_ref, call) => this.settleCalls.push(call);
     const visitor = new Proxy(
       {},
       {
         get: (_, name) => {
-          this.told.push(String(name));
+          this.operations.push(String(name));
           if (name === 'reconcile')
             return (_ref: number, _shard: number, call: number) => this.reconciles.push(call);
           if (name === 'session') return (ref: number) => this.refs.push(ref);
@@ -62,11 +62,11 @@ class FakeOwner {
       },
     );
     const bytes = this.written.take();
-    this.reader.read(bytes, 0, bytes.length, visitor as EdgeVisitor);
-    return this.asked;
+    this.reader.read(bytes, 0, bytes.length, visitor as GatewayVisitor);
+    return this.settleCalls;
   }
 
-  say(what: (ops: OwnerOps) => void): void {
+  send(what: (ops: OwnerOps) => void): void {
     const writer = new ByteWriter(1024);
     what(new OwnerOps({ writer, touch() {} }));
     const bytes = writer.take();
@@ -75,10 +75,10 @@ class FakeOwner {
 }
 
 /** A relay client for one shard, and the responses to its settlements. */
-class Bench {
+class RelayFixture {
   readonly clock = new VirtualClock();
   readonly relay: RelayClient;
-  readonly answers: (string | undefined)[] = [];
+  readonly responses: (string | undefined)[] = [];
   /** Whether a local owner has the shard and does not know yet that it was replaced. */
   served = false;
   private claim: Claim | undefined;
@@ -88,7 +88,7 @@ class Bench {
     this.relay = new RelayClient({
       cluster: { claim: () => this.claim } as unknown as Cluster,
       clock: this.clock,
-      trials: new PoisonDetector(1000),
+      poisonDetector: new PoisonDetector(1000),
       shards: () => 1,
       serves: () => this.served,
       replaced: () => {},
@@ -102,7 +102,7 @@ class Bench {
   }
 
   /** Runs `run` while the owner's claim is missing, without notifying the relay. */
-  unheard(run: () => void): void {
+  withoutClaim(run: () => void): void {
     const { claim } = this;
     this.claim = undefined;
     run();
@@ -111,77 +111,77 @@ class Bench {
 
   settle(): void {
     const bytes = Buffer.from('settlement');
-    this.relay.settle(SESSION, 0, bytes, 0, bytes.length, (error) => this.answers.push(error?.code));
+    this.relay.settle(SESSION, 0, bytes, 0, bytes.length, (error) => this.responses.push(error?.code));
   }
 }
 
 describe('settlements for a remote shard', () => {
   test('a settlement that the former owner could not accept is sent once to the next owner', () => {
-    const bench = new Bench();
-    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
+    const fixture = new RelayFixture();
+    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, fixture.relay)) as [
       FakeOwner,
       FakeOwner,
     ];
-    bench.serves('b');
-    bench.settle();
-    const [call] = former.hear() as [number];
-    former.say((ops) => ops.refused(call, UNAVAILABLE));
-    bench.serves('c');
-    bench.clock.advance(1000);
-    expect(next.hear()).toEqual([call]);
-    expect(bench.answers).toEqual([]);
-    next.say((ops) => ops.settled(call, 1));
-    expect(bench.answers).toEqual([undefined]);
+    fixture.serves('b');
+    fixture.settle();
+    const [call] = former.receive() as [number];
+    former.send((ops) => ops.refused(call, UNAVAILABLE));
+    fixture.serves('c');
+    fixture.clock.advance(1000);
+    expect(next.receive()).toEqual([call]);
+    expect(fixture.responses).toEqual([]);
+    next.send((ops) => ops.settled(call, 1));
+    expect(fixture.responses).toEqual([undefined]);
   });
 
   test('only the current owner can refuse a settlement', () => {
-    const bench = new Bench();
-    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
+    const fixture = new RelayFixture();
+    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, fixture.relay)) as [
       FakeOwner,
       FakeOwner,
     ];
-    bench.serves('b');
-    bench.settle();
-    const [call] = former.hear() as [number];
-    bench.serves('c');
-    former.say((ops) => ops.refused(call, TOO_LATE));
-    expect(bench.answers).toEqual([]);
-    next.say((ops) => ops.refused(call, TOO_LATE));
-    expect(bench.answers).toEqual(['precondition']);
+    fixture.serves('b');
+    fixture.settle();
+    const [call] = former.receive() as [number];
+    fixture.serves('c');
+    former.send((ops) => ops.refused(call, TOO_LATE));
+    expect(fixture.responses).toEqual([]);
+    next.send((ops) => ops.refused(call, TOO_LATE));
+    expect(fixture.responses).toEqual(['precondition']);
   });
 
   test('a settlement waits for the report to the current epoch, and is sent only once', () => {
-    const bench = new Bench();
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    bench.serves('b', { told: false });
-    bench.settle();
-    expect(owner.hear()).toEqual([]);
-    bench.relay.claimChanged(0);
-    bench.relay.claimChanged(0);
-    bench.relay.left(0);
-    expect(owner.hear()).toHaveLength(1);
+    const fixture = new RelayFixture();
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    fixture.serves('b', { told: false });
+    fixture.settle();
+    expect(owner.receive()).toEqual([]);
+    fixture.relay.claimChanged(0);
+    fixture.relay.claimChanged(0);
+    fixture.relay.shardReleased(0);
+    expect(owner.receive()).toHaveLength(1);
   });
 
   test('a settlement is sent to an owner whose claim is missing only briefly', () => {
-    const bench = new Bench();
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    bench.unheard(() => bench.settle());
-    bench.relay.claimChanged(0);
-    expect(owner.hear()).toHaveLength(1);
+    const fixture = new RelayFixture();
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    fixture.withoutClaim(() => fixture.settle());
+    fixture.relay.claimChanged(0);
+    expect(owner.receive()).toHaveLength(1);
   });
 
   test('a settlement is retried at an owner that is unavailable', () => {
-    const bench = new Bench();
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    bench.settle();
-    const [call] = owner.hear() as [number];
-    owner.say((ops) => ops.refused(call, UNAVAILABLE));
-    expect(owner.hear()).toHaveLength(1);
-    bench.clock.advance(200);
-    expect(owner.hear()).toEqual([call, call]);
+    const fixture = new RelayFixture();
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    fixture.settle();
+    const [call] = owner.receive() as [number];
+    owner.send((ops) => ops.refused(call, UNAVAILABLE));
+    expect(owner.receive()).toHaveLength(1);
+    fixture.clock.advance(200);
+    expect(owner.receive()).toEqual([call, call]);
   });
 });
 
@@ -189,18 +189,18 @@ describe('a takeover from a local owner', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
   test('a shard is reported to its new owner only after the local owner has passed on its leases', () => {
-    const bench = new Bench();
-    bench.served = true;
-    bench.serves('b', { told: false });
-    const owner = new FakeOwner('b', bench.relay);
-    bench.relay.claimChanged(0);
-    owner.hear();
-    expect(owner.told).toEqual([]);
-    bench.served = false;
-    bench.relay.hold(SESSION, LEASE, undefined);
-    bench.relay.left(0);
-    owner.hear();
-    expect(owner.told).toEqual(['session', 'reconcile', 'reported']);
+    const fixture = new RelayFixture();
+    fixture.served = true;
+    fixture.serves('b', { told: false });
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.relay.claimChanged(0);
+    owner.receive();
+    expect(owner.operations).toEqual([]);
+    fixture.served = false;
+    fixture.relay.adoptLease(SESSION, LEASE, undefined);
+    fixture.relay.shardReleased(0);
+    owner.receive();
+    expect(owner.operations).toEqual(['session', 'reconcile', 'reported']);
   });
 });
 
@@ -208,33 +208,33 @@ describe('a session that ends while its shard has no owner', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
   test('a session that resumes before the shard has an owner keeps the leases that it reports', () => {
-    const bench = new Bench();
-    bench.relay.hold(SESSION, LEASE, undefined);
-    bench.relay.gone(SESSION.session, false);
-    bench.relay.reconcile(SESSION, 0, [LEASE]);
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    owner.hear();
-    expect(owner.told).toEqual(['session', 'reconcile', 'reported']);
+    const fixture = new RelayFixture();
+    fixture.relay.adoptLease(SESSION, LEASE, undefined);
+    fixture.relay.endSession(SESSION.session, false);
+    fixture.relay.reconcile(SESSION, 0, [LEASE]);
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    owner.receive();
+    expect(owner.operations).toEqual(['session', 'reconcile', 'reported']);
   });
 
   test('an ended session without leases is not reported to the next owner', () => {
-    const bench = new Bench();
-    bench.relay.reconcile(SESSION, 0, []);
-    bench.relay.gone(SESSION.session, false);
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    owner.hear();
-    expect(owner.told).toEqual(['reported']);
+    const fixture = new RelayFixture();
+    fixture.relay.reconcile(SESSION, 0, []);
+    fixture.relay.endSession(SESSION.session, false);
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    owner.receive();
+    expect(owner.operations).toEqual(['reported']);
   });
 
   test('a lease from a stopped local owner is ended if the client has reported that it does not hold it', () => {
-    const bench = new Bench();
-    const ended: LeaseName[] = [];
-    const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
-    bench.relay.reconcile(session, 0, []);
-    bench.relay.hold(session, LEASE, undefined);
-    expect(bench.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
+    const fixture = new RelayFixture();
+    const ended: LeaseId[] = [];
+    const session = { ...SESSION, leaseEnded: (lease: LeaseId) => ended.push(lease) };
+    fixture.relay.reconcile(session, 0, []);
+    fixture.relay.adoptLease(session, LEASE, undefined);
+    expect(fixture.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
     expect(ended).toEqual([LEASE]);
   });
 });
@@ -243,59 +243,59 @@ describe('an owner that mistakes an earlier incarnation for the latest', () => {
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
   test('a session that an owner has wrongly replaced is reported again under a new reference', () => {
-    const bench = new Bench();
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    bench.relay.reconcile(SESSION, 0, [lease]);
-    bench.settle();
-    owner.hear();
-    owner.told.length = 0;
-    owner.say((ops) => ops.replaced(1, SESSION.incarnation - 1));
-    owner.hear();
-    expect(owner.told).toEqual(['moved', 'session', 'reconcile', 'settle']);
+    const fixture = new RelayFixture();
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    fixture.relay.reconcile(SESSION, 0, [lease]);
+    fixture.settle();
+    owner.receive();
+    owner.operations.length = 0;
+    owner.send((ops) => ops.replaced(1, SESSION.incarnation - 1));
+    owner.receive();
+    expect(owner.operations).toEqual(['moved', 'session', 'reconcile', 'settle']);
     expect(owner.refs).toEqual([1, 2]);
     // Messages about the old reference are ignored.
-    owner.say((ops) => ops.replaced(1, SESSION.incarnation));
-    expect(owner.hear()).toHaveLength(2);
+    owner.send((ops) => ops.replaced(1, SESSION.incarnation));
+    expect(owner.receive()).toHaveLength(2);
   });
 });
 
 test('a session that detached while there was no link is still reported, because deliveries to it may be lost', () => {
-  const bench = new Bench();
-  const before = new FakeOwner('b', bench.relay);
-  bench.serves('b');
+  const fixture = new RelayFixture();
+  const before = new FakeOwner('b', fixture.relay);
+  fixture.serves('b');
   const nothing = new Set<string>();
   const sizes = { window: 1, maxWindow: 1, attachedAt: 0 };
   const spec = { number: 1, agent: 'ann', listener: false, ...sizes, types: nothing, taskIds: nothing };
-  bench.relay.attach(seatOf('ann', 0, spec as unknown as ConsumerSpec), SESSION);
-  bench.relay.closed(before.link);
-  const after = new FakeOwner('b', bench.relay);
-  after.hear();
-  expect(after.told).toEqual(['session', 'reconcile', 'reported']);
+  fixture.relay.attach(createBinding('ann', 0, spec as unknown as ConsumerSpec), SESSION);
+  fixture.relay.closed(before.link);
+  const after = new FakeOwner('b', fixture.relay);
+  after.receive();
+  expect(after.operations).toEqual(['session', 'reconcile', 'reported']);
 });
 
 test('deliveries before the owner has answered the latest reconcile call are ignored', () => {
-  const bench = new Bench();
+  const fixture = new RelayFixture();
   const got: number[] = [];
-  const seat = () => undefined;
+  const binding = () => undefined;
   const session: LocalSession = {
     ...SESSION,
-    seat,
+    binding,
     deliver: ({ lease }: Delivery) => got.push(lease!.order),
   };
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
-  const owner = new FakeOwner('b', bench.relay);
-  bench.relay.reconcile(session, 0, [lease]);
+  const owner = new FakeOwner('b', fixture.relay);
+  fixture.relay.reconcile(session, 0, [lease]);
   // A report for the former epoch may reach the broker in the next one.
-  bench.serves('b');
-  bench.serves('b');
-  owner.hear();
+  fixture.serves('b');
+  fixture.serves('b');
+  owner.receive();
   const [first, last] = owner.reconciles as [number, number];
   const give = (order: number) =>
-    owner.say((ops) => ops.deliver(1, Object.assign(new Delivery(), { lease: { ...lease, order } })));
-  owner.say((ops) => ops.reconciled(1, 0, first));
+    owner.send((ops) => ops.deliver(1, Object.assign(new Delivery(), { lease: { ...lease, order } })));
+  owner.send((ops) => ops.reconciled(1, 0, first));
   give(6);
-  owner.say((ops) => ops.reconciled(1, 0, last));
+  owner.send((ops) => ops.reconciled(1, 0, last));
   give(7);
   expect(got).toEqual([7]);
 });
@@ -304,30 +304,33 @@ describe('discardLease', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 2, epoch: 1, slot: 3 };
 
   test('a lease that neither client nor owner knows is ended, unless the task was delivered again', () => {
-    const bench = new Bench();
-    const ended: LeaseName[] = [];
-    const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
-    bench.relay.hold(session, LEASE, undefined);
-    bench.relay.forsake(session, { ...LEASE, delivery: 1 });
+    const fixture = new RelayFixture();
+    const ended: LeaseId[] = [];
+    const session = { ...SESSION, leaseEnded: (lease: LeaseId) => ended.push(lease) };
+    fixture.relay.adoptLease(session, LEASE, undefined);
+    fixture.relay.discardLease(session, { ...LEASE, delivery: 1 });
     expect(ended).toEqual([]);
-    bench.relay.forsake(session, LEASE);
+    fixture.relay.discardLease(session, LEASE);
     expect(ended).toEqual([LEASE]);
-    expect(bench.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
+    expect(fixture.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
   });
 });
 
 test('only the current owner of a shard can end a lease', () => {
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
-  const bench = new Bench();
-  const ended: LeaseName[] = [];
-  const session = { ...SESSION, leaseEnded: (which: LeaseName) => ended.push(which) };
-  const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [FakeOwner, FakeOwner];
-  bench.serves('b');
-  bench.relay.hold(session, lease, undefined);
-  bench.serves('c');
-  former.say((ops) => ops.ended(1, lease));
+  const fixture = new RelayFixture();
+  const ended: LeaseId[] = [];
+  const session = { ...SESSION, leaseEnded: (which: LeaseId) => ended.push(which) };
+  const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, fixture.relay)) as [
+    FakeOwner,
+    FakeOwner,
+  ];
+  fixture.serves('b');
+  fixture.relay.adoptLease(session, lease, undefined);
+  fixture.serves('c');
+  former.send((ops) => ops.ended(1, lease));
   expect(ended).toEqual([]);
-  next.say((ops) => ops.ended(1, lease));
+  next.send((ops) => ops.ended(1, lease));
   expect(ended).toEqual([lease]);
 });
 
@@ -335,16 +338,16 @@ describe('kept leases', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
   test('a kept lease is accepted only from the current owner of its shard', () => {
-    const bench = new Bench();
+    const fixture = new RelayFixture();
     const kept: number[] = [];
-    const session = { ...SESSION, leaseKept: ({ order }: LeaseName) => kept.push(order) };
-    const owner = new FakeOwner('b', bench.relay);
-    bench.serves('b');
-    bench.relay.reconcile(session, 0, []);
-    owner.say((ops) => ops.kept(1, LEASE));
+    const session = { ...SESSION, leaseKept: ({ order }: LeaseId) => kept.push(order) };
+    const owner = new FakeOwner('b', fixture.relay);
+    fixture.serves('b');
+    fixture.relay.reconcile(session, 0, []);
+    owner.send((ops) => ops.kept(1, LEASE));
     expect(kept).toEqual([5]);
-    bench.serves('c');
-    owner.say((ops) => ops.kept(1, { ...LEASE, order: 6 }));
+    fixture.serves('c');
+    owner.send((ops) => ops.kept(1, { ...LEASE, order: 6 }));
     expect(kept).toEqual([5]);
   });
 });

@@ -7,7 +7,7 @@ test('ending an earlier delivery of a task keeps the lease of the later one', ()
   const leases = new RelayedLeases({ count: 0 });
   leases.add({ ...lease, delivery: 3 }, undefined);
   expect(leases.end({ ...lease, delivery: 2 })).toBe(false);
-  expect(leases.with(1)).toMatchObject([{ delivery: 3 }]);
+  expect(leases.inShard(1)).toMatchObject([{ delivery: 3 }]);
   expect(leases.end({ ...lease, delivery: 3 })).toBe(true);
-  expect(leases.with(1)).toEqual([]);
+  expect(leases.inShard(1)).toEqual([]);
 });

@@ -9,13 +9,13 @@ import { Subscriptions } from '../../../../src/core/shard/subscription.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
-class Desk {
+class ProgressFixture {
   private readonly clock = new VirtualClock();
   private readonly state = new ShardState(1);
   private readonly subscriptions = new Subscriptions<Consumer>('round-robin');
   private readonly sessions = new SessionRegistry(this.clock, 1000, false, () => {});
   /** The recipient and percentage of each notification. */
-  readonly told: string[] = [];
+  readonly notified: string[] = [];
   readonly progress = new ProgressFanout(
     this.sessions,
     // The fan-out needs only the subscriptions of an owner.
@@ -24,15 +24,15 @@ class Desk {
     new Metrics({ clock: this.clock, taskTypes: 10 }),
   );
 
-  private note(who: string): (progress: Progress) => void {
-    return ({ percent }) => this.told.push(`${who} ${percent}`);
+  private recorderFor(who: string): (progress: Progress) => void {
+    return ({ percent }) => this.notified.push(`${who} ${percent}`);
   }
 
   publisher(session: string, connected: boolean): void {
     this.sessions.connect({
       session,
       connected,
-      tell: this.note(session),
+      sendProgress: this.recorderFor(session),
       replaced() {},
     } as unknown as LocalSession);
   }
@@ -50,102 +50,105 @@ class Desk {
       ...given,
       id: this.subscriptions.nextId(),
       mailbox: this.state.mailboxes.acquire(mailbox),
-      sink: { tell: this.note(name) },
+      sink: { sendProgress: this.recorderFor(name) },
     } as unknown as Consumer);
   }
 
   listen(name: string, requester: string): () => void {
-    return this.progress.listen(requester, this.note(name));
+    return this.progress.listen(requester, this.recorderFor(name));
   }
 
   pass(percent: number, origin = '', taskId = 'a'): void {
-    this.progress.pass({ taskId, to: 'planner', requester: 'asker', percent }, origin);
+    this.progress.publish({ taskId, to: 'planner', requester: 'asker', percent }, origin);
   }
 }
 
 describe('ProgressFanout', () => {
   test('progress goes to the publishing session while that is connected', () => {
-    const desk = new Desk();
-    desk.publisher('publisher', true);
-    desk.attach('another', 'reply:asker');
-    desk.pass(10, 'publisher');
-    desk.publisher('publisher', false);
-    desk.pass(20, 'publisher');
-    expect(desk.told).toEqual(['publisher 10', 'another 20']);
+    const fixture = new ProgressFixture();
+    fixture.publisher('publisher', true);
+    fixture.attach('another', 'reply:asker');
+    fixture.pass(10, 'publisher');
+    fixture.publisher('publisher', false);
+    fixture.pass(20, 'publisher');
+    expect(fixture.notified).toEqual(['publisher 10', 'another 20']);
   });
 
   test('progress goes to all sessions of the requester, and no others, if the publisher is unknown', () => {
-    const desk = new Desk();
-    desk.attach('worker', 'reply:asker');
-    desk.attach('listener', 'reply:asker', true);
-    desk.attach('stranger', 'reply:other');
-    desk.pass(10);
-    desk.pass(20, 'long gone');
-    expect(desk.told).toEqual(['worker 10', 'listener 10', 'worker 20', 'listener 20']);
+    const fixture = new ProgressFixture();
+    fixture.attach('worker', 'reply:asker');
+    fixture.attach('listener', 'reply:asker', true);
+    fixture.attach('stranger', 'reply:other');
+    fixture.pass(10);
+    fixture.pass(20, 'long gone');
+    expect(fixture.notified).toEqual(['worker 10', 'listener 10', 'worker 20', 'listener 20']);
   });
 
   test('progress of a task without a requester is not sent', () => {
-    const desk = new Desk();
-    desk.attach('worker', 'reply:');
-    desk.progress.pass({ taskId: 'a', to: 'planner', percent: 1 }, '');
-    expect(desk.told).toEqual([]);
+    const fixture = new ProgressFixture();
+    fixture.attach('worker', 'reply:');
+    fixture.progress.publish({ taskId: 'a', to: 'planner', percent: 1 }, '');
+    expect(fixture.notified).toEqual([]);
   });
 
   test('a listener receives the progress for its requester until it unsubscribes', () => {
-    const desk = new Desk();
-    const stop = desk.listen('first', 'asker');
-    desk.listen('second', 'asker');
-    desk.listen('other', 'other');
-    desk.pass(10);
+    const fixture = new ProgressFixture();
+    const stop = fixture.listen('first', 'asker');
+    fixture.listen('second', 'asker');
+    fixture.listen('other', 'other');
+    fixture.pass(10);
     stop();
-    desk.pass(20);
-    expect(desk.told).toEqual(['first 10', 'second 10', 'second 20']);
+    fixture.pass(20);
+    expect(fixture.notified).toEqual(['first 10', 'second 10', 'second 20']);
   });
 
   test('unsubscribing twice does not remove another listener', () => {
-    const desk = new Desk();
-    const stop = desk.listen('first', 'asker');
+    const fixture = new ProgressFixture();
+    const stop = fixture.listen('first', 'asker');
     stop();
-    desk.listen('second', 'asker');
+    fixture.listen('second', 'asker');
     stop();
-    desk.pass(10);
-    expect(desk.told).toEqual(['second 10']);
+    fixture.pass(10);
+    expect(fixture.notified).toEqual(['second 10']);
   });
 
   test('progress of an unknown task goes to all listeners in the namespace', () => {
-    const desk = new Desk();
-    desk.listen('first', 'asker');
-    desk.listen('other', 'other');
-    desk.listen('of another namespace', qualified('acme', 'other'));
-    desk.progress.passToAll('', { taskId: 'unknown', percent: 5 });
-    expect(desk.told).toEqual(['first 5', 'other 5']);
+    const fixture = new ProgressFixture();
+    fixture.listen('first', 'asker');
+    fixture.listen('other', 'other');
+    fixture.listen('of another namespace', qualified('acme', 'other'));
+    fixture.progress.publishToAll('', { taskId: 'unknown', percent: 5 });
+    expect(fixture.notified).toEqual(['first 5', 'other 5']);
   });
 
   test('the latest progress of at least the last ten thousand tasks is cached', () => {
-    const desk = new Desk();
-    desk.pass(1, '', 'first');
-    desk.pass(2, '', 'second');
-    desk.pass(3, '', 'first');
-    expect(desk.progress.of('planner', 'first')?.percent).toBe(3);
-    expect(desk.progress.of('coder', 'first')).toBeUndefined();
-    for (let number = 0; number < 9999; number++) desk.pass(4, '', `task ${number}`);
-    expect(desk.progress.of('planner', 'first')?.percent).toBe(3);
-    for (let number = 0; number < 10_000; number++) desk.pass(4, '', `another task ${number}`);
-    expect(desk.progress.of('planner', 'first')).toBeUndefined();
+    const fixture = new ProgressFixture();
+    fixture.pass(1, '', 'first');
+    fixture.pass(2, '', 'second');
+    fixture.pass(3, '', 'first');
+    expect(fixture.progress.of('planner', 'first')?.percent).toBe(3);
+    expect(fixture.progress.of('coder', 'first')).toBeUndefined();
+    for (let number = 0; number < 9999; number++) fixture.pass(4, '', `task ${number}`);
+    expect(fixture.progress.of('planner', 'first')?.percent).toBe(3);
+    for (let number = 0; number < 10_000; number++) fixture.pass(4, '', `another task ${number}`);
+    expect(fixture.progress.of('planner', 'first')).toBeUndefined();
   });
 
   test('large progress reports are cached for fewer tasks, and copied out of their frame', () => {
-    const desk = new Desk();
+    const fixture = new ProgressFixture();
     const frame = Buffer.alloc(2 ** 20);
     const pass = (taskId: string): void =>
-      desk.progress.pass({ taskId, to: 'planner', percent: 5, payload: frame.subarray(0, 2 ** 19) }, '');
+      fixture.progress.publish(
+        { taskId, to: 'planner', percent: 5, payload: frame.subarray(0, 2 ** 19) },
+        '',
+      );
     pass('first');
-    const { payload } = desk.progress.of('planner', 'first')!;
+    const { payload } = fixture.progress.of('planner', 'first')!;
     expect(payload).toHaveLength(2 ** 19);
     expect(payload!.buffer).not.toBe(frame.buffer);
     for (let number = 0; number < 50; number++) pass(`task ${number}`);
-    expect(desk.progress.of('planner', 'first')).toBeDefined();
+    expect(fixture.progress.of('planner', 'first')).toBeDefined();
     for (let number = 0; number < 100; number++) pass(`another task ${number}`);
-    expect(desk.progress.of('planner', 'first')).toBeUndefined();
+    expect(fixture.progress.of('planner', 'first')).toBeUndefined();
   });
 });

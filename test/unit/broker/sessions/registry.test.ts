@@ -4,10 +4,10 @@ import { VirtualClock } from '../../../support/clock.ts';
 
 const GRACE = 10_000;
 
-class Desk {
+class RegistryFixture {
   readonly clock = new VirtualClock();
-  readonly gone: string[] = [];
-  readonly sessions = new SessionRegistry(this.clock, GRACE, false, (session) => this.gone.push(session));
+  readonly ended: string[] = [];
+  readonly sessions = new SessionRegistry(this.clock, GRACE, false, (session) => this.ended.push(session));
 
   connect(session: string, agents = 1, incarnation = 1): LocalSession {
     // The registry needs only these members.
@@ -20,44 +20,44 @@ class Desk {
 
 describe('disconnected sessions', () => {
   test('a disconnected session is alive during its grace period, and then ends once', () => {
-    const desk = new Desk();
-    desk.connect('a');
-    desk.sessions.lose('a');
-    desk.clock.advance(GRACE / 2);
-    desk.sessions.lose('a');
-    desk.clock.advance(GRACE / 2 - 1);
-    expect([desk.sessions.isAlive('a'), desk.gone]).toEqual([true, []]);
-    desk.clock.advance(1);
-    expect([desk.sessions.isAlive('a'), desk.gone, desk.sessions.size]).toEqual([false, ['a'], 0]);
+    const fixture = new RegistryFixture();
+    fixture.connect('a');
+    fixture.sessions.lose('a');
+    fixture.clock.advance(GRACE / 2);
+    fixture.sessions.lose('a');
+    fixture.clock.advance(GRACE / 2 - 1);
+    expect([fixture.sessions.isAlive('a'), fixture.ended]).toEqual([true, []]);
+    fixture.clock.advance(1);
+    expect([fixture.sessions.isAlive('a'), fixture.ended, fixture.sessions.size]).toEqual([false, ['a'], 0]);
   });
 
   test('a session that resumes within its grace period does not end', () => {
-    const desk = new Desk();
-    desk.connect('a');
-    desk.sessions.lose('a');
-    desk.clock.advance(GRACE - 1);
-    const again = desk.connect('a');
-    desk.clock.advance(GRACE * 2);
-    expect([desk.gone, desk.sessions.get('a')]).toEqual([[], again]);
+    const fixture = new RegistryFixture();
+    fixture.connect('a');
+    fixture.sessions.lose('a');
+    fixture.clock.advance(GRACE - 1);
+    const again = fixture.connect('a');
+    fixture.clock.advance(GRACE * 2);
+    expect([fixture.ended, fixture.sessions.get('a')]).toEqual([[], again]);
   });
 
   test('a disconnected session that is closed ends at once, and only once', () => {
-    const desk = new Desk();
-    desk.connect('a');
-    desk.sessions.lose('a');
-    desk.sessions.end('a');
-    desk.clock.run();
-    expect(desk.gone).toEqual(['a']);
+    const fixture = new RegistryFixture();
+    fixture.connect('a');
+    fixture.sessions.lose('a');
+    fixture.sessions.end('a');
+    fixture.clock.run();
+    expect(fixture.ended).toEqual(['a']);
   });
 });
 
 describe('ended sessions', () => {
   test('an expired session may resume at any time, but only with a later incarnation', () => {
-    const desk = new Desk();
-    desk.connect('a', 1, 3);
-    desk.sessions.lose('a');
-    desk.clock.advance(100 * GRACE);
-    expect([2, 3, 4].map((incarnation) => desk.sessions.isResumable('a', incarnation))).toEqual([
+    const fixture = new RegistryFixture();
+    fixture.connect('a', 1, 3);
+    fixture.sessions.lose('a');
+    fixture.clock.advance(100 * GRACE);
+    expect([2, 3, 4].map((incarnation) => fixture.sessions.isResumable('a', incarnation))).toEqual([
       false,
       false,
       true,
@@ -65,62 +65,62 @@ describe('ended sessions', () => {
   });
 
   test('a session that its client closed can not resume', () => {
-    const desk = new Desk();
-    desk.connect('a');
-    desk.sessions.end('a', false);
-    expect(desk.sessions.isResumable('a', 2)).toBe(false);
+    const fixture = new RegistryFixture();
+    fixture.connect('a');
+    fixture.sessions.end('a', false);
+    expect(fixture.sessions.isResumable('a', 2)).toBe(false);
   });
 });
 
 describe('the recovery grace period', () => {
   test('a session that resumed and ended is not alive during the recovery grace period', () => {
-    const desk = new Desk();
-    desk.sessions.remember([]);
-    desk.connect('a');
-    desk.sessions.end('a');
-    expect([desk.sessions.isAlive('a'), desk.sessions.isAlive('b')]).toEqual([false, true]);
+    const fixture = new RegistryFixture();
+    fixture.sessions.beginRecovery([]);
+    fixture.connect('a');
+    fixture.sessions.end('a');
+    expect([fixture.sessions.isAlive('a'), fixture.sessions.isAlive('b')]).toEqual([false, true]);
   });
 
   test('unknown sessions count as alive during the recovery grace period', () => {
-    const desk = new Desk();
-    expect(desk.sessions.isAlive('stranger')).toBe(false);
-    desk.sessions.remember([]);
-    expect(desk.sessions.isAlive('stranger')).toBe(true);
-    desk.clock.advance(GRACE);
-    expect(desk.sessions.isAlive('stranger')).toBe(false);
+    const fixture = new RegistryFixture();
+    expect(fixture.sessions.isAlive('stranger')).toBe(false);
+    fixture.sessions.beginRecovery([]);
+    expect(fixture.sessions.isAlive('stranger')).toBe(true);
+    fixture.clock.advance(GRACE);
+    expect(fixture.sessions.isAlive('stranger')).toBe(false);
   });
 
   test.each([3_600_000, -3_600_000])(
     'the recovery grace period is unaffected when the clock is set by %d ms',
     (ms) => {
-      const desk = new Desk();
-      desk.sessions.remember([]);
-      desk.clock.set(ms);
-      desk.clock.advance(GRACE - 1);
-      expect(desk.sessions.isAlive('stranger')).toBe(true);
-      desk.clock.advance(1);
-      expect(desk.sessions.isAlive('stranger')).toBe(false);
+      const fixture = new RegistryFixture();
+      fixture.sessions.beginRecovery([]);
+      fixture.clock.set(ms);
+      fixture.clock.advance(GRACE - 1);
+      expect(fixture.sessions.isAlive('stranger')).toBe(true);
+      fixture.clock.advance(1);
+      expect(fixture.sessions.isAlive('stranger')).toBe(false);
     },
   );
 
   test('sessions that the log names expire after the grace period, and do not count as connected', () => {
-    const desk = new Desk();
-    desk.sessions.remember(['of before']);
-    expect(desk.sessions.connected).toBe(0);
-    desk.connect('new', 3);
-    expect([desk.sessions.connected, desk.sessions.agents]).toEqual([1, 3]);
-    desk.sessions.lose('new');
-    expect(desk.sessions.connected).toBe(0);
-    desk.clock.run();
-    expect(desk.gone).toEqual(['of before', 'new']);
+    const fixture = new RegistryFixture();
+    fixture.sessions.beginRecovery(['of before']);
+    expect(fixture.sessions.connected).toBe(0);
+    fixture.connect('new', 3);
+    expect([fixture.sessions.connected, fixture.sessions.agents]).toEqual([1, 3]);
+    fixture.sessions.lose('new');
+    expect(fixture.sessions.connected).toBe(0);
+    fixture.clock.run();
+    expect(fixture.ended).toEqual(['of before', 'new']);
   });
 });
 
 test('no session expires after the registry is closed', () => {
-  const desk = new Desk();
-  desk.connect('a');
-  desk.sessions.lose('a');
-  desk.sessions.close();
-  desk.clock.run();
-  expect(desk.gone).toEqual([]);
+  const fixture = new RegistryFixture();
+  fixture.connect('a');
+  fixture.sessions.lose('a');
+  fixture.sessions.close();
+  fixture.clock.run();
+  expect(fixture.ended).toEqual([]);
 });

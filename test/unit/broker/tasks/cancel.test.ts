@@ -6,21 +6,21 @@ import { MemoryLog } from '../../../../src/log/memory.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
-import { Neighbourhood } from '../../../support/peers.ts';
-import { SleepyLog } from '../../../support/sleepy-log.ts';
+import { FakeCluster } from '../../../support/peers.ts';
+import { SuspendableLog } from '../../../support/sleepy-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 test('a task that is in the log can be cancelled before its owner has read it', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
-  const late = new SleepyLog(log, clock);
+  const late = new SuspendableLog(log, clock);
   const owner = new Owner(ownerOptions({ clock, log: late }));
   owner.follow(() => owner.begin(0, () => {}));
   clock.advance(10);
-  const { cluster } = new Neighbourhood(clock).add('a');
+  const { cluster } = new FakeCluster(clock).add('a');
   const shards = { count: 1, owner: () => owner };
   const cancellations = new Cancellations(new Router({ cluster, peers: undefined, clock, shards }), {
-    atlas: { isUntouched: true },
+    shardMap: { neverHadRules: true },
     shards,
     mailboxOf: (mailbox) => mailbox,
     shardOf: () => 0,
@@ -30,12 +30,12 @@ test('a task that is in the log can be cancelled before its owner has read it', 
   const bytes = taskRecord(0, taskBytes({ id: 'said', to: 'ann' }));
   log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
   clock.advance(10);
-  const answers: unknown[] = [];
+  const outcomes: unknown[] = [];
   for (const id of ['said', 'unsaid'])
-    cancellations.cancel('ann', id, '', (_error, outcome) => answers.push(outcome));
+    cancellations.cancel('ann', id, '', (_error, outcome) => outcomes.push(outcome));
   clock.advance(10);
-  expect(answers).toEqual([]);
+  expect(outcomes).toEqual([]);
   late.readOn();
   clock.advance(10);
-  expect(answers.sort()).toEqual([CancelOutcome.CANCELLED, CancelOutcome.NOT_FOUND]);
+  expect(outcomes.sort()).toEqual([CancelOutcome.CANCELLED, CancelOutcome.NOT_FOUND]);
 });

@@ -23,7 +23,7 @@ test('a task that ends during a search is not in its results', () => {
 
   const search = new VirtualClock();
   const seen: unknown[] = [];
-  searchTasks({ owners: [owner] }, search, { id: 'wanted', fits: () => true, most: 100 }, (found) => {
+  searchTasks({ owners: [owner] }, search, { id: 'wanted', matches: () => true, limit: 100 }, (found) => {
     for (const one of found)
       seen.push(viewTask({ progress: { of: () => undefined } }, one, 'wanted', 'ann', 0, false).id);
     seen.push('done');

@@ -53,9 +53,9 @@ describe('assign', () => {
       fc.property(someAssignment, someBrokers, shardCount, ({ owners }, members, shards) => {
         const next = assign({ owners, pins: {} }, members, { shards });
         expect(next.owners).toHaveLength(shards);
-        const able = members.filter(({ draining }) => !draining);
-        fc.pre(able.length > 0);
-        const counts = able.map(({ id }) => count(next, id));
+        const eligible = members.filter(({ draining }) => !draining);
+        fc.pre(eligible.length > 0);
+        const counts = eligible.map(({ id }) => count(next, id));
         expect(counts.reduce((sum, each) => sum + each, 0)).toBe(shards);
         expect(Math.max(...counts) - Math.min(...counts)).toBeLessThanOrEqual(1);
       }),
@@ -66,14 +66,14 @@ describe('assign', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, ({ owners }, members, shards) => {
         const previous = { owners, pins: {} };
-        const able = members.filter(({ draining }) => !draining);
-        fc.pre(able.length > 0);
+        const eligible = members.filter(({ draining }) => !draining);
+        fc.pre(eligible.length > 0);
         const next = assign(previous, members, { shards });
         // The optimum leaves floor(mean) shards on each broker, and one more where possible on those that have more.
-        const held = able.map(({ id }) => owners.slice(0, shards).filter((owner) => owner === id).length);
-        const low = Math.floor(shards / able.length);
+        const held = eligible.map(({ id }) => owners.slice(0, shards).filter((owner) => owner === id).length);
+        const low = Math.floor(shards / eligible.length);
         const kept = held.map((each) => Math.min(each, low)).reduce((sum, each) => sum + each, 0);
-        const extra = Math.min(shards % able.length, held.filter((each) => each > low).length);
+        const extra = Math.min(shards % eligible.length, held.filter((each) => each > low).length);
         expect(moved({ owners: owners.slice(0, shards), pins: {} }, next)).toHaveLength(
           shards - kept - extra,
         );
@@ -111,8 +111,8 @@ describe('assign', () => {
       fc.property(someAssignment, someBrokers, shardCount, (previous, members, shards) => {
         fc.pre(members.some(({ draining }) => !draining));
         const { owners } = assign(previous, members, { shards });
-        const able = members.filter(({ draining }) => !draining).map(({ id }) => id);
-        expect(owners.filter((owner) => !able.includes(owner))).toEqual([]);
+        const eligible = members.filter(({ draining }) => !draining).map(({ id }) => id);
+        expect(owners.filter((owner) => !eligible.includes(owner))).toEqual([]);
       }),
     );
   });
@@ -150,15 +150,15 @@ describe('assign', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, (previous, members, shards) => {
         const { owners } = assign(previous, members, { shards });
-        const able = members.filter(({ draining }) => !draining).map(({ id }) => id);
+        const eligible = members.filter(({ draining }) => !draining).map(({ id }) => id);
         const pins = Object.entries(previous.pins).filter(
-          ([shard, id]) => Number(shard) < shards && able.includes(id),
+          ([shard, id]) => Number(shard) < shards && eligible.includes(id),
         );
         for (const [shard, id] of pins) expect(owners[Number(shard)]).toBe(id);
         // Only pins may give a broker more than one shard above the minimum.
-        fc.pre(able.length > 0);
-        const total = able.map((id) => owners.filter((owner) => owner === id).length);
-        for (const [index, id] of able.entries()) {
+        fc.pre(eligible.length > 0);
+        const total = eligible.map((id) => owners.filter((owner) => owner === id).length);
+        for (const [index, id] of eligible.entries()) {
           const pinned = pins.filter(([, by]) => by === id).length;
           expect(total[index]).toBeLessThanOrEqual(Math.max(pinned, Math.min(...total) + 1));
         }

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import {
   checkPlacementRules,
   partition,
-  laneOf,
+  parsePartition,
   PlacementTable,
   type PlacementRule,
   type PlacementRules,
@@ -130,7 +130,7 @@ describe('placement', () => {
     ['blue\u001fplanner~3', undefined],
     ['dead:planner~3', undefined],
   ])('the base of the partition %s is %s', (mailbox, whole) => {
-    expect(laneOf(mailbox)?.base).toBe(whole);
+    expect(parsePartition(mailbox)?.base).toBe(whole);
   });
 
   test('the indexed table agrees with trying the rules one by one', () => {

@@ -18,37 +18,37 @@ describe('preferredBroker', () => {
       'b',
     ],
     ['a session without any affinity has no preferred broker', {}, undefined],
-  ])('%s', (_, ties, home) => {
-    expect(preferredBroker('self', new Map(Object.entries(ties)))).toBe(home);
+  ])('%s', (_, affinities, preferred) => {
+    expect(preferredBroker('self', new Map(Object.entries(affinities)))).toBe(preferred);
   });
 });
 
-const berth = (id: string, sessions: number, loadScore = 0): BrokerLoad => ({ id, sessions, loadScore });
+const loadOf = (id: string, sessions: number, loadScore = 0): BrokerLoad => ({ id, sessions, loadScore });
 
 describe('overflow', () => {
   test('excess sessions go to the broker with the fewest sessions', () => {
-    expect(overflow('round-robin', berth('self', 90), [berth('a', 30), berth('b', 0)])).toEqual({
+    expect(overflow('round-robin', loadOf('self', 90), [loadOf('a', 30), loadOf('b', 0)])).toEqual({
       to: 'b',
       share: 50 / 90,
     });
   });
 
   test('in capacity mode, excess sessions go to the broker with the lowest load', () => {
-    const others = [berth('a', 0, 0.5), berth('b', 900, 0.1)];
-    expect(overflow('capacity', berth('self', 10, 0.9), others)).toMatchObject({ to: 'b' });
+    const others = [loadOf('a', 0, 0.5), loadOf('b', 900, 0.1)];
+    expect(overflow('capacity', loadOf('self', 10, 0.9), others)).toMatchObject({ to: 'b' });
   });
 
   test('no sessions move for a small imbalance, without other brokers, or in stay mode', () => {
-    expect(overflow('owner', berth('self', 11), [berth('a', 10)])).toBeUndefined();
-    expect(overflow('capacity', berth('self', 10, 0.3), [berth('a', 0, 0.2)])).toBeUndefined();
-    expect(overflow('owner', berth('self', 11), [])).toBeUndefined();
-    expect(overflow('stay', berth('self', 1000), [berth('a', 0)])).toBeUndefined();
+    expect(overflow('owner', loadOf('self', 11), [loadOf('a', 10)])).toBeUndefined();
+    expect(overflow('capacity', loadOf('self', 10, 0.3), [loadOf('a', 0, 0.2)])).toBeUndefined();
+    expect(overflow('owner', loadOf('self', 11), [])).toBeUndefined();
+    expect(overflow('stay', loadOf('self', 1000), [loadOf('a', 0)])).toBeUndefined();
   });
 
   test('repeated rebalancing converges, so that no sessions move any more', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(500), { minLength: 2, maxLength: 8 }), (counts) => {
-        const brokers = counts.map((sessions, index) => berth(`b${index}`, sessions));
+        const brokers = counts.map((sessions, index) => loadOf(`b${index}`, sessions));
         for (let round = 0; round < 200; round++) {
           for (let self = 0; self < brokers.length; self++) {
             const others = brokers.filter((_, index) => index !== self);
@@ -56,8 +56,8 @@ describe('overflow', () => {
             if (!excess) continue;
             const moving = Math.ceil(brokers[self]!.sessions * excess.share * 0.1);
             const to = brokers.findIndex(({ id }) => id === excess.to);
-            brokers[self] = berth(`b${self}`, brokers[self]!.sessions - moving);
-            brokers[to] = berth(`b${to}`, brokers[to]!.sessions + moving);
+            brokers[self] = loadOf(`b${self}`, brokers[self]!.sessions - moving);
+            brokers[to] = loadOf(`b${to}`, brokers[to]!.sessions + moving);
           }
         }
         for (const self of brokers) {

@@ -22,7 +22,7 @@ function layout(...rules: PlacementRule[]): Layout {
   return { pools: POOLS, rules: { version: 1, defaultPool: 'default', rules } };
 }
 
-function atlas(...rules: PlacementRule[]): ShardMap {
+function shardMap(...rules: PlacementRule[]): ShardMap {
   return new ShardMap(layout(...rules));
 }
 
@@ -37,15 +37,15 @@ describe('ShardMap', () => {
         const plain = ShardMap.plain(16);
         expect(plain.shardOf(mailbox)).toBe(shardOf(mailbox, 16));
         expect(plain.shardOfBytes(Buffer.from(mailbox), mailbox)).toBe(shardOf(mailbox, 16));
-        expect(atlas().shardOf(mailbox)).toBe(shardOf(mailbox, 16));
-        const homely = /^type:/.test(mailbox) || !mailbox.includes(':');
-        if (homely) expect(plain.shardOfHash(mailbox, fnv1aText(mailbox))).toBe(shardOf(mailbox, 16));
+        expect(shardMap().shardOf(mailbox)).toBe(shardOf(mailbox, 16));
+        const isRoutingKey = /^type:/.test(mailbox) || !mailbox.includes(':');
+        if (isRoutingKey) expect(plain.shardOfHash(mailbox, fnv1aText(mailbox))).toBe(shardOf(mailbox, 16));
       }),
     );
   });
 
   test('a mailbox, its replies and its dead letters live in the pool that the rules name', () => {
-    const some = atlas({ pool: 'eu-west', region: 'eu-west' }, { pool: 'hot', taskTypes: 'ocr*' });
+    const some = shardMap({ pool: 'eu-west', region: 'eu-west' }, { pool: 'hot', taskTypes: 'ocr*' });
     const poolAt = (mailbox: string) => poolOf(POOLS, some.shardOf(mailbox))?.name;
     fc.assert(
       fc.property(fc.stringMatching(/^[a-z]{1,9}$/), (name) => {
@@ -60,23 +60,23 @@ describe('ShardMap', () => {
   });
 
   test('a mailbox lives in the default pool if its rule names an unknown pool', () => {
-    expect(atlas({ pool: 'mars', agents: '*' }).shardOf('planner')).toBe(shardOf('planner', 16));
+    expect(shardMap({ pool: 'mars', agents: '*' }).shardOf('planner')).toBe(shardOf('planner', 16));
   });
 
   test('a change of the layout changes where a mailbox lives', () => {
     const one = ShardMap.plain(16);
-    expect(one.isUntouched).toBe(true);
-    one.change(atlas({ pool: 'hot', agents: 'planner' }).layout);
-    expect([one.isUntouched, one.place('planner').pool]).toEqual([false, 'hot']);
+    expect(one.neverHadRules).toBe(true);
+    one.change(shardMap({ pool: 'hot', agents: 'planner' }).layout);
+    expect([one.neverHadRules, one.locate('planner').pool]).toEqual([false, 'hot']);
   });
 
   test('the partitions of a capability use as many shards as possible, and each task maps to one of them', () => {
-    const split = atlas({ pool: 'hot', taskTypes: 'ocr', spread: 8 });
-    const lanes = split.partitions('type:ocr');
-    expect(lanes).toEqual(Array.from({ length: 8 }, (_, number) => `type:ocr~${number}`));
-    expect(new Set(lanes.map((lane) => split.shardOf(lane))).size).toBe(8);
+    const split = shardMap({ pool: 'hot', taskTypes: 'ocr', spread: 8 });
+    const partitions = split.partitions('type:ocr');
+    expect(partitions).toEqual(Array.from({ length: 8 }, (_, number) => `type:ocr~${number}`));
+    expect(new Set(partitions.map((name) => split.shardOf(name))).size).toBe(8);
     expect(split.partitions('type:ocr~3')).toEqual(['type:ocr~3']);
-    expect(split.partitions('dead:type:ocr')).toEqual(lanes.map((lane) => `dead:${lane}`));
+    expect(split.partitions('dead:type:ocr')).toEqual(partitions.map((name) => `dead:${name}`));
     expect(split.partitions('planner')).toEqual(['planner']);
     expect(split.shardOf('dead:type:ocr~3')).toBe(split.shardOf('type:ocr~3'));
     fc.assert(

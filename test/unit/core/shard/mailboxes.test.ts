@@ -23,16 +23,16 @@ describe('Mailboxes', () => {
   test('the id of a deleted mailbox is reused', () => {
     const mailboxes = new Mailboxes();
     const kept = mailboxes.acquire('kept');
-    const gone = mailboxes.acquire('reply:gone#lane');
-    mailboxes.release(gone);
-    expect(mailboxes.acquire('new')).toBe(gone);
-    expect([mailboxes.isLane(gone), mailboxes.name(kept)]).toEqual([false, 'kept']);
+    const deleted = mailboxes.acquire('reply:gone#lane');
+    mailboxes.release(deleted);
+    expect(mailboxes.acquire('new')).toBe(deleted);
+    expect([mailboxes.isReplyQueue(deleted), mailboxes.name(kept)]).toEqual([false, 'kept']);
   });
 
   test('only the reply mailbox of a session is a reply queue', () => {
     const mailboxes = new Mailboxes();
-    const lanes = ['reply:planner#7', 'reply:planner', 'planner', 'dead:reply:planner#7', 'type:c#'];
-    expect(lanes.map((name) => mailboxes.isLane(mailboxes.acquire(name)))).toEqual([
+    const names = ['reply:planner#7', 'reply:planner', 'planner', 'dead:reply:planner#7', 'type:c#'];
+    expect(names.map((name) => mailboxes.isReplyQueue(mailboxes.acquire(name)))).toEqual([
       true,
       false,
       false,

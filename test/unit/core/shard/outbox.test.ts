@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { Outbox, type OutboxMessage } from '../../../../src/core/shard/outbox.ts';
 
-const parcel = (number: number, sequence = number): OutboxMessage => ({
+const message = (number: number, sequence = number): OutboxMessage => ({
   number,
   mailbox: 'reply:planner',
   type: '',
@@ -15,8 +15,8 @@ const numbers = (outbox: Outbox, destination: number): number[] =>
 describe('sending', () => {
   test('messages are pending in order, per destination, until they are marked as forwarded', () => {
     const outbox = new Outbox(2);
-    for (const number of [1, 2, 3]) outbox.add(1, parcel(number));
-    outbox.add(0, parcel(1));
+    for (const number of [1, 2, 3]) outbox.add(1, message(number));
+    outbox.add(0, message(1));
     outbox.forwarded(1, 2);
     expect([numbers(outbox, 0), numbers(outbox, 1), outbox.size]).toEqual([[1], [3], 2]);
     expect([outbox.issued(0), outbox.issued(1)]).toEqual([1, 3]);
@@ -25,8 +25,8 @@ describe('sending', () => {
   test('the oldest record with a pending message limits truncation', () => {
     const outbox = new Outbox(2);
     expect(outbox.oldest()).toBe(Infinity);
-    outbox.add(1, parcel(1, 70));
-    outbox.add(0, parcel(1, 50));
+    outbox.add(1, message(1, 70));
+    outbox.add(0, message(1, 50));
     expect(outbox.oldest()).toBe(50);
     outbox.forwarded(0, 1);
     expect(outbox.oldest()).toBe(70);
@@ -35,8 +35,8 @@ describe('sending', () => {
   test('a replay does not add messages again that were already forwarded', () => {
     const outbox = new Outbox(1);
     outbox.forwarded(0, 2);
-    for (const number of [1, 2, 3]) outbox.add(0, parcel(number));
-    outbox.add(0, parcel(3));
+    for (const number of [1, 2, 3]) outbox.add(0, message(number));
+    outbox.add(0, message(3));
     expect(numbers(outbox, 0)).toEqual([3]);
     outbox.forwarded(0, 1);
     expect(outbox.marks().forwarded).toEqual([2]);
@@ -72,7 +72,7 @@ describe('receiving', () => {
           for (const { number } of sender.pending(0)) if (receiver.receive(0, number)) arrived.push(number);
         };
         for (const step of steps) {
-          if (step <= 1) sender.add(0, parcel(sender.issued(0) + 1));
+          if (step <= 1) sender.add(0, message(sender.issued(0) + 1));
           else if (step === 2) deliver();
           else if (step === 3) {
             deliver();
@@ -90,7 +90,7 @@ describe('receiving', () => {
     const outbox = new Outbox(2);
     outbox.forwarded(0, 9);
     outbox.receive(1, 9);
-    outbox.add(1, parcel(1));
+    outbox.add(1, message(1));
     outbox.restore({ forwarded: [5, 1], received: [4, 3] });
     expect(outbox.marks()).toEqual({ forwarded: [9, 1], received: [4, 9] });
     expect(outbox.size).toBe(0);

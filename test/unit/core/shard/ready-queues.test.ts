@@ -5,14 +5,14 @@ import fc from 'fast-check';
 import { isDue, isOverdue, ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE } from '../../../../src/core/shard/task-table.ts';
-import { Feeder, type Sketch } from '../../../support/shard.ts';
+import { StateFeeder, type TaskSpec } from '../../../support/shard.ts';
 
 class Shard {
   readonly state = new ShardState(1);
   readonly ready = new ReadyQueues(this.state);
-  readonly feeder = new Feeder(this.state);
+  readonly feeder = new StateFeeder(this.state);
 
-  arrive(sketch: Sketch = {}): number {
+  arrive(sketch: TaskSpec = {}): number {
     const slot = this.feeder.task(sketch);
     this.ready.add(slot);
     return slot;
@@ -28,7 +28,7 @@ class Shard {
     return slot;
   }
 
-  lookAtAll(): void {
+  unparkAll(): void {
     this.ready.unpark(this.mailbox());
     this.ready.reconsider(this.mailbox());
   }
@@ -160,7 +160,7 @@ describe('ReadyQueues', () => {
             sorted.ready[what === 1 ? 'setUnwanted' : 'park'](waiting[pick % waiting.length]!);
           } else if (what === 3) sorted.ready.unpark(sorted.mailbox(), new Set([type]));
           else {
-            sorted.lookAtAll();
+            sorted.unparkAll();
             const slot = plain.take();
             equal(sorted.take(), slot);
             if (slot !== NONE) waiting.splice(waiting.indexOf(slot), 1);
@@ -171,7 +171,7 @@ describe('ReadyQueues', () => {
         for (let ahead = 0; sorted.ready.count(mailbox) > 0; ahead++) {
           for (const [index, slot] of order(waiting, sorted).entries())
             equal(sorted.ready.ahead(slot, 1000), index);
-          sorted.lookAtAll();
+          sorted.unparkAll();
           const slot = plain.take();
           equal(sorted.take(), slot);
           waiting.splice(waiting.indexOf(slot), 1);

@@ -4,13 +4,13 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { type DeadLetterInfo, Outcome, outranks, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE, orderOf, State } from '../../../../src/core/shard/task-table.ts';
-import { Feeder } from '../../../support/shard.ts';
+import { StateFeeder } from '../../../support/shard.ts';
 
-const DEATH: DeadLetterInfo = { reason: 'attempts', error: 'it failed', at: 1234 };
+const DEAD_LETTER: DeadLetterInfo = { reason: 'attempts', error: 'it failed', at: 1234 };
 
 class Shard {
   readonly state = new ShardState(1);
-  readonly feeder = new Feeder(this.state);
+  readonly feeder = new StateFeeder(this.state);
 
   lease(slot: number, session: string): void {
     const id = this.state.sessions.acquire(session);
@@ -24,7 +24,7 @@ class Shard {
   }
 
   /** The counters of the mailbox. */
-  figures(name: string): Record<string, number> | undefined {
+  counters(name: string): Record<string, number> | undefined {
     const { mailboxes } = this.state;
     const id = mailboxes.find(name);
     if (id < 0) return undefined;
@@ -59,7 +59,7 @@ describe('tasks', () => {
     shard.lease(slot, 'second');
     expect([shard.heldBy('first'), shard.heldBy('second')]).toEqual([[], [slot]]);
     expect([shard.state.tasks.deliveries[slot], shard.state.tasks.attempts[slot]]).toEqual([2, 0]);
-    expect(shard.figures('planner')).toEqual({ queued: 0, leased: 1, bytes: 10 });
+    expect(shard.counters('planner')).toEqual({ queued: 0, leased: 1, bytes: 10 });
   });
 
   test('a released task keeps its back-off, and only a failure counts as an attempt', () => {
@@ -80,34 +80,34 @@ describe('tasks', () => {
   test('a dead-lettered task moves to the dead-letter mailbox, and back when it is redriven', () => {
     const shard = new Shard();
     const { state } = shard;
-    const slot = shard.feeder.task({ deadline: 900, flags: Flag.deadline | Flag.answers });
+    const slot = shard.feeder.task({ deadline: 900, flags: Flag.deadline | Flag.wantsResult });
     shard.lease(slot, 'worker');
-    state.deadLetter(slot, 1, DEATH, true);
-    expect([shard.figures('planner'), shard.figures('dead:planner')]).toEqual([
+    state.deadLetter(slot, 1, DEAD_LETTER, true);
+    expect([shard.counters('planner'), shard.counters('dead:planner')]).toEqual([
       undefined,
       { queued: 1, leased: 0, bytes: 10 },
     ]);
-    expect([state.deaths.get(slot), state.tasks.attempts[slot], shard.heldBy('worker')]).toEqual([
-      DEATH,
+    expect([state.deadLetters.get(slot), state.tasks.attempts[slot], shard.heldBy('worker')]).toEqual([
+      DEAD_LETTER,
       1,
       [],
     ]);
 
-    state.revive(slot, 0);
-    expect([state.tasks.state[slot], state.tasks.attempts[slot], state.deaths.size]).toEqual([
+    state.redrive(slot, 0);
+    expect([state.tasks.state[slot], state.tasks.attempts[slot], state.deadLetters.size]).toEqual([
       State.queued,
       0,
       0,
     ]);
-    expect(state.tasks.flags[slot]).toBe(Flag.answers);
-    expect([shard.figures('dead:planner'), shard.figures('planner')?.['queued']]).toEqual([undefined, 1]);
+    expect(state.tasks.flags[slot]).toBe(Flag.wantsResult);
+    expect([shard.counters('dead:planner'), shard.counters('planner')?.['queued']]).toEqual([undefined, 1]);
   });
 });
 
 describe('the truncation point', () => {
   function checkpointed(): Shard {
     const shard = new Shard();
-    shard.state.checkpointCut = 100;
+    shard.state.checkpointFloor = 100;
     shard.state.ownerSequence = 90;
     return shard;
   }
@@ -116,7 +116,7 @@ describe('the truncation point', () => {
     expect(new ShardState(1).truncationPoint()).toBe(0);
     const { state } = checkpointed();
     expect(state.truncationPoint()).toBe(90);
-    state.checkpointCut = 80;
+    state.checkpointFloor = 80;
     expect(state.truncationPoint()).toBe(80);
   });
 
@@ -126,7 +126,7 @@ describe('the truncation point', () => {
     expect(state.truncationPoint()).toBe(1);
     state.finish(first, Outcome.succeeded);
     expect(state.truncationPoint()).toBe(2);
-    state.deadLetter(second, 1, DEATH, true);
+    state.deadLetter(second, 1, DEAD_LETTER, true);
     expect(state.truncationPoint()).toBe(2);
     state.outbox.add(0, { number: 1, mailbox: '', type: '', entry: new Uint8Array(0), sequence: 40 });
     state.finish(second, Outcome.cancelled);
@@ -169,8 +169,8 @@ test('the counters equal the sums over the tasks after any operations', () => {
         else if (what === 2 && !dead) shard.lease(slot, `s${which}`);
         else if (what === 3 && !dead) state.release(slot, 1, 0, true);
         else if (what === 4) state.finish(slot, Outcome.succeeded);
-        else if (what === 5 && !dead) state.deadLetter(slot, 1, DEATH, true);
-        else if (what === 6 && dead) state.revive(slot, 0);
+        else if (what === 5 && !dead) state.deadLetter(slot, 1, DEAD_LETTER, true);
+        else if (what === 6 && dead) state.redrive(slot, 0);
         else {
           const batch = state.batches.open(10_000 + pick, new Uint8Array(1), 0);
           state.relocate(slot, batch, 0);
@@ -191,8 +191,8 @@ test('the counters equal the sums over the tasks after any operations', () => {
         const session = state.sessions.text(tasks.session[slot]!);
         held.set(session, [...(held.get(session) ?? []), slot].sort());
       }
-      const figures = [...mailboxes.entries()].map(([name]) => [name, shard.figures(name)] as const);
-      deepEqual(new Map(figures), sums);
+      const counters = [...mailboxes.entries()].map(([name]) => [name, shard.counters(name)] as const);
+      deepEqual(new Map(counters), sums);
       deepEqual(new Map([...state.sessions.values()].map((name) => [name, shard.heldBy(name)])), held);
       deepEqual(
         state.bytes,

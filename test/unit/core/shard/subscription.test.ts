@@ -5,7 +5,7 @@ import {
   type Attachment,
   type Balance,
   Subscriptions,
-  takes,
+  acceptsType,
 } from '../../../../src/core/shard/subscription.ts';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
 
@@ -13,7 +13,7 @@ const MAILBOX = 3;
 const always = (_: Attachment): boolean => true;
 const idOf = ({ id }: Attachment): number => id;
 
-class Desk {
+class SubscriptionsFixture {
   readonly subscriptions: Subscriptions<Attachment>;
 
   constructor(balance: Balance = 'round-robin') {
@@ -41,7 +41,7 @@ class Desk {
   }
 
   /** Delivers a task to the chosen worker. */
-  give(type = '', ready = always): Attachment | undefined {
+  deliver(type = '', ready = always): Attachment | undefined {
     const worker = this.subscriptions.choose(MAILBOX, type, ready);
     if (worker) worker.inFlight++;
     return worker;
@@ -56,89 +56,96 @@ class Desk {
 
 describe('choosing a worker', () => {
   test('workers are chosen round-robin', () => {
-    const desk = new Desk();
-    const workers = [desk.attach(), desk.attach(), desk.attach()];
-    const given = Array.from({ length: 9 }, () => desk.give());
+    const fixture = new SubscriptionsFixture();
+    const workers = [fixture.attach(), fixture.attach(), fixture.attach()];
+    const given = Array.from({ length: 9 }, () => fixture.deliver());
     expect(given.map((worker) => workers.indexOf(worker!))).toEqual([0, 1, 2, 0, 1, 2, 0, 1, 2]);
   });
 
   test('a worker without credit is skipped until it has settled a task', () => {
-    const desk = new Desk();
-    const [small, large] = [desk.attach({ window: 1 }), desk.attach()];
-    expect([desk.give(), desk.give(), desk.give()]).toEqual([small, large, large]);
-    desk.settle(small);
-    expect([desk.give(), desk.give(), desk.give()]).toContain(small);
+    const fixture = new SubscriptionsFixture();
+    const [small, large] = [fixture.attach({ window: 1 }), fixture.attach()];
+    expect([fixture.deliver(), fixture.deliver(), fixture.deliver()]).toEqual([small, large, large]);
+    fixture.settle(small);
+    expect([fixture.deliver(), fixture.deliver(), fixture.deliver()]).toContain(small);
     expect(small.inFlight).toBe(1);
   });
 
   test('no worker is chosen if none is attached, has credit, accepts the type, or is ready', () => {
-    const desk = new Desk();
-    expect(desk.give()).toBeUndefined();
-    const worker = desk.attach({ window: 1, types: new Set(['ocr']) });
-    desk.attach({ listener: true });
-    expect(desk.give('speech')).toBeUndefined();
-    expect(desk.subscriptions.idle(MAILBOX)).toBe(true);
-    expect(desk.give('ocr', () => false)).toBeUndefined();
-    expect(desk.subscriptions.idle(MAILBOX)).toBe(false);
-    desk.subscriptions.credited(worker);
-    expect(desk.give('ocr')).toBe(worker);
-    expect([desk.subscriptions.idle(MAILBOX), desk.give('ocr')]).toEqual([false, undefined]);
+    const fixture = new SubscriptionsFixture();
+    expect(fixture.deliver()).toBeUndefined();
+    const worker = fixture.attach({ window: 1, types: new Set(['ocr']) });
+    fixture.attach({ listener: true });
+    expect(fixture.deliver('speech')).toBeUndefined();
+    expect(fixture.subscriptions.hasFreeWorker(MAILBOX)).toBe(true);
+    expect(fixture.deliver('ocr', () => false)).toBeUndefined();
+    expect(fixture.subscriptions.hasFreeWorker(MAILBOX)).toBe(false);
+    fixture.subscriptions.credited(worker);
+    expect(fixture.deliver('ocr')).toBe(worker);
+    expect([fixture.subscriptions.hasFreeWorker(MAILBOX), fixture.deliver('ocr')]).toEqual([
+      false,
+      undefined,
+    ]);
   });
 
   test.each<Balance>(['round-robin', 'capacity'])(
     'workers that are not ready are checked only once, however many there are (%s)',
     (balance) => {
-      const desk = new Desk(balance);
-      const away = new Set(Array.from({ length: 1000 }, () => desk.attach()));
-      const here = desk.attach();
-      let looks = 0;
-      const ready = (worker: Attachment): boolean => (looks++, !away.has(worker));
-      for (let task = 0; task < 100; task++) expect(desk.give('', ready)).toBe(here);
-      expect(looks).toBe(1100);
+      const fixture = new SubscriptionsFixture(balance);
+      const away = new Set(Array.from({ length: 1000 }, () => fixture.attach()));
+      const here = fixture.attach();
+      let checks = 0;
+      const ready = (worker: Attachment): boolean => (checks++, !away.has(worker));
+      for (let task = 0; task < 100; task++) expect(fixture.deliver('', ready)).toBe(here);
+      expect(checks).toBe(1100);
     },
   );
 
   test('a worker that does not accept the type is skipped without losing its position', () => {
-    const desk = new Desk();
+    const fixture = new SubscriptionsFixture();
     const [any, ocr, speech] = [
-      desk.attach(),
-      desk.attach({ types: new Set(['ocr']) }),
-      desk.attach({ types: new Set(['speech']) }),
+      fixture.attach(),
+      fixture.attach({ types: new Set(['ocr']) }),
+      fixture.attach({ types: new Set(['speech']) }),
     ];
-    expect([desk.give('speech'), desk.give('speech'), desk.give('ocr'), desk.give('ocr')]).toEqual([
-      any,
-      speech,
-      ocr,
-      any,
-    ]);
+    expect([
+      fixture.deliver('speech'),
+      fixture.deliver('speech'),
+      fixture.deliver('ocr'),
+      fixture.deliver('ocr'),
+    ]).toEqual([any, speech, ocr, any]);
   });
 
   test('with capacity balancing, the worker with the largest free share of its window is chosen', () => {
-    const desk = new Desk('capacity');
+    const fixture = new SubscriptionsFixture('capacity');
     const [busy, idle, huge] = [
-      desk.attach({ window: 10, inFlight: 9 }),
-      desk.attach({ window: 4, inFlight: 1 }),
-      desk.attach({ window: 1000, inFlight: 500 }),
+      fixture.attach({ window: 10, inFlight: 9 }),
+      fixture.attach({ window: 4, inFlight: 1 }),
+      fixture.attach({ window: 1000, inFlight: 500 }),
     ];
-    expect([desk.give(), desk.give(), desk.give()]).toEqual([idle, huge, idle]);
+    expect([fixture.deliver(), fixture.deliver(), fixture.deliver()]).toEqual([idle, huge, idle]);
     expect(busy.inFlight).toBe(9);
   });
 
   test('with capacity balancing, equal workers are chosen round-robin', () => {
-    const desk = new Desk('capacity');
-    const workers = Array.from({ length: 4 }, () => desk.attach({ window: 8 }));
-    for (let task = 0; task < 16; task++) desk.give();
+    const fixture = new SubscriptionsFixture('capacity');
+    const workers = Array.from({ length: 4 }, () => fixture.attach({ window: 8 }));
+    for (let task = 0; task < 16; task++) fixture.deliver();
     expect(workers.map(({ inFlight }) => inFlight)).toEqual([4, 4, 4, 4]);
   });
 
   test('a worker that is removed in the middle of a round is never chosen', () => {
-    const desk = new Desk();
-    const workers = Array.from({ length: 5 }, () => desk.attach());
-    expect([desk.give(), desk.give()]).toEqual([workers[0], workers[1]]);
-    desk.subscriptions.remove(workers[1]!);
-    desk.subscriptions.remove(workers[2]!);
-    desk.subscriptions.credited(workers[2]!);
-    expect([desk.give(), desk.give(), desk.give()]).toEqual([workers[3], workers[4], workers[0]]);
+    const fixture = new SubscriptionsFixture();
+    const workers = Array.from({ length: 5 }, () => fixture.attach());
+    expect([fixture.deliver(), fixture.deliver()]).toEqual([workers[0], workers[1]]);
+    fixture.subscriptions.remove(workers[1]!);
+    fixture.subscriptions.remove(workers[2]!);
+    fixture.subscriptions.credited(workers[2]!);
+    expect([fixture.deliver(), fixture.deliver(), fixture.deliver()]).toEqual([
+      workers[3],
+      workers[4],
+      workers[0],
+    ]);
   });
 
   test('an eligible worker is chosen whenever there is one, under random attaches and detaches', () => {
@@ -147,32 +154,32 @@ describe('choosing a worker', () => {
     const balance = fc.constantFrom<Balance>('round-robin', 'capacity');
     fc.assert(
       fc.property(balance, fc.array(operation, { maxLength: 150 }), (by, operations) => {
-        const desk = new Desk(by);
+        const fixture = new SubscriptionsFixture(by);
         const workers: Attachment[] = [];
-        const asleep = new Set<Attachment>();
+        const notReady = new Set<Attachment>();
         for (const [what, pick, some, window] of operations) {
           const worker = workers[pick % workers.length];
           const type = types[pick % types.length]!;
-          if (what === 0) workers.push(desk.attach({ window, types: new Set(some) }));
+          if (what === 0) workers.push(fixture.attach({ window, types: new Set(some) }));
           else if (worker && what === 1) {
             workers.splice(workers.indexOf(worker), 1);
-            desk.subscriptions.remove(worker);
-          } else if (worker && what === 2 && worker.inFlight > 0) desk.settle(worker);
+            fixture.subscriptions.remove(worker);
+          } else if (worker && what === 2 && worker.inFlight > 0) fixture.settle(worker);
           else if (worker && what === 3) {
             worker.window = window;
-            desk.subscriptions.credited(worker);
+            fixture.subscriptions.credited(worker);
           } else if (worker && what === 4) {
-            if (!asleep.delete(worker)) asleep.add(worker);
-            else desk.subscriptions.credited(worker);
+            if (!notReady.delete(worker)) notReady.add(worker);
+            else fixture.subscriptions.credited(worker);
           } else {
             const fit = (one: Attachment): boolean =>
-              one.inFlight < one.window && takes(one, type) && !asleep.has(one);
+              one.inFlight < one.window && acceptsType(one, type) && !notReady.has(one);
             const candidates = workers.filter(fit);
-            const chosen = desk.give(type, (one) => !asleep.has(one));
+            const chosen = fixture.deliver(type, (one) => !notReady.has(one));
             if (chosen) ok(candidates.includes(chosen), 'an ineligible worker was chosen');
             else ok(candidates.length === 0, 'an eligible worker was skipped');
           }
-          const { subscriptions } = desk;
+          const { subscriptions } = fixture;
           expect(subscriptions.workers(MAILBOX).map(idOf).sort()).toEqual(workers.map(idOf).sort());
           expect(subscriptions.hasWorkers(MAILBOX)).toBe(workers.length > 0);
           expect(subscriptions.filtered(MAILBOX)).toBe(workers.some(({ filtered }) => filtered));
@@ -185,23 +192,23 @@ describe('choosing a worker', () => {
 
 describe('attachments', () => {
   test('an attachment is found by its id, which is reused after its removal', () => {
-    const desk = new Desk();
-    const [first, second] = [desk.attach(), desk.attach({ listener: true })];
-    expect(desk.subscriptions.get(first.id)).toBe(first);
-    expect(desk.subscriptions.get(NONE)).toBeUndefined();
-    desk.subscriptions.remove(first);
-    desk.subscriptions.remove(first);
-    expect(desk.subscriptions.get(first.id)).toBeUndefined();
-    expect(desk.attach().id).toBe(first.id);
-    expect(desk.attach().id).not.toBe(second.id);
+    const fixture = new SubscriptionsFixture();
+    const [first, second] = [fixture.attach(), fixture.attach({ listener: true })];
+    expect(fixture.subscriptions.get(first.id)).toBe(first);
+    expect(fixture.subscriptions.get(NONE)).toBeUndefined();
+    fixture.subscriptions.remove(first);
+    fixture.subscriptions.remove(first);
+    expect(fixture.subscriptions.get(first.id)).toBeUndefined();
+    expect(fixture.attach().id).toBe(first.id);
+    expect(fixture.attach().id).not.toBe(second.id);
   });
 
   test('workers and listeners are listed separately, and a mailbox is listed while it has either', () => {
-    const desk = new Desk();
-    const { subscriptions } = desk;
+    const fixture = new SubscriptionsFixture();
+    const { subscriptions } = fixture;
     expect([subscriptions.workers(MAILBOX), [...subscriptions.mailboxes()]]).toEqual([[], []]);
-    const worker = desk.attach();
-    const listener = desk.attach({ listener: true });
+    const worker = fixture.attach();
+    const listener = fixture.attach({ listener: true });
     expect([subscriptions.workers(MAILBOX), subscriptions.listeners(MAILBOX)]).toEqual([
       [worker],
       [listener],
@@ -213,12 +220,12 @@ describe('attachments', () => {
   });
 
   test('a mailbox is filtered while any attachment accepts only some types', () => {
-    const desk = new Desk();
-    desk.attach();
-    const picky = desk.attach({ listener: true, types: new Set(['ocr']) });
-    expect(desk.subscriptions.filtered(MAILBOX)).toBe(true);
-    desk.subscriptions.remove(picky);
-    expect(desk.subscriptions.filtered(MAILBOX)).toBe(false);
-    expect(desk.subscriptions.filtered(99)).toBe(false);
+    const fixture = new SubscriptionsFixture();
+    fixture.attach();
+    const filtered = fixture.attach({ listener: true, types: new Set(['ocr']) });
+    expect(fixture.subscriptions.filtered(MAILBOX)).toBe(true);
+    fixture.subscriptions.remove(filtered);
+    expect(fixture.subscriptions.filtered(MAILBOX)).toBe(false);
+    expect(fixture.subscriptions.filtered(99)).toBe(false);
   });
 });

@@ -18,7 +18,7 @@ test('ask_agent refers to get_result within its wait time, even while the broker
   const asked = app.callTool({ name: 'ask_agent', arguments: { agent: 'slow', task: 'think' } });
   void asked.then(({ content }) => (answer = content));
   while (broker.clock.pending < 3) await new Promise((resolve) => setImmediate(resolve));
-  broker.manners.welcome = false;
+  broker.autoReplies.welcome = false;
   await broker.settle();
   broker.link.break(new HubError('unavailable', 'the wire was cut'));
   await broker.pass(46_000);

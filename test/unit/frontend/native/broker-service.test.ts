@@ -5,7 +5,7 @@ import { expect, test } from '@jest/globals';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { pathOf } from '../../../../src/wire/native/service.ts';
-import { ANYBODY } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
 import { TestCall } from '../../../support/call.ts';
 import { grpcPort } from '../../../support/grpc-port.ts';
 import { grpcMessage } from '../../../support/http2.ts';
@@ -20,16 +20,17 @@ import type { Handler } from '../../../../src/transport/grpc/call.ts';
 
 /** The service of a simulated broker. `authenticate` decides when a call is authenticated. */
 function serviceOf(world: SimBrokers, authenticate: (succeed: () => void) => void) {
-  const { broker, door: sessions } = world.start('a')[0]!;
+  const { broker, acceptor: sessions } = world.start('a')[0]!;
   const services = { sessions, backpressure: new Backpressure(broker, world.clock) } as ClientServices;
   const api: Pick<Api, 'authenticate'> = {
-    authenticate: (_call, done) => authenticate(() => done(undefined, new Client(services, ANYBODY))),
+    authenticate: (_call, done) =>
+      authenticate(() => done(undefined, new Client(services, UNRESTRICTED_CALLER))),
   };
   return brokerService(api as Api);
 }
 
-function say(call: TestCall, frame: MessageInitShape<typeof ClientFrameSchema>): void {
-  call.say(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
+function send(call: TestCall, frame: MessageInitShape<typeof ClientFrameSchema>): void {
+  call.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
 }
 
 test('while the log is congested, publishing sessions are paused and other sessions are not', () => {
@@ -38,15 +39,15 @@ test('while the log is congested, publishing sessions are paused and other sessi
   const [publisher, worker] = [new TestCall(), new TestCall()];
   for (const call of [publisher, worker]) {
     call.to(connect);
-    say(call, { hello: { incarnation: 1 } });
+    send(call, { hello: { incarnation: 1 } });
   }
   const { append } = world.log;
   const held: (() => void)[] = [];
   world.log.append = (...call) => held.push(() => append.apply(world.log, call));
   const tasks = [{ to: 'clerk', payload: Buffer.alloc(3_900_000) }];
   for (let batch = 1n; batch < 20n; batch++) {
-    say(publisher, { publish: [{ batch, tasks }] });
-    say(worker, { heartbeat: {} });
+    send(publisher, { publish: [{ batch, tasks }] });
+    send(worker, { heartbeat: {} });
     world.clock.advance(10);
   }
   expect([publisher.paused, worker.paused]).toEqual([true, false]);

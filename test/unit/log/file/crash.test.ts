@@ -26,7 +26,7 @@ class ShardModel {
   open = new Set<Sent>();
   /** The highest requested truncation point. */
   before = 1;
-  recorder = new Recorder();
+  watchBuffer = new Recorder();
 }
 
 /** Successive processes of a log on one disk. */
@@ -88,7 +88,7 @@ class World {
     const model = this.shards[shard] as ShardModel;
     if (random.chance(0.02)) this.#readAgain(model, shard);
     const subject = random.chance(0.3) ? 'owner' : 'tasks';
-    const owners = model.recorder.seen.filter((seen) => seen.subject === 'owner');
+    const owners = model.watchBuffer.seen.filter((seen) => seen.subject === 'owner');
     const expectedOwner =
       subject === 'owner' && random.chance(0.6) ? (owners.at(-1)?.sequence ?? random.below(3)) : undefined;
     const certain =
@@ -113,10 +113,10 @@ class World {
   /** A second reader, which must get the same records as the first. */
   #readAgain(model: ShardModel, shard: number): void {
     const { log } = this;
-    const { recorder } = model;
+    const { watchBuffer } = model;
     const second = new Recorder();
-    second.onRecord = (sequence) => {
-      const first = recorder.seen.find((seen) => seen.sequence === sequence);
+    second.afterRecord = (sequence) => {
+      const first = watchBuffer.seen.find((seen) => seen.sequence === sequence);
       must(first === undefined || first.text === second.seen.at(-1)?.text, 'all readers see the same');
     };
     second.failed = ({ code }) => must(code === 'unavailable', 'a log fails only as unavailable');
@@ -148,17 +148,17 @@ class World {
     this.clock.run(() => opened !== undefined);
     const log = opened as FileLog;
     for (const [shard, model] of this.shards.entries()) {
-      model.recorder = new Recorder();
-      log.read(shard, 1, model.recorder);
+      model.watchBuffer = new Recorder();
+      log.read(shard, 1, model.watchBuffer);
     }
-    this.clock.run(() => this.shards.every(({ recorder }) => recorder.caughtUpAt !== undefined));
+    this.clock.run(() => this.shards.every(({ watchBuffer }) => watchBuffer.caughtUpAt !== undefined));
     return log;
   }
 
   /** After a restart, the log holds all acknowledged records, and perhaps some that were in flight. */
   #check(promise: 'kept' | 'lost'): void {
     for (const model of this.shards) {
-      const { seen } = model.recorder;
+      const { seen } = model.watchBuffer;
       const read = new Map(seen.map((record) => [record.sequence, record]));
       const last = seen.at(-1)?.sequence ?? 0;
       seen.forEach(({ sequence }, index) =>
@@ -189,15 +189,15 @@ class World {
 
   /** A live reader has seen what was acknowledged, in order. */
   #matches(): void {
-    for (const [shard, { acked, recorder }] of this.shards.entries()) {
-      if (recorder.error !== undefined) {
-        must(recorder.error.code === 'unavailable', 'a log fails only as unavailable');
+    for (const [shard, { acked, watchBuffer }] of this.shards.entries()) {
+      if (watchBuffer.error !== undefined) {
+        must(watchBuffer.error.code === 'unavailable', 'a log fails only as unavailable');
         this.#restart(this.random.chance(0.5) ? 'kill' : 'crash');
         return;
       }
       const { first, last } = this.log.extent(shard);
-      must(last === (recorder.seen.at(-1)?.sequence ?? first - 1), 'readers are up to date');
-      for (const { sequence, text } of recorder.seen.slice(-5)) {
+      must(last === (watchBuffer.seen.at(-1)?.sequence ?? first - 1), 'readers are up to date');
+      for (const { sequence, text } of watchBuffer.seen.slice(-5)) {
         must(acked.get(sequence)?.text === text, 'readers see what was acknowledged');
       }
     }

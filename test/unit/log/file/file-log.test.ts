@@ -99,9 +99,9 @@ describe('a full disk', () => {
   test('the error for a full log has a retry delay', () => {
     const logs = new SimLogs({ capacity: 20_000 });
     const log = logs.open({ segmentBytes: 4096 });
-    log.room();
+    log.freeBytes();
     logs.clock.run();
-    expect(log.room()).toBeLessThanOrEqual(20_000);
+    expect(log.freeBytes()).toBeLessThanOrEqual(20_000);
     const outcomes: unknown[] = [];
     for (let i = 0; i < 30; i++) {
       log.append(0, tasks('x'.repeat(1000)), (error) => outcomes.push(error));
@@ -110,9 +110,9 @@ describe('a full disk', () => {
     expect(outcomes[0]).toBeUndefined();
     expect(outcomes.at(-1)).toMatchObject({ code: 'exhausted', limit: 'disk', retryAfterMs: 1000 });
     logs.clock.advance(1000);
-    log.room();
+    log.freeBytes();
     logs.clock.run();
-    expect(log.room()).toBeLessThan(2000);
+    expect(log.freeBytes()).toBeLessThan(2000);
     log.truncate(0, log.extent(0).last);
     logs.clock.run();
     expect(logs.append(log, 0, tasks('x'.repeat(1000)))).toEqual([log.extent(0).last]);
@@ -135,9 +135,9 @@ describe('a full disk', () => {
   test('the limit of a log leaves disk space for the records that settle tasks', () => {
     const logs = new SimLogs({ capacity: 30_000 });
     const log = logs.open();
-    expect(log.fill().limit).toBeCloseTo(20_000, -3);
+    expect(log.usage().limit).toBeCloseTo(20_000, -3);
     logs.append(log, 0, tasks('x'.repeat(5000)));
-    expect(log.fill().limit).toBeCloseTo(20_000, -3);
+    expect(log.usage().limit).toBeCloseTo(20_000, -3);
   });
 });
 

@@ -56,7 +56,7 @@ describe('RecordIndex', () => {
         expect(catalog.segment(first - 1)).toBe(0);
         expect(catalog.segment(next)).toBe(0);
         const counts = new Map<number, number>();
-        catalog.stretches(first, next, (segment, _first, records) => {
+        catalog.forEachRun(first, next, (segment, _first, records) => {
           counts.set(segment, (counts.get(segment) ?? 0) + records);
         });
         for (const { segment } of model.values()) counts.set(segment, (counts.get(segment) ?? 0) - 1);
@@ -80,7 +80,7 @@ describe('RecordIndex', () => {
     const catalog = new RecordIndex(1);
     catalog.put(3, 7, 0, 5);
     const stretches: number[][] = [];
-    catalog.stretches(1, 4, (...stretch) => stretches.push(stretch));
+    catalog.forEachRun(1, 4, (...stretch) => stretches.push(stretch));
     expect(stretches).toEqual([
       [0, 1, 2, 0],
       [7, 3, 1, 5],

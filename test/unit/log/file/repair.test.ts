@@ -16,7 +16,7 @@ afterAll(() => rmSync(dir, { recursive: true }));
 let folders = 0;
 
 /** The files and records of a log with two shards and several segments, partly truncated and compacted. */
-function aLog(): { files: Map<string, Buffer>; records: Seen[][] } {
+function sampleLog(): { files: Map<string, Buffer>; records: Seen[][] } {
   const logs = new SimLogs();
   const log = logs.open({ segmentBytes: 1024 });
   for (let i = 1; i <= 60; i++) {
@@ -58,7 +58,7 @@ async function repaired(
 }
 
 describe('a repaired log', () => {
-  const { files, records } = aLog();
+  const { files, records } = sampleLog();
   const names = [...files.keys()].filter((name) => name !== END_FILE);
 
   /** The repaired records that differ from the original ones. */

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { JetStreamManager, Msg, NatsConnection } from 'nats';
 import { Appender } from '../../../../src/log/jetstream/appender.ts';
-import type { Stream } from '../../../../src/log/jetstream/stream-state.ts';
+import type { StreamView } from '../../../../src/log/jetstream/stream-state.ts';
 import type { Append } from '../../../../src/log/log.ts';
 import { API, fromNatsError } from '../../../../src/nats/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -9,14 +9,14 @@ import type { Outcome } from '../../../support/log-reader.ts';
 import { tasks } from '../../../support/log-reader.ts';
 
 /** An appender with a scripted NATS connection. */
-class Rig {
+class AppenderFixture {
   readonly clock = new VirtualClock();
   readonly stream = { subjects: { tasks: 's.tasks', owner: 's.owner' } };
   readonly appender: Appender;
   readonly outcomes: Outcome[] = [];
   publishes = 0;
   /** The PubAck for the next publish; `undefined`: none. */
-  says: () => object | undefined = () => undefined;
+  nextAck: () => object | undefined = () => undefined;
 
   constructor() {
     let answer = (_error: null, _message: Msg): void => {};
@@ -24,9 +24,8 @@ class Rig {
       subscribe: (_subject: string, { callback }: { callback: typeof answer }) => (answer = callback),
       publish: (_subject: string, _bytes: Uint8Array, { reply }: { reply: string }) => {
         this.publishes++;
-        const said = this.says();
-        if (said)
-          answer(null, { subject: reply, data: new Uint8Array(1), json: () => said } as unknown as Msg);
+        const ack = this.nextAck();
+        if (ack) answer(null, { subject: reply, data: new Uint8Array(1), json: () => ack } as unknown as Msg);
       },
     } as unknown as NatsConnection;
     const jsm = {} as JetStreamManager;
@@ -34,29 +33,30 @@ class Rig {
   }
 
   append(append: Append): void {
-    this.appender.append(this.stream as Stream, append, (error, sequence) =>
+    this.appender.append(this.stream as StreamView, append, (error, sequence) =>
       this.outcomes.push(error?.code ?? sequence),
     );
   }
 }
 
 test('an append that JetStream cannot decide yet is resent with exponential back-off', () => {
-  const rig = new Rig();
-  const decidedAt = rig.clock.now() + 1000;
-  rig.says = () => (rig.clock.now() < decidedAt ? { error: { err_code: API.sameIdInFlight } } : { seq: 7 });
-  rig.append(tasks('a task'));
-  rig.clock.advance(2000);
-  expect(rig.outcomes).toEqual([7]);
-  expect(rig.publishes).toBeLessThan(20);
+  const fixture = new AppenderFixture();
+  const decidedAt = fixture.clock.now() + 1000;
+  fixture.nextAck = () =>
+    fixture.clock.now() < decidedAt ? { error: { err_code: API.sameIdInFlight } } : { seq: 7 };
+  fixture.append(tasks('a task'));
+  fixture.clock.advance(2000);
+  expect(fixture.outcomes).toEqual([7]);
+  expect(fixture.publishes).toBeLessThan(20);
 });
 
 test('an append without a PubAck times out, even if the wall clock is set back', () => {
-  const rig = new Rig();
-  rig.append(tasks('a task'));
-  rig.clock.set(-3_600_000);
-  rig.clock.advance(2000);
-  rig.appender.check(rig.clock.now());
-  expect(rig.outcomes).toEqual(['unavailable']);
+  const fixture = new AppenderFixture();
+  fixture.append(tasks('a task'));
+  fixture.clock.set(-3_600_000);
+  fixture.clock.advance(2000);
+  fixture.appender.expireOverdue(fixture.clock.now());
+  expect(fixture.outcomes).toEqual(['unavailable']);
 });
 
 test.each([

@@ -23,7 +23,7 @@ class Stream {
   lost = false;
   /** Called when the reader looks for a record. */
   onLook = (): void => {};
-  private readonly before: StreamReaderOptions['given'] = { last: undefined };
+  private readonly before: StreamReaderOptions['lastDelivered'] = { last: undefined };
   reader!: StreamReader;
   private delivered = 0;
   private give: ((error: null, message: Msg) => void) | undefined;
@@ -75,14 +75,14 @@ class Stream {
       inboxes: '_INBOX',
       from,
       reader: {
-        record: (sequence) => this.given.push(sequence),
+        onRecord: (sequence) => this.given.push(sequence),
         caughtUp: () => this.given.push('caught up'),
         failed: ({ code }) => this.given.push(code),
       },
       first: () => this.known,
-      given: this.before,
-      coming() {},
-      moved() {},
+      lastDelivered: this.before,
+      beforeDelivery() {},
+      advanced() {},
       stopped() {},
     });
     await this.settle();

@@ -8,7 +8,7 @@ import {
   aggregateDrain,
   aggregateHealth,
 } from '../../../../src/server/processes/aggregate.ts';
-import type { WorkerHealth } from '../../../../src/server/processes/aggregate.ts';
+import type { ChildHealth } from '../../../../src/server/processes/aggregate.ts';
 
 function capacity(figure: number, shards: readonly number[]): Capacity {
   return {
@@ -121,12 +121,12 @@ describe('the health of several processes', () => {
       durationMs: 0,
     })),
   };
-  const verdicts = (...workers: WorkerHealth[]) => {
+  const verdicts = (...workers: ChildHealth[]) => {
     const said = workers.map((worker, at) => [at + 1, worker] as const);
     const health = aggregateHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, said);
     return [healthDocument(health, 'life').status, healthDocument(health, 'readiness').status];
   };
-  const ready: WorkerHealth = { state: 'ready', health: fit };
+  const ready: ChildHealth = { state: 'ready', health: fit };
 
   test('the aggregate contains the checks of every process', () => {
     expect(verdicts(ready, ready)).toEqual(['healthy', 'healthy']);

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { configSchema } from '../../../../src/config/schema.ts';
-import { shareOf } from '../../../../src/server/processes/child-config.ts';
+import { childConfig } from '../../../../src/server/processes/child-config.ts';
 
 const GIB = 2 ** 30;
 
@@ -16,11 +16,11 @@ function config(more: object = {}) {
 }
 
 test('each child process is a broker with its own name', () => {
-  expect(shareOf(config(), 3).config).toMatchObject({ workers: 1, service: { name: 'pod-0.w3' } });
+  expect(childConfig(config(), 3).config).toMatchObject({ workers: 1, service: { name: 'pod-0.w3' } });
 });
 
 test('memory limits are divided among the children, and other limits apply to each', () => {
-  const { limits, grpc } = shareOf(config(), 1).config;
+  const { limits, grpc } = childConfig(config(), 1).config;
   expect(limits.memoryHighWaterBytes).toBe(GIB / 2);
   expect(grpc.maxBufferBytes).toBe(GIB / 4);
   expect(limits.sessions).toBe(config().limits.sessions);
@@ -28,14 +28,14 @@ test('memory limits are divided among the children, and other limits apply to ea
 
 test('each child has its own port after the shared one, if brokers have an address', () => {
   const advertised = config({ cluster: { address: 'pod-0.brokers.svc:50051' } });
-  expect(shareOf(advertised, 2)).toMatchObject({
+  expect(childConfig(advertised, 2)).toMatchObject({
     ownPort: 50_053,
     config: { cluster: { address: 'pod-0.brokers.svc:50053' }, grpc: { port: 50_051 } },
   });
-  expect(shareOf(config({ cluster: { address: '[::1]:7001' } }), 1).config.cluster.address).toBe(
+  expect(childConfig(config({ cluster: { address: '[::1]:7001' } }), 1).config.cluster.address).toBe(
     '[::1]:7002',
   );
-  const quiet = shareOf(config(), 2);
+  const quiet = childConfig(config(), 2);
   expect(quiet.ownPort).toBeUndefined();
   expect(quiet.config.cluster.address).toBeUndefined();
 });

@@ -2,8 +2,8 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { configSchema } from '../../../../src/config/schema.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import type { FromWorker, Ready, ToWorker } from '../../../../src/server/processes/messages.ts';
-import { faultOf } from '../../../../src/server/processes/messages.ts';
+import type { FromChild, Ready, ToChild } from '../../../../src/server/processes/messages.ts';
+import { serializeError } from '../../../../src/server/processes/messages.ts';
 import { Supervisor } from '../../../../src/server/processes/supervisor.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { SeededRandom } from '../../../support/random.ts';
@@ -11,19 +11,19 @@ import { SeededRandom } from '../../../support/random.ts';
 /** A scripted child process. */
 class FakeProcess {
   readonly pid = 1;
-  readonly told: ToWorker[] = [];
+  readonly told: ToChild[] = [];
   killed = false;
   /** Whether it exits as soon as it is killed. */
   mortal = true;
-  readonly said: (message: FromWorker) => void;
+  readonly said: (message: FromChild) => void;
   readonly ended: (how: string) => void;
 
-  constructor(said: (message: FromWorker) => void, ended: (how: string) => void) {
+  constructor(said: (message: FromChild) => void, ended: (how: string) => void) {
     this.said = said;
     this.ended = ended;
   }
 
-  send(message: ToWorker): void {
+  send(message: ToChild): void {
     this.told.push(message);
   }
 
@@ -44,7 +44,7 @@ class FakeProcess {
     }
   }
 
-  get last(): ToWorker | undefined {
+  get last(): ToChild | undefined {
     return this.told.at(-1);
   }
 }
@@ -99,7 +99,7 @@ describe('starting', () => {
     const started = supervisor.start();
     made[0]!.serve();
     const error = new HubError('conflict', 'the port is taken', { field: 'grpc.port' });
-    made[1]!.said({ kind: 'failed', error: faultOf(error) });
+    made[1]!.said({ kind: 'failed', error: serializeError(error) });
     made[1]!.ended('exited with code 1');
     await expect(started).rejects.toMatchObject({ code: 'conflict', field: 'grpc.port' });
     expect(made[0]!.killed).toBe(true);
@@ -138,11 +138,11 @@ describe('a child that exits', () => {
 
   test('pending requests to an exited child fail as unavailable', async () => {
     await start();
-    const asked = supervisor.ask(1, 'capacity');
+    const asked = supervisor.request(1, 'capacity');
     made[0]!.ended('was killed by SIGKILL');
     await expect(asked).rejects.toMatchObject({ code: 'unavailable' });
-    await expect(supervisor.ask(1, 'capacity')).rejects.toMatchObject({ code: 'unavailable' });
-    expect(supervisor.any()).toBe(2);
+    await expect(supervisor.request(1, 'capacity')).rejects.toMatchObject({ code: 'unavailable' });
+    expect(supervisor.anyReady()).toBe(2);
   });
 
   test('a child that exits during a drain is restarted only when the drain is cancelled', async () => {
@@ -174,7 +174,7 @@ describe('a child that exits', () => {
 
 test('a request to an unresponsive child times out', async () => {
   await start();
-  const asked = supervisor.ask(2, 'health');
+  const asked = supervisor.request(2, 'health');
   clock.advance(5000);
   await expect(asked).rejects.toMatchObject({
     code: 'unavailable',
@@ -184,7 +184,7 @@ test('a request to an unresponsive child times out', async () => {
 
 test('a request to all children can leave out those that do not respond', async () => {
   await start();
-  const [all, those] = [supervisor.askAll('metrics'), supervisor.askThose('metrics')];
+  const [all, those] = [supervisor.requestAll('metrics'), supervisor.requestAvailable('metrics')];
   made[0]!.answer('a 1');
   clock.advance(5000);
   await expect(all).rejects.toMatchObject({ code: 'unavailable' });
@@ -193,9 +193,13 @@ test('a request to all children can leave out those that do not respond', async 
 
 test('the error of a child is passed to the caller', async () => {
   await start();
-  const asked = supervisor.ask(1, 'place', { version: 1, defaultPool: 'default', rules: [] });
+  const asked = supervisor.request(1, 'place', { version: 1, defaultPool: 'default', rules: [] });
   const question = made[0]!.last as { id: number };
-  made[0]!.said({ kind: 'refusal', id: question.id, error: faultOf(new HubError('aborted', 'later rules')) });
+  made[0]!.said({
+    kind: 'refusal',
+    id: question.id,
+    error: serializeError(new HubError('aborted', 'later rules')),
+  });
   await expect(asked).rejects.toMatchObject({ code: 'aborted' });
 });
 

@@ -7,7 +7,7 @@ import { TestCall } from '../../../support/call.ts';
 test('reflection reads no further request until the client has read the last response', () => {
   for (const { implementation } of reflection([Broker])) {
     const call = new TestCall().to(implementation['ServerReflectionInfo'] as Handler<unknown, unknown>);
-    const ask = (): void => call.say({ messageRequest: 'listServices', listServices: '*' });
+    const ask = (): void => call.send({ messageRequest: 'listServices', listServices: '*' });
     for (let times = 0; times < 10; times++) ask();
     expect(call.written).toHaveLength(1);
     call.written[0]!.taken!();

@@ -38,7 +38,7 @@ function check(
 }
 
 /** The error for invalid files. */
-function fault(...args: Parameters<typeof check>): { field: string | undefined; message: string } {
+function errorOf(...args: Parameters<typeof check>): { field: string | undefined; message: string } {
   try {
     check(...args);
   } catch (error) {
@@ -109,14 +109,14 @@ describe('checkTls', () => {
       /ca\.crt has expired/,
     ],
   ])('%s is rejected, and the error names the file and the configuration key', (_, texts, field, message) => {
-    const found = fault(texts);
+    const found = errorOf(texts);
     expect(found.field).toBe(field);
     expect(found.message).toMatch(message);
     expect(found.message.startsWith(`${field}: ${dir}`)).toBe(true);
   });
 
   test('a certificate that is not valid yet is rejected', () => {
-    expect(fault({}, Date.now() - 2 * DAY).message).toMatch(
+    expect(errorOf({}, Date.now() - 2 * DAY).message).toMatch(
       /is not valid yet: .* is valid from \d{4}-.*check the clocks/,
     );
   });

@@ -34,7 +34,7 @@ describe('TextCache', () => {
     const first = names.map((name) => cache.get(name, 0, name.length));
     const found = names.filter((name, index) => cache.find(name, 0, name.length) === first[index]);
     expect(found.length).toBeGreaterThan(4000);
-    expect(cache.same('agent-17')).toBe('agent-17');
+    expect(cache.intern('agent-17')).toBe('agent-17');
   });
 
   test('each string keeps its own marks while it is cached', () => {

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { MessageValidator } from '../../../../src/wire/codec/validator.ts';
-import { count, MALFORMED, NO_TEXT, part } from '../../../support/proto.ts';
+import { count, MALFORMED, INVALID_UTF8, part } from '../../../support/proto.ts';
 import { task } from '../arbitrary.ts';
 
 const tasks = new MessageValidator(TaskSchema);
@@ -28,16 +28,16 @@ describe('MessageValidator', () => {
   test('unknown fields of any wire type are accepted', () => {
     check(
       tasks,
-      Buffer.concat([part(99, NO_TEXT), count(98, 5), Buffer.of(0xb9, 0x06, 1, 2, 3, 4, 5, 6, 7, 8)]),
+      Buffer.concat([part(99, INVALID_UTF8), count(98, 5), Buffer.of(0xb9, 0x06, 1, 2, 3, 4, 5, 6, 7, 8)]),
     );
   });
 
   test.each([
-    ['a text that is not UTF-8', part(1, NO_TEXT), 'id'],
-    ['a long text that is not UTF-8', part(1, Buffer.concat([Buffer.alloc(100, 0x61), NO_TEXT])), 'id'],
+    ['a text that is not UTF-8', part(1, INVALID_UTF8), 'id'],
+    ['a long text that is not UTF-8', part(1, Buffer.concat([Buffer.alloc(100, 0x61), INVALID_UTF8])), 'id'],
     ['a number where text should be', count(1, 5), 'id'],
     ['text where a number should be', part(5, 'x'), 'priority'],
-    ['a name of a header that is not UTF-8', part(12, part(1, NO_TEXT)), 'headers key'],
+    ['a name of a header that is not UTF-8', part(12, part(1, INVALID_UTF8)), 'headers key'],
     ['a value of a header that is no text', part(12, count(2, 1)), 'headers'],
   ])('a message with %s is refused, naming the field', (_, bytes, field) => {
     expect(() => check(tasks, bytes)).toThrow(expect.objectContaining({ code: 'invalid', field }));

@@ -4,12 +4,12 @@ import { HubError } from '../../../../src/std/errors.ts';
 import {
   readAssignment,
   readMember,
-  readPulse,
-  readWant,
+  readHeartbeat,
+  readHandoverRequest,
   writeAssignment,
   writeMember,
-  writePulse,
-  writeWant,
+  writeHeartbeat,
+  writeHandoverRequest,
 } from '../../../../src/wire/documents/cluster-documents.ts';
 
 const count = fc.nat(2 ** 31);
@@ -28,7 +28,7 @@ const assignment = fc.record({
   owners: fc.array(fc.string()),
   pins: fc.dictionary(fc.nat(1000).map(String), name, { noNullPrototype: true }),
 });
-const pulse = fc.record({
+const heartbeat = fc.record({
   id: name,
   n: count,
   leaving: fc.boolean(),
@@ -42,26 +42,26 @@ const pulse = fc.record({
     recipients: fc.array(fc.tuple(count, count)),
   }),
 });
-const want = fc.record({ shard: count, by: name, revision: count });
+const handoverRequest = fc.record({ shard: count, by: name, revision: count });
 
 describe('cluster documents', () => {
   test('documents survive the round trip', () => {
     fc.assert(
-      fc.property(member, assignment, pulse, want, (one, two, three, four) => {
+      fc.property(member, assignment, heartbeat, handoverRequest, (one, two, three, four) => {
         expect(readMember(writeMember(one))).toEqual(one);
         expect(readAssignment(writeAssignment(two))).toEqual(two);
-        expect(readPulse(writePulse(three))).toEqual(three);
-        expect(readWant(writeWant(four))).toEqual(four);
+        expect(readHeartbeat(writeHeartbeat(three))).toEqual(three);
+        expect(readHandoverRequest(writeHandoverRequest(four))).toEqual(four);
       }),
     );
   });
 
   test('unknown properties from a newer broker are ignored', () => {
     fc.assert(
-      fc.property(member, pulse, (one, two) => {
+      fc.property(member, heartbeat, (one, two) => {
         expect(readMember(JSON.stringify({ ...one, news: [1] }))).toEqual(one);
         const vitals = { ...two.vitals, news: {} };
-        expect(readPulse(Buffer.from(JSON.stringify({ ...two, vitals, news: null })))).toEqual(two);
+        expect(readHeartbeat(Buffer.from(JSON.stringify({ ...two, vitals, news: null })))).toEqual(two);
       }),
     );
     expect(readAssignment('{"owners":["a"],"news":1}')).toEqual({ owners: ['a'], pins: {} });
@@ -79,8 +79,8 @@ describe('cluster documents', () => {
     for (const read of [
       () => readMember(text),
       () => readAssignment(text),
-      () => readPulse(Buffer.from(text)),
-      () => readWant(Buffer.from(text)),
+      () => readHeartbeat(Buffer.from(text)),
+      () => readHandoverRequest(Buffer.from(text)),
     ]) {
       expect(read).toThrow(HubError);
     }

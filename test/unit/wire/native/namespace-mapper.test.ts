@@ -64,7 +64,7 @@ describe('mapping of messages', () => {
   });
 
   test('a request is qualified, and a response is unqualified in a copy', () => {
-    const request = acme.entering(create(GetTaskRequestSchema, { taskId: 'a', mailbox: 'type:ocr' }));
+    const request = acme.qualifyMessage(create(GetTaskRequestSchema, { taskId: 'a', mailbox: 'type:ocr' }));
     expect(request.mailbox).toBe(qualified('acme', 'type:ocr'));
     const answer = create(GetTaskResponseSchema, {
       task: {
@@ -77,7 +77,7 @@ describe('mapping of messages', () => {
       },
     });
     const before = toBinary(GetTaskResponseSchema, answer);
-    const { task } = acme.leaving(answer);
+    const { task } = acme.unqualifyMessage(answer);
     expect(task).toMatchObject({
       mailbox: 'type:ocr',
       requester: 'planner',
@@ -91,7 +91,7 @@ describe('mapping of messages', () => {
   test('a request with a qualified name is refused in every namespace', () => {
     for (const names of [plain, acme, NamespaceMapper.of('other-one')]) {
       const mailbox = qualified('acme', 'planner');
-      expect(() => names.entering(create(GetTaskRequestSchema, { mailbox }))).toThrow('mailbox');
+      expect(() => names.qualifyMessage(create(GetTaskRequestSchema, { mailbox }))).toThrow('mailbox');
       expect(() => names.qualify(mailbox, 'mailbox')).toThrow('control characters');
     }
   });
@@ -101,22 +101,25 @@ describe('mapping of messages', () => {
       mailboxes: [{ mailbox: 'planner' }, { mailbox: qualified('acme', 'planner') }],
     });
     for (const names of [plain, NamespaceMapper.of('globex')])
-      expect(() => names.leaving(answer)).toThrow('another namespace');
+      expect(() => names.unqualifyMessage(answer)).toThrow('another namespace');
     expect(
-      acme.leaving(create(ListMailboxesResponseSchema, { mailboxes: [answer.mailboxes[1]!] })).mailboxes,
+      acme.unqualifyMessage(create(ListMailboxesResponseSchema, { mailboxes: [answer.mailboxes[1]!] }))
+        .mailboxes,
     ).toEqual([expect.objectContaining({ mailbox: 'planner' })]);
   });
 });
 
 test('the mapping knows every message type of the native services', () => {
   for (const schema of messagesOf([Broker, Admin]))
-    expect(acme.leaving(create(schema))).toEqual(create(schema));
+    expect(acme.unqualifyMessage(create(schema))).toEqual(create(schema));
 });
 
 test.each([plain, acme])('an unknown message type is refused in the namespace "$namespace"', (names) => {
   const message = create(TaskMessageSchema, { responderAgentId: 'planner' });
-  expect(() => names.entering(message)).toThrow('does not know the message type eventbus.TaskMessage');
-  expect(() => names.leaving(message)).toThrow('does not know the message type eventbus.TaskMessage');
+  expect(() => names.qualifyMessage(message)).toThrow('does not know the message type eventbus.TaskMessage');
+  expect(() => names.unqualifyMessage(message)).toThrow(
+    'does not know the message type eventbus.TaskMessage',
+  );
 });
 
 describe('mapping of serialized tasks', () => {
@@ -129,12 +132,12 @@ describe('mapping of serialized tasks', () => {
         const task = create(TaskSchema, { to, requester, id, payload, headers: { a: 'b' }, priority: 3 });
         const bytes = Buffer.concat([Buffer.from('xx'), toBinary(TaskSchema, task)]);
         const writer = new ByteWriter();
-        acme.enterTask(bytes, 2, bytes.length, writer);
+        acme.qualifyTask(bytes, 2, bytes.length, writer);
         const inside = writer.take();
         const entered = fromBinary(TaskSchema, inside);
         expect(entered.to).toBe(qualified('acme', to));
         expect(entered.requester).toBe(requester === '' ? '' : qualified('acme', requester));
-        const left = fromBinary(TaskSchema, acme.leaveBody(inside, 0, inside.length, false));
+        const left = fromBinary(TaskSchema, acme.unqualifyBody(inside, 0, inside.length, false));
         expect(left).toEqual(task);
       }),
     );
@@ -146,7 +149,7 @@ describe('mapping of serialized tasks', () => {
       toBinary(TaskSchema, create(TaskSchema, { to: 'last' })),
     ]);
     const writer = new ByteWriter();
-    acme.enterTask(bytes, 0, bytes.length, writer);
+    acme.qualifyTask(bytes, 0, bytes.length, writer);
     expect(fromBinary(TaskSchema, writer.take()).to).toBe(qualified('acme', 'last'));
   });
 
@@ -154,7 +157,7 @@ describe('mapping of serialized tasks', () => {
     'a task addressed to %j is refused',
     (to) => {
       const bytes = toBinary(TaskSchema, create(TaskSchema, { to }));
-      expect(() => acme.enterTask(bytes, 0, bytes.length, new ByteWriter())).toThrow(HubError);
+      expect(() => acme.qualifyTask(bytes, 0, bytes.length, new ByteWriter())).toThrow(HubError);
     },
   );
 });
@@ -169,7 +172,7 @@ test('a serialized result is unqualified', () => {
     payload: Buffer.from('p'),
   });
   const bytes = toBinary(ResultSchema, result);
-  const left = fromBinary(ResultSchema, acme.leaveBody(bytes, 0, bytes.length, true));
+  const left = fromBinary(ResultSchema, acme.unqualifyBody(bytes, 0, bytes.length, true));
   expect(left).toMatchObject({
     taskId: 'a',
     to: 'type:ocr',

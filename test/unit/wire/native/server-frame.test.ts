@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
-import { orderOf, RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
+import { orderOf, MAX_RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
 import type { Delivery, ServerFrame } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import {
   DeliverySchema,
@@ -11,7 +11,7 @@ import {
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Lease, LEASE_BYTES, leaseHash, leaseHashOf, writeLease } from '../../../../src/wire/native/lease.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import type { ServerFrameVisitor } from '../../../../src/wire/native/server-frame.ts';
 import { ServerFrameReader, ServerFrameWriter } from '../../../../src/wire/native/server-frame.ts';
 import { bytes, lease, task, text, time } from '../arbitrary.ts';
@@ -20,10 +20,10 @@ const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const uint16 = fc.integer({ min: 0, max: 0xffff });
 const few = <T>(one: fc.Arbitrary<T>): fc.Arbitrary<T[]> => fc.array(one, { maxLength: 3 });
 
-const leaseName: fc.Arbitrary<LeaseName> = fc.record({
+const leaseName: fc.Arbitrary<LeaseId> = fc.record({
   shard: uint16,
   order: fc
-    .tuple(fc.integer({ min: 0, max: 2 ** 40 - 1 }), fc.integer({ min: 0, max: RECORD_TASKS - 1 }))
+    .tuple(fc.integer({ min: 0, max: 2 ** 40 - 1 }), fc.integer({ min: 0, max: MAX_RECORD_TASKS - 1 }))
     .map(([sequence, index]) => orderOf(sequence, index)),
   tag: uint32,
   delivery: uint16,
@@ -31,7 +31,7 @@ const leaseName: fc.Arbitrary<LeaseName> = fc.record({
   slot: uint32,
 });
 
-function leaseBytes(name: LeaseName): Buffer {
+function leaseBytes(name: LeaseId): Buffer {
   const out = Buffer.alloc(LEASE_BYTES);
   writeLease(out, 0, name);
   return out;
@@ -203,16 +203,16 @@ describe('server frames', () => {
   });
 
   test('a welcome is visited before the parts that follow it', () => {
-    const heard: string[] = [];
+    const visited: string[] = [];
     const visitor: ServerFrameVisitor = {
-      published: () => heard.push('published'),
-      settled: () => heard.push('settled'),
-      delivery: () => heard.push('delivery'),
-      control: ({ welcome, goAway }) => heard.push(welcome ? 'welcome' : goAway ? 'go away' : 'other'),
+      published: () => visited.push('published'),
+      settled: () => visited.push('settled'),
+      delivery: () => visited.push('delivery'),
+      control: ({ welcome, goAway }) => visited.push(welcome ? 'welcome' : goAway ? 'go away' : 'other'),
     };
     const frame = { welcome: {}, publishAck: [{}], settleAck: [{}], delivery: [{}], goAway: {} };
     new ServerFrameReader().read(toBinary(ServerFrameSchema, create(ServerFrameSchema, frame)), visitor);
-    expect(heard).toEqual(['welcome', 'published', 'settled', 'delivery', 'go away']);
+    expect(visited).toEqual(['welcome', 'published', 'settled', 'delivery', 'go away']);
   });
 
   test('a corrupted frame is refused as invalid, or read as another frame', () => {

@@ -10,7 +10,7 @@ import {
   priorityOf,
   rehashed,
   runOf,
-  taskFacts,
+  readTaskFields,
   taskHash,
   TaskScan,
   withId,
@@ -48,7 +48,7 @@ test('a run is a copy of its schedule with its own id, and without repeat', () =
     fc.property(good, text, text, (fields, cron, id) => {
       const repeat = create(RepeatSchema, { cron, timeZone: 'UTC' });
       const schedule = encode({ ...fields, repeat });
-      expect(taskFacts(schedule).repeat).toEqual({ cron, timeZone: 'UTC' });
+      expect(readTaskFields(schedule).repeat).toEqual({ cron, timeZone: 'UTC' });
       expect(fromBinary(TaskSchema, runOf(schedule, id))).toEqual(create(TaskSchema, { ...fields, id }));
     }),
   );
@@ -96,7 +96,7 @@ describe('TaskScan', () => {
         });
         expect(scan.delay).toBe(Number(message.delayMs));
         expect(priorityOf(head.priority)).toBe(message.priority || 2);
-        expect((head.flags & Flag.answers) !== 0).toBe(message.requester !== '');
+        expect((head.flags & Flag.wantsResult) !== 0).toBe(message.requester !== '');
         expect((head.flags & Flag.runLimit) !== 0).toBe(message.maxRunMs > 0);
         taskHash(KEY, message.to, message.id, expectedHash);
         expect(head.hash).toEqual(expectedHash);
@@ -225,7 +225,7 @@ describe('the rarely used fields of a task', () => {
           TaskSchema,
           fields,
         );
-        expect(taskFacts(encode(fields))).toMatchObject({
+        expect(readTaskFields(encode(fields))).toMatchObject({
           id,
           to,
           type,
@@ -270,7 +270,7 @@ describe('a result', () => {
     fc.assert(
       fc.property(task, text, frame, (fields, executor, { before, after }) => {
         const encoded = encode(fields);
-        const { id, type, requester, contextId } = taskFacts(encoded);
+        const { id, type, requester, contextId } = readTaskFields(encoded);
         const around = Buffer.concat([before, encoded, after]);
         const echo = new ResultFieldsScan();
         echo.read(around, before.length, before.length + encoded.length);

@@ -4,8 +4,8 @@ import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { TaskReader, writeTask } from '../../../../src/wire/native/task.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import {
-  mayBeKept,
-  mayNameSpans,
+  mayBeSampled,
+  mayHaveTraceContext,
   SpanNames,
   traceContextOf,
   TracedTaskReader,
@@ -103,8 +103,8 @@ describe('a task', () => {
       fc.property(someContext, fc.boolean(), (context, named) => {
         writeTask(writer, { ...fields, headers: { tenant: 'a', ...(named ? traceHeaders(context) : {}) } });
         const bytes = writer.take();
-        expect(mayNameSpans(bytes, 0, bytes.length)).toBe(named);
-        expect(mayBeKept(bytes, 0, bytes.length)).toBe(named && context.sampled);
+        expect(mayHaveTraceContext(bytes, 0, bytes.length)).toBe(named);
+        expect(mayBeSampled(bytes, 0, bytes.length)).toBe(named && context.sampled);
       }),
     );
   });

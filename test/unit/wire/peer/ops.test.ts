@@ -1,33 +1,33 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { orderOf, RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
+import { orderOf, MAX_RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import type { ErrorCode } from '../../../../src/std/errors.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import type {
-  EdgeVisitor,
+  GatewayVisitor,
   RelayedAttachment,
   RelayedSession,
 } from '../../../../src/wire/peer/gateway-ops.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
-import { EdgeOps, EdgeOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { GatewayOps, GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { Lease } from '../../../../src/wire/native/lease.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import { OwnerOps, OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
 import { bytes, longText, text, time } from '../arbitrary.ts';
 
 /** An operation as a plain value: its name and its arguments. */
-type Said = readonly [name: string, ...values: unknown[]];
+type Operation = readonly [name: string, ...values: unknown[]];
 
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const uint16 = fc.integer({ min: 0, max: 0xffff });
 const flag = fc.boolean();
 const moment = fc.oneof(time, fc.constant(Infinity), fc.double({ noNaN: true, min: 0 }));
-const leaseName: fc.Arbitrary<LeaseName> = fc.record({
+const leaseName: fc.Arbitrary<LeaseId> = fc.record({
   shard: uint16,
   order: fc
-    .tuple(fc.integer({ min: 0, max: 2 ** 36 }), fc.integer({ min: 0, max: RECORD_TASKS - 1 }))
+    .tuple(fc.integer({ min: 0, max: 2 ** 36 }), fc.integer({ min: 0, max: MAX_RECORD_TASKS - 1 }))
     .map(([sequence, index]) => orderOf(sequence, index)),
   tag: uint32,
   delivery: uint16,
@@ -82,7 +82,7 @@ const delivery = fc
 function op<T extends unknown[]>(
   name: string,
   ...values: { [K in keyof T]: fc.Arbitrary<T[K]> }
-): fc.Arbitrary<Said> {
+): fc.Arbitrary<Operation> {
   return fc.tuple(...(values as fc.Arbitrary<unknown>[])).map((said) => [name, ...said] as const);
 }
 
@@ -99,7 +99,7 @@ const edgeSaid = fc.array(
     op('progress', uint32, bytes),
     op('reconcile', uint32, uint16, uint32, leases),
     op('taken', uint32, uint32, uint32),
-    op('gone', uint32, flag),
+    op('endSession', uint32, flag),
     op('moved', uint32),
   ),
   { maxLength: 12 },
@@ -111,7 +111,7 @@ const ownerSaid = fc.array(
     op('ended', uint32, leaseName),
     op('kept', uint32, leaseName),
     op('abort', uint32, leaseName, longText),
-    op('tell', uint32, bytes),
+    op('progress', uint32, bytes),
     op('settled', uint32, uint32),
     op('refused', uint32, hubError),
     op('attached', uint32, uint32),
@@ -121,7 +121,7 @@ const ownerSaid = fc.array(
 );
 
 /** Calls the writer like production code: embedded messages are ranges within larger buffers. */
-function write(said: readonly Said[], ops: object): void {
+function write(said: readonly Operation[], ops: object): void {
   for (const [name, ...values] of said) {
     const last = values.at(-1);
     const call =
@@ -138,8 +138,8 @@ function write(said: readonly Said[], ops: object): void {
 }
 
 /** A visitor that records its calls as the plain values that were written. */
-function recorder<Visitor>(into: Said[]): Visitor {
-  const told = (name: string, values: unknown[]): Said => {
+function recorder<Visitor>(into: Operation[]): Visitor {
+  const toOperation = (name: string, values: unknown[]): Operation => {
     const at = values.findIndex((value) => Buffer.isBuffer(value));
     if (at < 0) return [name, ...values.map(plain)];
     const [body, start, end] = values.slice(at) as [Buffer, number, number];
@@ -152,7 +152,7 @@ function recorder<Visitor>(into: Said[]): Visitor {
       get:
         (_, name: string) =>
         (...values: unknown[]) =>
-          into.push(told(name, values)),
+          into.push(toOperation(name, values)),
     },
   ) as Visitor;
 }
@@ -168,9 +168,9 @@ function plain(value: unknown): unknown {
 
 interface Side {
   readonly name: string;
-  readonly said: fc.Arbitrary<Said[]>;
-  readonly encode: (said: readonly Said[]) => Buffer;
-  readonly decode: (bytes: Uint8Array, start: number, end: number, into: Said[]) => void;
+  readonly said: fc.Arbitrary<Operation[]>;
+  readonly encode: (said: readonly Operation[]) => Buffer;
+  readonly decode: (bytes: Uint8Array, start: number, end: number, into: Operation[]) => void;
 }
 
 const SIDES: readonly Side[] = [
@@ -179,11 +179,11 @@ const SIDES: readonly Side[] = [
     said: edgeSaid,
     encode(said) {
       const writer = new ByteWriter(64);
-      write(said, new EdgeOps({ writer, touch() {} }));
+      write(said, new GatewayOps({ writer, touch() {} }));
       return writer.take();
     },
     decode(from, start, end, into) {
-      new EdgeOpsReader().read(from, start, end, recorder<EdgeVisitor>(into));
+      new GatewayOpsReader().read(from, start, end, recorder<GatewayVisitor>(into));
     },
   },
   {
@@ -216,7 +216,7 @@ describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
       fc.property(said, bytes, bytes, (ops, before, after) => {
         const encoded = encode(ops);
         const around = Buffer.concat([before, encoded, after]);
-        const read: Said[] = [];
+        const read: Operation[] = [];
         decode(around, before.length, before.length + encoded.length, read);
         expect(read).toEqual(ops);
       }),
@@ -230,11 +230,11 @@ describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
         fc.pre(encoded.length < 600);
         const whole = new Set(ops.map((_, count) => encode(ops.slice(0, count)).length));
         for (let end = 0; end < encoded.length; end++) {
-          const read: Said[] = [];
+          const read: Operation[] = [];
           expect(attempt(() => decode(encoded, 0, end, read))).toBe(whole.has(end) ? 'read' : 'corrupt');
           expect(read.length).toBeLessThan(ops.length);
         }
-        const half: Said[] = [];
+        const half: Operation[] = [];
         attempt(() => decode(encoded, 0, encoded.length >> 1, half));
         expect(half).toEqual(ops.slice(0, half.length));
       }),

@@ -15,14 +15,14 @@ import { Entry as EntryReader } from '../../../../src/wire/records/entry.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { movedEntry } from '../../../../src/wire/records/moved-entry.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
-import { EdgeOps } from '../../../../src/wire/peer/gateway-ops.ts';
-import type { EdgeVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
-import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { GatewayOps } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { GatewayVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { LeaseId } from '../../../../src/wire/native/lease.ts';
 import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OpsSink } from '../../../../src/wire/peer/ops.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { Feeder } from '../../../support/shard.ts';
+import { StateFeeder } from '../../../support/shard.ts';
 
 /**
  * The golden bytes of feature level 1. A broker that is rolled back must read what the newer one has written at that
@@ -55,7 +55,7 @@ const REPEAT =
 const HEAD: EntryHead = {
   kind: Kind.task,
   priority: 3,
-  flags: Flag.answers,
+  flags: Flag.wantsResult,
   maxAttempts: 5,
   hash: Uint32Array.of(1, 2, 3, 4),
   originHigh: 0x0102_0304,
@@ -92,8 +92,8 @@ const LEVEL_1: Readonly<Record<Exclude<keyof OwnerOperations, 'repeat'>, readonl
   finish: [FIRST, 9, 4, 1],
   drop: [SECOND, 9, 5],
   release: [FIRST, 9, 4, 2, 1_800_000_000_500, true, 0],
-  kill: [FIRST, 9, 4, 2, 'attempts', 'no luck', true],
-  revive: [FIRST, 9, 4],
+  deadLetter: [FIRST, 9, 4, 2, 'attempts', 'no luck', true],
+  redrive: [FIRST, 9, 4],
   fanout: [['a', 'b'], 'plan', ENTRY],
   copy: [COPIED, ENTRY],
   post: [{ destination: 2, number: 11, mailbox: 'reply:asker', type: '', entry: ENTRY }],
@@ -146,7 +146,7 @@ describe('records of feature level 1', () => {
     expect(marked).toEqual(plain);
 
     const state = new ShardState(1);
-    const slot = new Feeder(state).task();
+    const slot = new StateFeeder(state).task();
     expect(state.find(state.tasks.order[slot]!, state.tasks.tag[slot]!, outdated)).toBe(slot);
   });
 
@@ -223,20 +223,20 @@ describe('records of feature level 2', () => {
 });
 
 /** The golden bytes of the relay protocol: gateway brokers send session operations, and owners deliveries. */
-const EDGE_SAYS =
+const GATEWAY_BYTES =
   '0101000000040302010807060502000000080000006120636c69656e7402010000000200000007000000706c616e6e657203' +
   '0003000000616e6e0104000000050000000100000004000000706c616e01000000020000006964000000c585317a42030100' +
   '0000020000000401000000020000000300000005010000000106030004000000000005000000070100000002000000060000' +
   '006120626f647908010000000300010009000000070000000000040005000000060000000700000009010000000600000061' +
   '20626f64790a01000000030002000000010000000300010009000000070000000000040005000000060000000c0100000002' +
   '000000030000000b01000000010d01000000';
-const OWNER_SAYS =
+const OWNER_OPS_BYTES =
   '010100000002000000030300000000c585317a42030001000900000007000000000004000500000006000000060000006120' +
   '626f647902010000000300020000000301000000030001000900000007000000000004000500000006000000040100000003' +
   '0001000900000007000000000004000500000006000000050100000003000100090000000700000000000400050000000600' +
   '00000900000063616e63656c6c65640601000000060000006120626f64790702000000030000000802000000080800000008' +
   '000000746f6f206d756368000000000d0000006c696d6974732e77696e646f770901000000020000000a0100000002000000';
-const LEASE: LeaseName = { shard: 3, order: FIRST, tag: 9, delivery: 4, epoch: 5, slot: 6 };
+const LEASE: LeaseId = { shard: 3, order: FIRST, tag: 9, delivery: 4, epoch: 5, slot: 6 };
 const MESSAGE = [BODY, 0, BODY.length];
 const ATTACHMENT = {
   number: 2,
@@ -250,7 +250,7 @@ const ATTACHMENT = {
   taskIds: ['id'],
   attachedAt: 1_800_000_000_000,
 };
-const EDGE: Readonly<Record<keyof EdgeVisitor, readonly unknown[]>> = {
+const GATEWAY: Readonly<Record<keyof GatewayVisitor, readonly unknown[]>> = {
   session: [1, { id: SESSION, incarnation: 2, client: 'a client' }],
   attach: [1, ATTACHMENT],
   detach: [1, 2],
@@ -262,7 +262,7 @@ const EDGE: Readonly<Record<keyof EdgeVisitor, readonly unknown[]>> = {
   progress: [1, ...MESSAGE],
   reconcile: [1, 3, 2, [LEASE]],
   taken: [1, 2, 3],
-  gone: [1, true],
+  endSession: [1, true],
   moved: [1],
 };
 const REFUSAL = new HubError('exhausted', 'too much', { limit: 'limits.window', retryAfterMs: 8 });
@@ -282,7 +282,7 @@ const OWNERS: Readonly<Record<keyof OwnerVisitor, readonly unknown[]>> = {
   ended: [1, LEASE],
   kept: [1, LEASE],
   abort: [1, LEASE, 'cancelled'],
-  tell: [1, ...MESSAGE],
+  progress: [1, ...MESSAGE],
   settled: [2, 3],
   refused: [2, REFUSAL],
   attached: [1, 2],
@@ -291,12 +291,15 @@ const OWNERS: Readonly<Record<keyof OwnerVisitor, readonly unknown[]>> = {
 
 // Incompatible brokers break their links: tasks stall, and some are delivered twice.
 test.each([
-  ['a gateway broker', EdgeOps, EDGE, EDGE_SAYS],
-  ['an owner', OwnerOps, OWNERS, OWNER_SAYS],
-])('the operations of %s match their golden bytes, as a rolling upgrade requires', (_, Ops, said, ever) => {
-  const writer = new ByteWriter(64);
-  const ops = new (Ops as new (sink: OpsSink) => object)({ writer, touch() {} });
-  for (const [name, values] of Object.entries(said))
-    (ops as Record<string, (...values: readonly unknown[]) => void>)[name]!(...values);
-  expect(writer.take().toString('hex')).toBe(ever);
-});
+  ['a gateway broker', GatewayOps, GATEWAY, GATEWAY_BYTES],
+  ['an owner', OwnerOps, OWNERS, OWNER_OPS_BYTES],
+])(
+  'the operations of %s match their golden bytes, as a rolling upgrade requires',
+  (_, Ops, operations, golden) => {
+    const writer = new ByteWriter(64);
+    const ops = new (Ops as new (sink: OpsSink) => object)({ writer, touch() {} });
+    for (const [name, values] of Object.entries(operations))
+      (ops as Record<string, (...values: readonly unknown[]) => void>)[name]!(...values);
+    expect(writer.take().toString('hex')).toBe(golden);
+  },
+);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { DEATHS } from '../../../../src/core/shard/state.ts';
-import { Flag, orderOf, RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
+import { DEAD_LETTER_REASONS } from '../../../../src/core/shard/state.ts';
+import { Flag, orderOf, MAX_RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
 import type { EntryHead } from '../../../../src/wire/records/entry.ts';
 import type { OwnerOperations } from '../../../../src/wire/records/owner-record.ts';
 import {
@@ -28,7 +28,7 @@ const session = fc
   )
   .filter((id) => !/^0{16}$/.test(id));
 const order = fc
-  .tuple(fc.integer({ min: 0, max: 2 ** 40 - 1 }), fc.integer({ min: 0, max: RECORD_TASKS - 1 }))
+  .tuple(fc.integer({ min: 0, max: 2 ** 40 - 1 }), fc.integer({ min: 0, max: MAX_RECORD_TASKS - 1 }))
   .map(([sequence, index]) => orderOf(sequence, index));
 const name = fc.stringMatching(/^[a-zü]{0,8}$/);
 
@@ -47,7 +47,7 @@ const item: fc.Arbitrary<Item> = fc
     kind: fc.integer({ min: 0, max: 2 }),
     priority: fc.integer({ min: 0, max: 4 }),
     flags: fc
-      .subarray([Flag.answers, Flag.runLimit, Flag.once])
+      .subarray([Flag.wantsResult, Flag.runLimit, Flag.once])
       .map((set) => set.reduce<number>((a, b) => a | b, 0)),
     maxAttempts: uint8,
     hash: fc.tuple(uint32, uint32, uint32, uint32),
@@ -203,7 +203,7 @@ describe('a record of tasks', () => {
 
     let count = 0;
     for (; writer.fits(0); count++) writer.add('x', 't', head, large, 0, 0);
-    expect(count).toBeLessThanOrEqual(RECORD_TASKS);
+    expect(count).toBeLessThanOrEqual(MAX_RECORD_TASKS);
     expect(writer.finish(1, 1).length).toBeLessThanOrEqual(RECORD_BYTES + 1024);
   });
 
@@ -225,7 +225,7 @@ type Call = {
   [Name in keyof OwnerOperations]: [Name, ...Parameters<OwnerOperations[Name]>];
 }[keyof OwnerOperations];
 
-const reason = fc.constantFrom(...DEATHS);
+const reason = fc.constantFrom(...DEAD_LETTER_REASONS);
 const entry = item.map(({ head, body }) => encodeEntry(head, body));
 const death = fc.option(fc.record({ reason, error: text, at: time }), { nil: undefined });
 const copied = fc.record({
@@ -279,8 +279,8 @@ const call: fc.Arbitrary<Call> = fc.oneof(
     fc.boolean(),
     fc.constantFrom(0, Flag.lost, Flag.lost | Flag.suspect),
   ),
-  fc.tuple(fc.constant('kill' as const), order, uint32, uint32, uint16, reason, text, fc.boolean()),
-  fc.tuple(fc.constant('revive' as const), order, uint32, uint32),
+  fc.tuple(fc.constant('deadLetter' as const), order, uint32, uint32, uint16, reason, text, fc.boolean()),
+  fc.tuple(fc.constant('redrive' as const), order, uint32, uint32),
   fc.tuple(fc.constant('repeat' as const), order, uint32, uint32, time, time),
   fc.tuple(fc.constant('fanout' as const), fc.array(text, { maxLength: 4 }), text, entry),
   fc.tuple(fc.constant('copy' as const), copied, entry),
@@ -293,7 +293,7 @@ const call: fc.Arbitrary<Call> = fc.oneof(
 );
 
 /** An `OwnerOperations` that records its calls. */
-function notebook(): { calls: unknown[]; operations: OwnerOperations } {
+function recorder(): { calls: unknown[]; operations: OwnerOperations } {
   const calls: unknown[] = [];
   const operations = new Proxy({} as OwnerOperations, {
     get:
@@ -332,9 +332,9 @@ describe("an owner's record", () => {
           for (const one of calls) tell(writer, one);
           const record = writer.finishRecord(tag, at, now, beginsEpoch);
           expect(readOwnerHead(record)).toEqual({ tag, epoch: at, now, beginsEpoch });
-          const { calls: heard, operations } = notebook();
+          const { calls: decoded, operations } = recorder();
           readOwner(record, cache, operations);
-          expect(heard).toEqual(calls.map(([operation, ...said]) => [operation, ...said.map(plain)]));
+          expect(decoded).toEqual(calls.map(([operation, ...said]) => [operation, ...said.map(plain)]));
         },
       ),
       { numRuns: 500 },
@@ -346,7 +346,7 @@ describe("an owner's record", () => {
     const record = writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
     const tooNew = expect.objectContaining({ code: 'precondition', message: expect.stringContaining('run') });
     const unknown = Buffer.concat([record, Buffer.from([200])]);
-    expect(() => readOwner(unknown, cache, notebook().operations)).toThrow(tooNew);
+    expect(() => readOwner(unknown, cache, recorder().operations)).toThrow(tooNew);
     record[1] = 99;
     expect(() => readOwnerHead(record)).toThrow(tooNew);
     record[0] = 1;
@@ -359,7 +359,7 @@ describe("an owner's record", () => {
       fc.property(fc.array(call, { minLength: 1, maxLength: 5 }), fc.nat(), (calls, cut) => {
         for (const one of calls) tell(writer, one);
         const record = writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
-        const { calls: heard, operations } = notebook();
+        const { calls: decoded, operations } = recorder();
         const head = record.length - (cut % record.length);
         try {
           readOwner(record.subarray(0, head), cache, operations);
@@ -367,7 +367,7 @@ describe("an owner's record", () => {
           // Truncated in the middle of an operation.
         }
         const whole = calls.map(([operation, ...said]) => [operation, ...said.map(plain)]);
-        expect(whole.slice(0, heard.length)).toEqual(heard);
+        expect(whole.slice(0, decoded.length)).toEqual(decoded);
       }),
     );
   });
