@@ -206,7 +206,7 @@ ${checkTable()}
 ## Shard assignment with ${BROKERS} brokers
 
 The tables are computed by \`assign\`, the function that assigns shards in every cluster. Its guarantees in these scenarios are
-asserted by \`test/unit/core/shard/churn.test.ts\`.
+asserted by \`test/unit/core/placement/churn.test.ts\`.
 
 - **Minimum**: the shards whose broker has left or is draining, plus those that must move to keep the shard counts of any two
   brokers within one of each other. **Imbalance** is the largest such difference.

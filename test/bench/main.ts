@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { draw } from '../../src/cli/bench/svg.ts';
-import { measureCpuSteal } from './host.ts';
+import { measureCpuSteal } from './cpu-steal.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';

@@ -10,7 +10,7 @@ import { freePort, NatsServer } from '../support/nats-server.ts';
 import { SeededRandom } from '../support/random.ts';
 import { ServeProcess } from '../support/serve.ts';
 import { SOAK_MS, soak } from '../support/soak.ts';
-import { convergenceProblems } from '../support/whole.ts';
+import { convergenceProblems } from '../support/convergence.ts';
 
 const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';

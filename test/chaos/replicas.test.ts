@@ -15,7 +15,7 @@ import { SeededRandom } from '../support/random.ts';
 import { ServeProcess } from '../support/serve.ts';
 import { SOAK_MS, soak } from '../support/soak.ts';
 import { consumerCount, storedBytes, streamsOf } from '../support/streams.ts';
-import { convergenceProblems } from '../support/whole.ts';
+import { convergenceProblems } from '../support/convergence.ts';
 
 /** How many faults there are: make chaos CLUSTER_MOMENTS=1000, or DURATION=1h. */
 const FAULTS = Number(process.env['CLUSTER_MOMENTS'] ?? 8);

@@ -19,8 +19,8 @@ import type { PlacementDocument } from '../../src/wire/documents/placement-docum
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { SeededRandom } from '../support/random.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
-import type { AuthenticatorSettings } from '../support/ingress-fixture.ts';
-import { accessControlOf } from '../support/ingress-fixture.ts';
+import type { AuthenticatorSettings } from '../support/access-control.ts';
+import { accessControlOf } from '../support/access-control.ts';
 
 const CAPACITY: Capacity = {
   broker: 'hub-0',

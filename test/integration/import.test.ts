@@ -13,7 +13,7 @@ import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/p
 import { until } from '../support/inbox.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
 import { CliProcess, ServeProcess } from '../support/serve.ts';
-import { TOKENS } from '../support/tenants.ts';
+import { TOKENS } from '../support/namespace-isolation.ts';
 
 const { ACME, NOBODY, ROOT } = TOKENS;
 const HOUR = 3_600_000;

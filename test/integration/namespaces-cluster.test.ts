@@ -5,7 +5,7 @@ import { afterAll, beforeAll, test } from '@jest/globals';
 import { clusters } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';
-import { TOKENS, checkNamespaceIsolation } from '../support/tenants.ts';
+import { TOKENS, checkNamespaceIsolation } from '../support/namespace-isolation.ts';
 
 const { start } = clusters();
 

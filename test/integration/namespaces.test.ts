@@ -10,7 +10,7 @@ import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
 import { until } from '../support/inbox.ts';
 import { TestTerminal } from '../support/terminal.ts';
-import { as, TOKENS, checkNamespaceIsolation } from '../support/tenants.ts';
+import { as, TOKENS, checkNamespaceIsolation } from '../support/namespace-isolation.ts';
 
 const { ACME, GLOBEX, NOBODY, ROOT } = TOKENS;
 const PERMISSION_DENIED = 7;

@@ -17,7 +17,7 @@ import { freePort, NatsServer } from '../support/nats-server.ts';
 import { SeededRandom } from '../support/random.ts';
 import { replacedFile } from '../support/replaced-file.ts';
 import { ServeProcess } from '../support/serve.ts';
-import { TOKENS } from '../support/tenants.ts';
+import { TOKENS } from '../support/namespace-isolation.ts';
 
 const SHARDS = 8;
 const PATIENCE = 180_000;

@@ -10,7 +10,7 @@ import { drawDashboard } from '../../tools/dashboards/picture.ts';
 import { until } from '../support/inbox.ts';
 import type { Series } from '../support/prometheus.ts';
 import { Prometheus } from '../support/prometheus.ts';
-import { ScrapeTargets } from './cluster.ts';
+import { ScrapeTargets } from './scrape-targets.ts';
 
 /** Where to write the dashboard images: DRAW=docs/dashboards make obs-test. */
 const DRAW = process.env['DRAW'];

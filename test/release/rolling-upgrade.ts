@@ -3,7 +3,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { freePort } from '../support/nats-server.ts';
-import { convergenceProblems } from '../support/whole.ts';
+import { convergenceProblems } from '../support/convergence.ts';
 import { poll } from './polling.ts';
 import { Sandbox } from './sandbox.ts';
 import type { Version } from './versions.ts';

@@ -16,7 +16,7 @@ import { Namespaces } from '../../src/auth/policy/namespaces.ts';
 import type { ServerFrame } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from './admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from './api.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 import { SimBus } from './sim-bus.ts';

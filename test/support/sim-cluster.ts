@@ -6,7 +6,7 @@ import { silent } from '../../src/std/logger.ts';
 import { readAssignment } from '../../src/wire/documents/cluster-documents.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
-import { ProcessClock } from './sim/life.ts';
+import { ProcessClock } from './sim/process-clock.ts';
 import type { SimBusEnd } from './sim-bus.ts';
 import { SimBus } from './sim-bus.ts';
 import type { SimStoreEnd } from './sim-store.ts';

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { purge, addBulkAction } from '../sweep.ts';
+import { purge, addBulkAction } from '../bulk.ts';
 
 /** `agenthub dead purge` */
 export function addDeadPurge(dead: Command, cli: Cli): void {

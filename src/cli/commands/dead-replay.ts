@@ -3,7 +3,7 @@ import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { addBulkAction } from '../sweep.ts';
+import { addBulkAction } from '../bulk.ts';
 
 /** `agenthub dead replay` */
 export function addDeadReplay(dead: Command, cli: Cli): void {

@@ -20,7 +20,7 @@ import { note, warn } from '../output.ts';
 import { publishLines } from '../publish-lines.ts';
 import { checkPayload } from '../text-payload.ts';
 import { resultView, payloadText } from '../views.ts';
-import { WaitReporter } from '../watch.ts';
+import { WaitReporter } from '../wait-reporter.ts';
 
 interface Flags {
   readonly file?: string;

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { purge, addBulkAction } from '../sweep.ts';
+import { purge, addBulkAction } from '../bulk.ts';
 
 /** `agenthub task purge` */
 export function addTaskPurge(task: Command, cli: Cli): void {

@@ -1,6 +1,6 @@
 import { median, quantile, short } from '../figures.ts';
-import type { LatencyAtRate } from '../half.ts';
-import { latencyAtHalfLoad } from '../half.ts';
+import type { LatencyAtRate } from '../half-load.ts';
+import { latencyAtHalfLoad } from '../half-load.ts';
 import { standardShape } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';

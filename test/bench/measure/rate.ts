@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { median, quantile, short } from '../figures.ts';
-import { measureCpuSteal } from '../host.ts';
+import { measureCpuSteal } from '../cpu-steal.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import { agents, standardShape } from '../load/shapes.ts';
 import type { Latencies } from '../load/open.ts';

@@ -7,7 +7,7 @@ import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 import { flushPromises } from '../../support/scripted-kube.ts';
-import { StaticKube } from '../../support/still-kube.ts';
+import { StaticKube } from '../../support/static-kube.ts';
 
 let clock: VirtualClock;
 let kube: StaticKube;

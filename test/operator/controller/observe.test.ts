@@ -10,7 +10,7 @@ import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { FakeWorkloads } from '../../support/fake-workloads.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { StaticKube } from '../../support/still-kube.ts';
+import { StaticKube } from '../../support/static-kube.ts';
 import { plan } from '../../../operator/plan/plan.ts';
 import { cluster, pod } from '../plan/support.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { SeededRandom } from '../../support/random.ts';
-import { SimulatedCluster } from './world.ts';
+import { SimulatedCluster } from './simulated-cluster.ts';
 
 test.each([15, 51, 73, 131, 226])(
   'random faults violate no invariant, and the cluster then converges to its spec (seed %i)',

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { SimulatedCluster } from './world.ts';
+import { SimulatedCluster } from './simulated-cluster.ts';
 
 /** A seed that gives managed NATS and manual scaling. */
 const SEED = 1;

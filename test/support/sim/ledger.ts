@@ -8,7 +8,7 @@ import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { Observer, SimConnection } from './connection.ts';
-import type { Grant } from './decisions.ts';
+import type { Grant } from './grants.ts';
 import type { ClientFrame, Delivered, Event, ClientOp, SimSettlement } from './frames.ts';
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
 

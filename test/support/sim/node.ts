@@ -8,7 +8,7 @@ import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from '../admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
@@ -17,7 +17,7 @@ import type { SeededRandom } from '../random.ts';
 import type { SimBus, SimBusEnd } from '../sim-bus.ts';
 import type { SimStore, SimStoreEnd } from '../sim-store.ts';
 import type { SimConnection } from './connection.ts';
-import { ProcessClock } from './life.ts';
+import { ProcessClock } from './process-clock.ts';
 import type { ProcessOptions } from './process.ts';
 import type { ReplicatedLog, ReplicatedLogEnd } from './replicated-log.ts';
 

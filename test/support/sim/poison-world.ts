@@ -5,7 +5,7 @@ import type { SeededRandom } from '../random.ts';
 import { taskFields } from '../tasks.ts';
 import type { Job, ClientEnvironment, ClientBehavior } from './client.ts';
 import { SimClient } from './client.ts';
-import { watchGrants } from './decisions.ts';
+import { watchGrants } from './grants.ts';
 import { InvariantViolation } from './ledger.ts';
 import { DAY_MS, WorkerWorld } from './worker-world.ts';
 

@@ -6,13 +6,13 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import type { Log } from '../../../src/log/log.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from '../admission.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Clock, Random } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import type { SimConnection } from './connection.ts';
-import { ProcessClock } from './life.ts';
+import { ProcessClock } from './process-clock.ts';
 import type { Tap } from './shadows.ts';
 import { TappedLog } from './shadows.ts';
 

@@ -16,7 +16,7 @@ import { HubError } from '../../../src/std/errors.ts';
 import type { LeaseId } from '../../../src/wire/native/lease.ts';
 import { TextCache } from '../../../src/wire/codec/text-cache.ts';
 import { InvariantViolation } from './ledger.ts';
-import type { ProcessClock } from './life.ts';
+import type { ProcessClock } from './process-clock.ts';
 import { difference, snapshot } from './snapshot.ts';
 
 /** Any key will do, as only the broker uses the hashes of ids. */

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskList } from '../../../../src/api/tasks/list.ts';
 import { ListTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('any broker lists all tasks, however large their progress is', () => {

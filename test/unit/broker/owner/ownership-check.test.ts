@@ -6,7 +6,7 @@ import type { HubError } from '../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { SeededRandom } from '../../../support/random.ts';
-import { SuspendableLog } from '../../../support/sleepy-log.ts';
+import { SuspendableLog } from '../../../support/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 /** Longer than the failure detector's timeout. */

@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from '@jest/globals';
 import type { WatchBuffer } from '../../../../src/broker/owner/watch-buffer.ts';
 import type { WatchTasksResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WatchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { PoolsFixture } from '../../../support/town.ts';
+import { PoolsFixture } from '../../../support/pools-fixture.ts';
 
 let pools: PoolsFixture;
 const watchBuffer = (): WatchBuffer => pools.owners[pools.gatewayMap.shardOf('planner')]!.watchBuffer;

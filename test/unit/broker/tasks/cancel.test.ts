@@ -7,7 +7,7 @@ import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.t
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { FakeCluster } from '../../../support/peers.ts';
-import { SuspendableLog } from '../../../support/sleepy-log.ts';
+import { SuspendableLog } from '../../../support/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 test('a task that is in the log can be cancelled before its owner has read it', () => {

@@ -8,7 +8,7 @@ import { taskHash } from '../../../../src/wire/native/task-scan.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { FakeCluster } from '../../../support/peers.ts';
-import { SuspendableLog } from '../../../support/sleepy-log.ts';
+import { SuspendableLog } from '../../../support/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 function twoBrokers() {

@@ -5,7 +5,7 @@ import { expect, test } from '@jest/globals';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { pathOf } from '../../../../src/wire/native/service.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/admission.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
 import { TestCall } from '../../../support/call.ts';
 import { grpcPort } from '../../../support/grpc-port.ts';
 import { grpcMessage } from '../../../support/http2.ts';

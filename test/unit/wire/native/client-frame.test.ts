@@ -32,7 +32,7 @@ import {
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { varint } from '../../../support/proto.ts';
 import { bytes, headers, lease, task, text } from '../arbitrary.ts';
-import { retainedBufferBytes } from '../../../support/kept-buffers.ts';
+import { retainedBufferBytes } from '../../../support/retained-buffers.ts';
 
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const few = <T>(one: fc.Arbitrary<T>): fc.Arbitrary<T[]> => fc.array(one, { maxLength: 3 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { officeDay, replay } from '../../support/scaling-day.ts';
-import { cluster } from './support.ts';
+import { officeDay, replay } from '../../../support/scaling-day.ts';
+import { cluster } from '../support.ts';
 
 const { spec } = cluster();
 const POOL = { minReplicas: 2, maxReplicas: 12, shards: 16, cpuCores: 1 };

@@ -7,7 +7,7 @@ import type { TaskHandle } from '../../src/client/publisher.ts';
 import type { TaskContext, Worker } from '../../src/client/worker.ts';
 import type { Clock, Timer } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
-import { FaultyBroker } from './moody-broker.ts';
+import { FaultyBroker } from './faulty-broker.ts';
 import { SeededRandom } from './random.ts';
 
 const MAILBOXES = ['a', 'b', 'c'];
