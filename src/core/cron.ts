@@ -26,12 +26,12 @@ export class CronSchedule {
 
   /** The first occurrence after `time`, or `Infinity`. */
   next(time: number): number {
-    return this.cron.nextRun(toDate(time))?.getTime() ?? Infinity;
+    return this.cron.nextRun(new Date(time))?.getTime() ?? Infinity;
   }
 
   /** The last occurrence at or before `time`, or 0. */
   last(time: number): number {
-    return this.cron.previousRuns(1, toDate(Math.floor(time) + 1))[0]?.getTime() ?? 0;
+    return this.cron.previousRuns(1, new Date(Math.floor(time) + 1))[0]?.getTime() ?? 0;
   }
 }
 
@@ -51,7 +51,9 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
   if (cron.length > MAX_CRON_LENGTH || !CRON_PATTERN.test(cron)) throw invalid(at, FORMAT_HINT);
   let next: Date | null;
   try {
-    next = parse({ cron: withYearRange(cron, toDate(now).getUTCFullYear()), timeZone }).nextRun(toDate(now));
+    next = parse({ cron: withYearRange(cron, new Date(now).getUTCFullYear()), timeZone }).nextRun(
+      new Date(now),
+    );
   } catch (cause) {
     throw invalid(at, (cause as Error).message.replace(/^Cron\w*: /, ''));
   }
@@ -61,7 +63,7 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
 
 /** The id of the run that is due at this time, in Unix milliseconds. */
 export function runId(schedule: string, due: number): string {
-  return `${schedule}@${toDate(due).toISOString().slice(0, 19)}Z`;
+  return `${schedule}@${new Date(due).toISOString().slice(0, 19)}Z`;
 }
 
 /** The schedule id in a run id. Any other id is returned unchanged. */
@@ -90,9 +92,4 @@ function parse({ cron, timeZone }: Repeat): Cron {
 
 function invalid(field: string, what: string): HubError {
   return new HubError('invalid', `${field}: ${what}`, { field });
-}
-
-function toDate(ms: number): Date {
-  // eslint-disable-next-line no-restricted-globals -- a conversion, which does not read the clock
-  return new Date(ms);
 }

@@ -1,3 +1,4 @@
+import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import type { Api } from '../api/api.ts';
 import type { Config } from '../config/schema.ts';
 import { eventBusService } from '../frontend/eventbus/service.ts';
@@ -31,6 +32,8 @@ export function createGrpc(
   config: Config,
   { api, metrics, logger, tls, ownPort }: GrpcPortParts,
 ): GrpcServer {
+  // grpc-js prints every malformed header to stderr, with its value, which may be a token.
+  if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
   const counts = {
     limit: (key: string) => metrics.limits.of(key).add(),
     broken: (reason: string) => metrics.connectionsBroken.of(reason).add(),

@@ -11,7 +11,7 @@ export async function openSpans(
   version: string,
   logger: Logger,
 ): Promise<OtlpSpans | undefined> {
-  // eslint-disable-next-line no-restricted-properties -- the OpenTelemetry library reads the other OTEL_* variables there
+  // The OpenTelemetry library reads the other OTEL_* variables itself.
   const settings = tracingSettings(tracing, process.env, (message) => logger.warn({}, message));
   if (settings === undefined) {
     if (tracing.endpoint !== undefined)

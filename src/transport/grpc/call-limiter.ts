@@ -256,7 +256,7 @@ class LimitedCall implements BudgetedCall {
   #stopRequest(): void {
     const stream = this.#stream;
     // Node sends trailers in an immediate, and they must go first.
-    if (!stream.closed && !stream.readableEnded) setImmediate(() => stream.close());
+    if (!stream.closed && !stream.readableEnded) this.#context.clock.soon(() => stream.close());
   }
 }
 

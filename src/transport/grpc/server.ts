@@ -1,11 +1,5 @@
 import type { ServerInterceptor, ServerOptions, ServiceDefinition } from '@grpc/grpc-js';
-import {
-  logVerbosity,
-  Server,
-  ServerCredentials,
-  ServerInterceptingCall,
-  setLogVerbosity,
-} from '@grpc/grpc-js';
+import { Server, ServerCredentials, ServerInterceptingCall } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import { identityMethod } from '../../wire/native/service.ts';
@@ -138,8 +132,6 @@ function createServer(
   limit: ServerInterceptor,
   options: GrpcOptions,
 ): Server {
-  // grpc-js prints every malformed header to stderr, with its value, which may be a token.
-  if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
   // The last interceptor runs the handler itself; see ServerCall for the reason.
   const dispatch: ServerInterceptor = ({ path }, call) =>
     new ServerInterceptingCall(call, { start: () => new ServerCall(call, methods.get(path)!).run() });
