@@ -80,7 +80,7 @@ export class WorkQueue {
     return this.#attempts.get(key) ?? 0;
   }
 
-  /** Resets the back-off of a key that has succeeded, or is gone. */
+  /** Resets the back-off of a key that has succeeded, or whose object was deleted. */
   forget(key: string): void {
     this.#attempts.delete(key);
   }

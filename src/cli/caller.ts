@@ -50,7 +50,7 @@ export class Caller implements Disposable {
     if (namespace !== undefined) this.metadata.set('agenthub-namespace', namespace);
   }
 
-  /** @throws HubError of the broker, or `unavailable` if there is none, or no answer. */
+  /** @throws HubError of the broker, or `unavailable` if there is none, or no response. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,

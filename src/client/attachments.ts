@@ -39,7 +39,7 @@ interface State extends Attachment {
   retry: Timer | undefined;
   /** Whether a policy change has revoked the permission. */
   isDenied: boolean;
-  /** Settles the promise of `attach`; undefined once the broker has answered. */
+  /** Settles the promise of `attach`; undefined once the broker has responded. */
   answer: { resolve: () => void; reject: (error: HubError) => void } | undefined;
 }
 
@@ -93,7 +93,7 @@ export class Attachments {
     this.sendDetach(number);
   }
 
-  /** Detaches again, after a delivery for an attachment that is gone: the broker missed the first detach. */
+  /** Detaches again, after a delivery for a removed attachment: the broker missed the first detach. */
   sendDetach(number: number): void {
     this.sendBuffer.add(encodeFrame({ detach: [{ attachment: number }] }));
   }
@@ -108,7 +108,7 @@ export class Attachments {
     if (state !== undefined) state.isSent = false;
   }
 
-  /** Handles the broker's answer to `attach`. */
+  /** Handles the broker's response to `attach`. */
   attached({ attachment, refusal }: Attached): void {
     const state = this.states.get(attachment);
     // It was detached while the first frame of this connection was on its way.

@@ -70,7 +70,7 @@ export class BatchWorker implements Receiver {
     await attached;
   }
 
-  /** Completes all deliveries with the same answer. */
+  /** Completes all deliveries with the same output. */
   settleAll(deliveries: readonly Delivery[], answer?: TaskOutput): void {
     for (const delivery of deliveries) this.complete(delivery, answer);
   }

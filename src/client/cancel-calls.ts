@@ -23,7 +23,7 @@ interface Call {
   readonly reject: (error: HubError) => void;
 }
 
-/** Cancellations that wait for an answer. They are sent again on each new connection. */
+/** Cancellations that wait for a response. They are sent again on each new connection. */
 export class CancelCalls {
   private readonly sendBuffer: SendBuffer;
   private readonly clock: Clock;
@@ -38,7 +38,7 @@ export class CancelCalls {
   }
 
   /**
-   * Cancels a task. With `retriesRefusals`, temporary refusals are retried until the broker answers.
+   * Cancels a task. With `retriesRefusals`, temporary refusals are retried until the broker responds.
    *
    * @throws HubError `invalid` if `mailbox` is not a mailbox, or the broker's refusal.
    */

@@ -89,7 +89,7 @@ const MIB = 1024 * 1024;
 /**
  * Connects to AgentHub. From then on the connection reconnects by itself.
  *
- * @throws HubError `invalid` if an option is not valid; `unavailable` if no broker answers in time;
+ * @throws HubError `invalid` if an option is not valid; `unavailable` if no broker responds in time;
  *   `unauthenticated` or `permission` if it refuses the client; `precondition` on a Node older than 24.
  */
 export async function connect(options: ConnectOptions = {}): Promise<Hub> {

@@ -34,7 +34,7 @@ export class Delivery {
   readonly attempt: number;
   /** When the broker accepted the task, in Unix milliseconds. */
   readonly acceptedAtMs: number;
-  /** The receiver of its attachment; undefined if the attachment is gone. */
+  /** The receiver of its attachment; undefined if the attachment was removed. */
   readonly receiver: Receiver | undefined;
   /** Index among the held leases; -1 if it is not held. */
   place = -1;

@@ -32,7 +32,7 @@ export function dial(address: string, tls: TlsOptions | undefined, options: Chan
   return new Client(address, credentialsOf(address, tls), {
     ...options,
     ...nameOption(address, tls),
-    // Otherwise gRPC looks up a service config in the DNS, even for `localhost`. If no DNS server answers, that delays
+    // Otherwise gRPC looks up a service config in the DNS, even for `localhost`. If no DNS server responds, that delays
     // the program's exit by 30 seconds.
     'grpc.service_config_disable_resolution': 1,
   });

@@ -60,7 +60,7 @@ function membersOf(error: Error): readonly unknown[] {
   return 'errors' in error && Array.isArray(error.errors) ? error.errors : [];
 }
 
-/** The outermost error with a verdict decides; undefined if there is none. */
+/** The outermost error with a classification decides; undefined if there is none. */
 function verdictOf({ error, members, cause }: ErrorTree): Verdict | undefined {
   return ownVerdict(error) ?? groupVerdict(members) ?? (cause && verdictOf(cause));
 }

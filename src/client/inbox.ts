@@ -55,7 +55,7 @@ export class Inbox implements Receiver {
   private readonly agent: string;
   private readonly isOwn: (taskId: string) => boolean;
   private readonly expected = new ChurnMap<string, readonly Expectation[]>();
-  /** Requests that were answered or abandoned, by key. */
+  /** Requests that were resolved or abandoned, by key. */
   private readonly settled = new BoundedCache<Settled>(MAX_ENDED_REQUESTS);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
   private readonly handedOut = new ChurnMap<TaskResult, Delivery>();

@@ -200,7 +200,7 @@ export class ReceivedTask extends Body {
   }
 }
 
-/** How a task ended. `delivered`: to a listener or an event bus stream, which do not answer. */
+/** How a task ended. `delivered`: to a listener or an event bus stream, which return no result. */
 export type TaskOutcome = 'succeeded' | 'failed' | 'cancelled' | 'expired' | 'delivered' | 'unknown';
 
 const OUTCOMES: Record<number, TaskOutcome> = {

@@ -466,7 +466,7 @@ export class Publisher {
   }
 }
 
-/** Whether a task is a duplicate, by index. Tasks for which the broker has no answer are missing. */
+/** Whether a task is a duplicate, by index. Tasks whose status is unknown are missing. */
 function duplicatesIn({ duplicates, created }: PublishAck): ReadonlyMap<number, boolean> {
   const answers = new Map<number, boolean>();
   for (const index of duplicates) answers.set(index, true);

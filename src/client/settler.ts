@@ -76,7 +76,7 @@ export class Settler {
    * Completes a task, even if its lease was lost: the first completion of a task counts. Does nothing if the session
    * has ended.
    *
-   * @throws HubError `invalid` if the answer is too large for the broker.
+   * @throws HubError `invalid` if the output is too large for the broker.
    */
   completed(delivery: Delivery, answer?: TaskOutput): void {
     if (delivery.lease < 0 || delivery.settled || this.sendBuffer.ended !== undefined) return;

@@ -159,7 +159,7 @@ export class Processing {
     return context.with(trace.setSpan(context.active(), this.span), work);
   }
 
-  /** Adds the span context to the headers of an answer. */
+  /** Adds the span context to the headers of a handler's output. */
   answer(answer: TaskOutput | undefined): TaskOutput {
     const { payload, contentType, headers } = answer ?? {
       payload: EMPTY,

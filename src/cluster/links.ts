@@ -175,7 +175,7 @@ export class Links {
     else if (kind !== LinkKind.close) this.refuse(head);
   }
 
-  /** Answers a message of an unknown link. */
+  /** Responds to a message of an unknown link. */
   private refuse(head: LinkHead): void {
     const writer = new ByteWriter(64);
     writeLinkHead(writer, LinkKind.close, head.role === 'edge' ? 'owner' : 'edge', head, this.options.self);

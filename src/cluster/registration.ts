@@ -98,7 +98,7 @@ export class Registration {
     }
   }
 
-  /** Removes the document, and calls `left` when it is gone. */
+  /** Removes the document, and calls `left` when it is deleted. */
   leave(left: () => void): void {
     this.wanted = undefined;
     this.left = left;

@@ -54,7 +54,7 @@ const LOCALHOST = /^localhost(:\d+)?$/i;
 /**
  * Connects to NATS. If the connection is lost later, it reconnects for as long as it takes.
  *
- * @throws HubError `unavailable` if no server answers, `unauthenticated` if the login is refused, `invalid` if a file
+ * @throws HubError `unavailable` if no server responds, `unauthenticated` if the login is refused, `invalid` if a file
  * can't be read or a URL is wrong, `precondition` if TLS fails.
  */
 export async function connectNats(access: NatsAccess, name: string, role: NatsRole): Promise<NatsConnection> {

@@ -64,7 +64,7 @@ export class SessionPublishes {
     const key = number === 0 ? --this.unnumbered : number;
     const earlier = this.waiting.get(key);
     if (earlier) {
-      // The pending ack also answers this copy.
+      // The pending ack also covers this copy.
       earlier.arrivedOn = sender.transport;
       return;
     }

@@ -176,7 +176,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
 
   /**
    * Reports the end of a session. `isLost` means that its leases count as attempts. For a `local` session, all owners
-   * are notified: even one that has never heard of it may hold its results, which other sessions may now receive.
+   * are notified: even one that does not know it may hold its results, which other sessions may now receive.
    */
   endSession(session: string, isLost: boolean, local?: LocalSession): void {
     const relayed = this.sessions.get(session) ?? (local && this.relayed(local));

@@ -86,7 +86,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.settle(relayed.ref, call, bytes, start, end);
   }
 
-  /** Reports the end of the session, which this owner may never have heard of. See `Owner.endSession` for `isLost`. */
+  /** Reports the end of the session, which this owner may not know. See `Owner.endSession` for `isLost`. */
   endSession(relayed: RelayedSession, isLost: boolean): void {
     if (!this.sessions.delete(relayed)) this.describe(relayed);
     this.ops.endSession(relayed.ref, isLost);

@@ -7,7 +7,7 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 /** Number of words in the hash of a task's id. */
 const WORDS = 4;
 
-/** The part of an owner that answers whether ids are known. */
+/** The part of an owner that checks whether ids are known. */
 export interface DedupOwner {
   isKnown(hash: Uint32Array): boolean;
   readonly readBarrier: { waitForEnd(callback: (error: HubError | undefined) => void): void };

@@ -1,4 +1,4 @@
-/** The current load of a broker. These fields are also in a capacity document (`wire/capacity.ts`). */
+/** The current load of a broker. These fields are also in a capacity document (`wire/documents/capacity.ts`). */
 export interface LoadMetrics {
   readonly activeAgents: number;
   readonly tasksPerSecond: number;
