@@ -457,7 +457,7 @@ spec:
                               memory: 1Gi
                             limits:
                               memory: 2Gi
-                          description: Requests and limits of the container. A broker uses little more than one core, and refuses publishes above 70 % of its memory limit.
+                          description: Requests and limits of the NATS container.
                           type: object
                           properties:
                             requests:

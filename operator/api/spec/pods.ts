@@ -5,7 +5,7 @@ import { stringMap, passThrough, quantity, section } from '../schema.ts';
 export const BROKER_RESOURCES = { requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '1Gi' } };
 
 /** The resources of a pod; `fallback` is the default. */
-export function resources(fallback: typeof BROKER_RESOURCES) {
+export function resources(fallback: typeof BROKER_RESOURCES, description: string) {
   return z
     .object({
       requests: z
@@ -18,9 +18,7 @@ export function resources(fallback: typeof BROKER_RESOURCES) {
         .describe('Resource limits. A CPU limit increases latency, and is rarely useful.'),
     })
     .default(fallback)
-    .describe(
-      'Requests and limits of the container. A broker uses little more than one core, and refuses publishes above 70 % of its memory limit.',
-    );
+    .describe(description);
 }
 
 /** Scheduling constraints of a group of pods. */

@@ -118,7 +118,10 @@ export const pool = withRules(
         .describe(
           'Broker processes in each pod, to use as many cores. Replicas times workers must not exceed the shards. Scaling targets for tasks and agents are per worker. Raise requests and limits accordingly.',
         ),
-      resources: resources(BROKER_RESOURCES),
+      resources: resources(
+        BROKER_RESOURCES,
+        'Requests and limits of the container. A broker uses little more than one core, and refuses publishes above 70 % of its memory limit.',
+      ),
       topology,
       podTemplate: passThrough(
         'Merged into the pod template of this pool, after `spec.podTemplate` and by the same rules.',

@@ -97,7 +97,10 @@ const managed = z.object({
     .describe(
       "Encrypts connections to and between the servers. When the certificate is renewed, the servers are replaced one at a time. Can't be added or removed later.",
     ),
-  resources: resources({ requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '2Gi' } }),
+  resources: resources(
+    { requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '2Gi' } },
+    'Requests and limits of the NATS container.',
+  ),
   topology,
   podTemplate: passThrough(
     'Merged into the pod template of the NATS servers, by the rules of `spec.podTemplate`.',
