@@ -7,7 +7,7 @@ import type { Bus, BusSubscription } from './bus.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 import type { FailureDetector } from './failure-detector.ts';
 
-/** The interval between hand-over requests to a shard's owner, and between reads of the assignment, in milliseconds. */
+/** The interval between handover requests to a shard's owner, and between reads of the assignment, in milliseconds. */
 const RETRY_MS = 250;
 
 /** Options of a {@link Handover}. */
@@ -36,7 +36,7 @@ interface Acquisition {
 export class Handover {
   private readonly options: HandoverOptions;
   private readonly acquisitions = new Set<Acquisition>();
-  /** Local shards whose hand-over was reported to the listener, each with its next owner. */
+  /** Local shards whose handover was reported to the listener, each with its next owner. */
   private readonly notified = new Map<number, string>();
   private subscription: BusSubscription | undefined;
 
