@@ -151,7 +151,7 @@ export class Broker {
     this.log = log;
     this.startedAt = clock.now();
     this.shardMap = ShardMap.plain(log.shards);
-    const duplicateCheck = new TextCache();
+    const textCache = new TextCache();
     const parts = { cluster, log, shardMap: this.shardMap, clock, random, metrics };
     this.metrics = metrics;
     this.memory = new MemoryWatermark({
@@ -171,7 +171,7 @@ export class Broker {
     this.progress = new ProgressFanout(this.sessions, (mailbox) => this.ownerOf(mailbox), clock, metrics);
     this.ingress = new Ingress({
       ...parts,
-      textCache: duplicateCheck,
+      textCache,
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
@@ -198,7 +198,7 @@ export class Broker {
           shard,
           delivery,
           balance: delivery.balance,
-          textCache: duplicateCheck,
+          textCache,
           dedupCapacity: options.dedupCapacity,
           graceMs: options.graceMs,
           abortGraceMs: options.abortGraceMs,

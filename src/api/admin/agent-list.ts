@@ -23,8 +23,8 @@ export class AgentList {
 
   constructor(broker: Broker) {
     this.broker = broker;
-    this.rpc = broker.router.defineBrokerRpc(scopedRpcMethodOf(Admin.method.listAgents), (rpc, done) =>
-      done(undefined, this.listLocal(rpc)),
+    this.rpc = broker.router.defineBrokerRpc(scopedRpcMethodOf(Admin.method.listAgents), (scoped, done) =>
+      done(undefined, this.listLocal(scoped)),
     );
   }
 

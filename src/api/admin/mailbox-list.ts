@@ -35,7 +35,7 @@ export class MailboxList {
     this.rpc = broker.router.defineShardRpc(
       scopedRpcMethodOf(Admin.method.listMailboxes),
       true,
-      (rpc, shards, done) => this.listLocal(rpc, shards, done),
+      (scoped, shards, done) => this.listLocal(scoped, shards, done),
     );
   }
 

@@ -142,7 +142,7 @@ export class Gate {
     this.name = name;
     this.limits = limits;
     this.options = options;
-    this.rateLimiters = limits.starts.map((rateLimiters) => new RateLimiter(rateLimiters));
+    this.rateLimiters = limits.starts.map((rate) => new RateLimiter(rate));
   }
 
   /** Whether the number of running tasks is limited. */
