@@ -16,7 +16,7 @@ export function residentOf(pid: number): number {
   return Number(kib) * 1024;
 }
 
-/** The living children of a process, in the order in which they were started. */
+/** The running children of a process, in the order in which they were started. */
 export function childrenOf(pid: number): readonly number[] {
   const text = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim();
   return text === '' ? [] : text.split(' ').map(Number);

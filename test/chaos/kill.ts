@@ -48,7 +48,7 @@ export function testKills(kills: number): void {
       );
       const another = soak(kills);
       for (let round = 0; another(round); round++) {
-        // Sometimes while the broker starts or recovers, mostly when all crews are connected again.
+        // Sometimes while the broker starts or recovers, mostly when all agent groups are connected again.
         const starting = random.chance(0.2);
         if (!starting) await until(() => crews.every(({ connected }) => connected));
         await new Promise((resolve) => setTimeout(resolve, random.below(starting ? 1000 : 150)));

@@ -87,7 +87,7 @@ beforeEach(async () => {
   before = await memoryMiB();
 });
 
-/** After every attack: the broker runs, the honest clients have lost nothing, and memory is bounded. */
+/** After every attack: the broker runs, the background clients have lost nothing, and memory is bounded. */
 afterEach(async () => {
   await honest.progress();
   expect(await honest.finish()).toEqual({ published: expect.any(Number), lost: [] });

@@ -62,7 +62,7 @@ function as(token: string): Readonly<Record<string, string>> {
   return { authorization: `Bearer ${token}` };
 }
 
-/** How a call ended. */
+/** The final status of a call. */
 async function ending(call: Promise<unknown>): Promise<{ code: number; details: string }> {
   try {
     await call;

@@ -181,8 +181,8 @@ describe('malformed tasks', () => {
         [13, 'task.context_id'],
       ] as const
     ).map(([field, name]) => [`no UTF-8 in ${name}`, name, [TO, part(field, INVALID_UTF8)]] as const),
-    ['no UTF-8 in the name of a header', 'task.headers', [TO, part(12, part(1, INVALID_UTF8))]],
-    ['no UTF-8 in the value of a header', 'task.headers', [TO, part(12, part(2, INVALID_UTF8))]],
+    ['invalid UTF-8 in a header name', 'task.headers', [TO, part(12, part(1, INVALID_UTF8))]],
+    ['invalid UTF-8 in a header value', 'task.headers', [TO, part(12, part(2, INVALID_UTF8))]],
     ['a malformed header', 'task.headers', [TO, part(12, count(1, 5))]],
     ...(
       [

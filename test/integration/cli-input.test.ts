@@ -76,7 +76,7 @@ describe('text input', () => {
     expect((await payloadsIn(mailbox)).map(String)).toEqual(RECORDS);
   });
 
-  test('publish --lines stops at a Latin-1 line, and says which lines were published', async () => {
+  test('publish --lines stops at a Latin-1 line, and reports which lines were published', async () => {
     const input = Buffer.from('one\ntwo\nZoë\nfour\n', 'latin1');
     const { code, stderr } = await terminal(input).run('task', 'publish', 'latin', '--lines');
     expect(code).toBe(2);
@@ -86,7 +86,7 @@ describe('text input', () => {
     expect((await payloadsIn('latin')).map(String)).toEqual(['one', 'two']);
   });
 
-  test('publish --file converts UTF-16 only if the content type says text, and otherwise warns', async () => {
+  test('publish --file converts UTF-16 only if the content type is text, and otherwise warns', async () => {
     const publish = ['task', 'publish', 'files', '--file', file('wide.txt', utf16('Zoë'))];
     expect(await cli(...publish, '--content-type', 'text/plain')).toMatchObject({ code: 0, stderr: '' });
     expect(await cli(...publish)).toMatchObject({
@@ -233,7 +233,7 @@ describe('escape codes', () => {
 });
 
 describe('duplicates and failures', () => {
-  test('publish says that a task is a duplicate, and ends with exit code 0', async () => {
+  test('publish reports a duplicate task, and exits with code 0', async () => {
     const publish = ['task', 'publish', 'twice', 'x', '--id', 't1'];
     expect((await cli(...publish)).stdout).not.toContain('duplicate');
     expect(await cli(...publish)).toMatchObject({
@@ -243,13 +243,13 @@ describe('duplicates and failures', () => {
     expect(JSON.parse((await cli(...publish, '-o', 'json')).stdout)).toMatchObject({ duplicate: true });
   });
 
-  test('publish says unknown where the broker does not check for duplicates', async () => {
+  test('publish reports unknown if the broker does not check for duplicates', async () => {
     const publish = ['task', 'publish', '*', 'x', '--id', 'b1'];
     expect((await cli(...publish)).stdout).toMatch(/^duplicate +unknown/m);
     expect(JSON.parse((await cli(...publish, '-o', 'json')).stdout)).toMatchObject({ duplicate: 'unknown' });
   });
 
-  test('publish --wait with a duplicate id says so, and gets the progress and the result of the first task', async () => {
+  test('publish --wait reports a duplicate id, and gets the progress and the result of the first task', async () => {
     const gate = Promise.withResolvers<string>();
     await hub.work('shared', (_task, context) => {
       context.progress(60, 'most of it');

@@ -71,7 +71,7 @@ test('a wrapped PermanentError ends the task, and the dead letter has its text, 
   });
 });
 
-test('a publish under a used id says that it is a duplicate', async () => {
+test('a publish with a used id reports a duplicate', async () => {
   const hub = await hubOf(await start());
   expect(await hub.publish({ to: 'w', id: 'a' })).toMatchObject({ duplicate: false });
   expect(await hub.publish({ to: 'w', id: 'a' })).toMatchObject({ duplicate: true });

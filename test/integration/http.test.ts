@@ -499,7 +499,7 @@ describe('misbehaving clients', () => {
   });
 
   test.each([
-    ['says nothing', ''],
+    ['sends nothing', ''],
     ['stops within the headers', 'GET /healthz HTTP/1.1\r\nHost: a\r\n'],
     ['stops within the body', 'POST /drain HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nab'],
   ])('a client that %s is disconnected', async (_, text) => {

@@ -62,7 +62,7 @@ function on(at: NatsServer, streamPrefix: string, more: object = {}): Settings {
   return { data: { log: 'jetstream' }, nats: { servers: at.url, streamPrefix, ...more } };
 }
 
-/** Runs `speak` with a direct connection to NATS. */
+/** Runs `use` with a direct connection to NATS. */
 async function withNats<T>(
   at: NatsServer,
   speak: (nats: NatsConnection, jsm: JetStreamManager) => Promise<T>,
@@ -286,8 +286,8 @@ test.each([
 
 describe('NATS permissions', () => {
   test.each([
-    ['an account of its own', undefined],
-    ['an account that it shares with others', 4],
+    ['a dedicated account', undefined],
+    ['a shared account', 4],
   ])(
     'the documented permissions are enough for a cluster in %s',
     async (_, streams) => {

@@ -1,6 +1,6 @@
 /**
  * A worker thread whose handlers block its event loop. Each handler first blocks until the requester has the results of
- * all earlier handlers, so a settlement that is held back stops the thread for good.
+ * all earlier handlers, so a settlement that is held back deadlocks the thread.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { workerData } from 'node:worker_threads';

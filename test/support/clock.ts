@@ -11,7 +11,7 @@ interface Pending {
 const START = 1_000_000_000_000;
 
 /**
- * Time that passes only when a test says so, for complete brokers in one thread.
+ * A clock that advances only on request, for complete brokers in one thread.
  *
  * Deferred calls run in the order in which they were made. So do timers that are due at the same millisecond, unless
  * `random` is given, which then draws their order.

@@ -5,7 +5,7 @@ import { TaskReader } from '../../src/wire/native/task.ts';
 import type { Ledger } from './ledger.ts';
 import type { SeededRandom } from './random.ts';
 
-/** The maximum number of unacknowledged tasks above which a crew stops publishing. */
+/** The number of unacknowledged tasks above which an agent group stops publishing. */
 const MAX_UNACKNOWLEDGED = 400;
 const PRIORITIES: readonly Priority[] = ['low', 'high'];
 
@@ -35,7 +35,7 @@ export class Crew {
   }
 
   /**
-   * @param shared a mailbox that several crews work on.
+   * @param shared a mailbox that several agent groups work on.
    * @param credentials the token and the TLS options, if the broker requires them.
    */
   static async start(

@@ -212,7 +212,8 @@ export class FaultyBroker extends FakeBroker {
         this.settledBy.set(key, batch);
         if (before === batch || this.refused.has(key)) continue;
         if (before !== undefined) this.faults.push(`${verdict.case}, though it was settled before`);
-        // The first completion of a task counts, whoever has the lease. A plain release reports the stop of the work.
+        // A task's first completion counts, whichever session holds the lease. A plain release reports that work
+        // stopped.
         const isDelayed = verdict.case === 'released' && verdict.value.afterMs > 0;
         if (this.lost.has(key) && (verdict.case === 'failed' || isDelayed))
           this.faults.push(`${verdict.case}, though its lease was lost`);

@@ -12,7 +12,7 @@ export interface Held {
   readonly done: Done;
 }
 
-/** A log whose appends complete when the test says so. */
+/** A log whose appends complete only when the test completes them. */
 export class HeldLog implements Log {
   readonly durability = 'memory';
   readonly generation = 'held';

@@ -41,7 +41,7 @@ interface Replica {
 export class History {
   /** The records that have not been truncated. */
   retained: Stored[] = [];
-  /** Has applied every record since the beginning. */
+  /** The state after applying every record since the beginning. */
   readonly reference: Replica;
   private owner: Replica;
   private epoch: Epoch = { revision: 0, counter: 1 };

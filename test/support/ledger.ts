@@ -18,8 +18,8 @@ const LATE_MS = 30_000;
 /**
  * Tracks every task, and detects violations of the delivery guarantees.
  *
- * A lane is a sequence of tasks that keep their order: those of one publisher for one mailbox with one priority. Calls
- * must be made in the order of the events. For lanes whose publisher, worker and requester share a session, that is the
+ * Tasks with the same ordering key keep their order: those of one publisher for one mailbox with one priority. Calls
+ * must be made in the order of the events. For keys whose publisher, worker and requester share a session, that is the
  * broker's own order.
  */
 export class Ledger {
@@ -42,7 +42,7 @@ export class Ledger {
   private readonly newest = new Map<string, Entry>();
   private readonly strict: (lane: string) => boolean;
 
-  /** @param strict whether the publisher, the worker and the requester of a lane share a session. */
+  /** @param strict whether the publisher, the worker and the requester of an ordering key share a session. */
   constructor(strict: (lane: string) => boolean = () => true) {
     this.strict = strict;
   }

@@ -300,8 +300,8 @@ export class SimStorage implements Storage {
   }
 
   /**
-   * A random prefix of a change, perhaps followed by garbage. Where it overwrites bytes, below `solid`, there is no
-   * garbage: each byte is the old or the new one, as disks guarantee within a sector.
+   * A random prefix of a change, perhaps followed by garbage. Where it overwrites bytes, below `intactBytes`, there is
+   * no garbage: each byte is the old or the new one, as disks guarantee within a sector.
    */
   #part(change: Change, solid: number): Change | undefined {
     if ('size' in change) return this.#random.chance(0.5) ? change : undefined;

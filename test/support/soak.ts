@@ -11,7 +11,7 @@ function soakMs(text: string): number {
   return ms;
 }
 
-/** Whether to cause another fault, after `moment` faults: until there are `least`, and `SOAK_MS` have passed. */
+/** Whether to inject another fault after `faults` faults: until there are `minFaults`, and `SOAK_MS` have passed. */
 export function soak(least: number): (moment: number) => boolean {
   const end = Date.now() + SOAK_MS;
   return (moment) => moment < least || Date.now() < end;

@@ -26,7 +26,7 @@ const INDEPENDENT = `${LARGEST} independent brokers`;
 const RELAYED = 'three brokers, relayed';
 const WORK_QUEUE = 'JetStream work queue';
 
-/** What all idle brokers together cost per second. */
+/** The total cost per second of all idle brokers. */
 interface IdleCost {
   /** Messages to NATS and from NATS. */
   readonly received: number;

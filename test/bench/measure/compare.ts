@@ -372,7 +372,7 @@ function chartOf(rows: readonly Row[], title: string, unit: string, value: (row:
   return { title, unit, groups: groups.filter(({ bars }) => bars.length > 0) };
 }
 
-/** The figures to compare. `more`: higher is better. */
+/** The metrics to compare. `more`: higher is better. */
 const FIGURES: readonly {
   readonly name: string;
   readonly more: boolean;
@@ -417,7 +417,7 @@ const FIGURES: readonly {
   },
 ];
 
-/** Lists the figures in which the best row of AgentHub is behind the best one of the others. */
+/** Lists the metrics in which the best row of AgentHub is behind the best one of the others. */
 function whereBehind(rows: readonly Row[]): string {
   const losses: string[] = [];
   for (const { name: level } of LEVELS.slice(1)) {

@@ -50,7 +50,7 @@ export type Agent = { readonly name: string } & {
 export class Driver {
   /** All events so far, in order. */
   readonly events: string[] = [];
-  /** What the SDK has logged. */
+  /** The SDK's log output. */
   stderr = '';
   private readonly child: ChildProcessWithoutNullStreams;
   private readonly closed: Promise<unknown>;

@@ -66,7 +66,7 @@ export interface TaskEnd {
   readonly progress: readonly string[];
 }
 
-/** What an SDK tells about a task. */
+/** A task as an SDK reports it. */
 export interface TaskSummary {
   readonly id: string;
   readonly state: string;

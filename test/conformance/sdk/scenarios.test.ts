@@ -148,7 +148,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
   });
 
   describe('duplicates', () => {
-    test('a publish says whether its id is in use, by a waiting or by a finished task', async () => {
+    test('a publish reports whether its id is in use, by a waiting or by a finished task', async () => {
       const waiting = { mailbox: own('idle'), id: 'order' };
       expect(await requester.publish({ task: waiting })).toBe(false);
       expect(await requester.publish({ task: waiting })).toBe(true);
@@ -489,7 +489,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
   });
 
   describe('connections', () => {
-    test('a stopped worker finishes its task and takes no more, while another worker of its connection goes on', async () => {
+    test('a stopped worker finishes its task and takes no more, while another worker of its connection continues', async () => {
       const stopping = own('stopping');
       await worker.work({ mailbox: stopping, concurrency: 10 });
       const steps = [emit(own('started')), awaitGate(own('gate')), answer({ whole: true })];

@@ -86,7 +86,7 @@ describe('viewPod', () => {
 
   test.each<[string, object, { reason: string; message: string } | undefined]>([
     [
-      'an image that is not there',
+      "an image that can't be pulled",
       {
         containerStatuses: [
           { name: 'broker', state: { waiting: { reason: 'ErrImagePull', message: 'not found' } } },
@@ -95,12 +95,12 @@ describe('viewPod', () => {
       { reason: 'ErrImagePull', message: 'not found' },
     ],
     [
-      'being made is none',
+      'none while the container is being created',
       { containerStatuses: [{ name: 'broker', state: { waiting: { reason: 'ContainerCreating' } } }] },
       undefined,
     ],
     [
-      'last words of a broker that ends again and again',
+      'the termination message of a crash-looping broker',
       {
         containerStatuses: [
           {
@@ -115,7 +115,7 @@ describe('viewPod', () => {
       { reason: 'CrashLoopBackOff', message: 'exit code 2 (Error): one unknown key nats.srvers' },
     ],
     [
-      'fields of the spec that a broker knows by other names',
+      'a configuration key, translated to its field in the spec',
       {
         containerStatuses: [
           {
@@ -127,7 +127,7 @@ describe('viewPod', () => {
       { reason: 'CrashLoopBackOff', message: 'exit code 5 (Error): lower spec.durability.replicas' },
     ],
     [
-      'no node has room',
+      'an unschedulable pod',
       {
         conditions: [
           { type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message: '0/3 nodes' },

@@ -81,7 +81,7 @@ export function place(layer: string, files: Readonly<Record<string, string>>): v
   }
 }
 
-/** Places a program, and the libraries that the loader of this machine finds for it. */
+/** Copies a program into a layer, with the libraries that the loader of this machine finds for it. */
 export function placeProgram(layer: string, to: string, from: string): void {
   // For a static program ldd fails, and lists none.
   const libraries = spawnSync('ldd', [from], { encoding: 'utf8' }).stdout.matchAll(/(\/\S+) \(0x/g);

@@ -176,7 +176,7 @@ export class SimClient implements ClientEnd {
     return this.session;
   }
 
-  /** Kills the client for good. The broker notices after `brokerAfterMs`, or never if that is undefined. */
+  /** Kills the client permanently. The broker notices after `brokerAfterMs`, or never if that is undefined. */
   die(brokerAfterMs?: number): void {
     this.dead = true;
     this.connection?.break(0, brokerAfterMs);
@@ -584,7 +584,7 @@ export class SimClient implements ClientEnd {
     );
   }
 
-  /** Ends the session for good, and begins a new one. */
+  /** Ends the session permanently, and begins a new one. */
   private leave(): void {
     this.send(encodeFrame({ goodbye: true }), { kind: 'goodbye' });
     this.flush();

@@ -80,7 +80,7 @@ interface Host {
   starts: number;
 }
 
-/** Who owns a shard, according to the log. */
+/** The owner of a shard, according to the log. */
 interface Ownership {
   by: string;
   revision: number;
@@ -607,7 +607,7 @@ export class ClusterWorld implements ClientEnvironment {
     shadows.lose(shard, last);
     const owner = log.lastOwner(shard);
     const epoch = owner ? readOwnerHead(owner.bytes).epoch : { revision: 0, counter: 0 };
-    // Whoever the next owner is, this one may continue for a while with the lost records.
+    // Whichever broker owns the shard next, this owner may continue for a while with the lost records.
     this.owners[shard] = { by: owner?.by ?? '', ...epoch, fenced: false, sawLostRecords: true };
     this.ledger.lost();
     this.markAllFaulty(Infinity);

@@ -206,7 +206,7 @@ export class Ledger implements Observer {
   private readonly options: LedgerOptions;
   private readonly sessions = new Map<string, SessionState>();
   private readonly hellos = new Map<SimConnection, readonly ClientOp[]>();
-  /** Who holds which task, by the name of the task in the log. */
+  /** The held leases, by the name of the task in the log. */
   private readonly holdings = new Map<string, Holding>();
   /** Names of tasks and results that were completed. */
   private readonly done = new Set<string>();
@@ -250,7 +250,7 @@ export class Ledger implements Observer {
   publishing(fields: TaskFields, nonce: string): void {
     const key = keyOf(fields.to, fields.id === '' ? `?${nonce}` : fields.id);
     let history = this.histories.get(key);
-    // What repeats can begin again after it was cancelled.
+    // A schedule can start again after it was cancelled.
     const scattered = this.scattered.has(fields.to) || fields.repeat !== undefined;
     if (!history) this.histories.set(key, (history = new TaskHistory(fields, false, scattered)));
     this.byNonce.set(nonce, history);
@@ -339,7 +339,7 @@ export class Ledger implements Observer {
     }
     const sessionOf = this.sessions.get(connection.session);
     if (!sessionOf) return;
-    // What comes over a former connection is void.
+    // Frames from a replaced connection have no effect.
     if (sessionOf.connection !== connection) return this.applyLate(connection.session, sessionOf, frame.ops);
     for (const op of frame.ops) this.apply(connection.session, sessionOf, op);
   }
@@ -567,7 +567,7 @@ export class Ledger implements Observer {
       this.sessions.set(welcome.sessionId, sessionOf);
     }
     if (hello.incarnation <= sessionOf.incarnation) {
-      // Another broker may not have heard of the later incarnation yet.
+      // Another broker may not have seen the later incarnation yet.
       if (connection.broker !== sessionOf.broker) return this.applyLate(welcome.sessionId, sessionOf, ops);
       throw new InvariantViolation('an incarnation that was replaced is accepted');
     }
@@ -982,7 +982,7 @@ export class Ledger implements Observer {
     );
   }
 
-  /** A broadcast must have reached everybody who was attached when it was acknowledged. */
+  /** A broadcast must have reached every agent that was attached when it was acknowledged. */
   closeBroadcast({ id, expiry, reaches }: TaskHistory): void {
     if (expiry.first < Infinity || this.options.shortRetention) return;
     for (const mailbox of reaches) {
@@ -1039,7 +1039,7 @@ export class Ledger implements Observer {
     this.fannedOut();
     for (const { attachments } of this.sessions.values()) attachments.clear();
     for (const holding of this.holdings.values()) holding.attachment = 0;
-    // Nobody knows about deliveries whose leases were not written yet.
+    // Deliveries whose leases were not written yet are unknown to the next owner.
     this.ownerChanged();
     for (const { open } of this.histories.values()) open.clear();
   }
@@ -1063,7 +1063,7 @@ export class Ledger implements Observer {
     for (const history of this.histories.values()) history.lastDelivery = 0;
   }
 
-  /** Call when it is no longer known who was attached, and so whom broadcasts must reach. */
+  /** Call when the attached agents, and so the required recipients of broadcasts, are no longer known. */
   forgetRecipients(): void {
     for (const history of this.histories.values()) history.reaches = [];
   }

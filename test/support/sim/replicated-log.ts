@@ -44,7 +44,7 @@ interface StoredRecord {
   readonly stamp: number;
 }
 
-/** What the servers did with an append. */
+/** The outcome of an append at the servers. */
 type AppendResult = { readonly sequence: number } | 'fenced' | 'full';
 
 /** The stream of a shard. */

@@ -12,7 +12,7 @@ export interface SeedJob {
 }
 
 /**
- * Defines the tests of a simulation. The environment says which seeds they run: `SEED=17` only this one, `SEEDS=100`
+ * Defines the tests of a simulation. Environment variables select the seeds: `SEED=17` only this one, `SEEDS=100`
  * the first hundred, `SEEDS=1001-2000` a range; by default the usual number. A simulation may be spread over `parts`
  * test files, of which this is number `part`.
  */

@@ -15,7 +15,7 @@ export const MAILBOXES: readonly string[] = [...AGENTS, ...CAPABILITIES.map((typ
 
 const EVERY_SECOND = { cron: '* * * * * *', timeZone: '' };
 
-/** What a {@link Traffic} is drawn from. */
+/** The parameters from which a {@link Traffic} is generated. */
 export interface TrafficOptions {
   readonly clock: Clock;
   readonly random: SeededRandom;

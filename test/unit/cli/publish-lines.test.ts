@@ -43,7 +43,7 @@ test.each([
     'after 1 accepted tasks: line 2: no answer',
     ['lines published: 1', 'lines that may be published: 2 to 3', 'lines not published: 4 to the end'],
   ],
-])('the error for %s says which lines were published', async (_name, input, cause, summary) => {
+])('the error for %s reports which lines were published', async (_name, input, cause, summary) => {
   const message = await published(input).then(String, (error: Error) => error.message);
   expect(message.split('\n')).toEqual([expect.stringContaining(cause), ...summary]);
 });

@@ -41,13 +41,13 @@ test.each<Pick<Vector, 'env' | 'error'>>([
   { env: { AGENTHUB_CLIENT_TLS: 'maybe' }, error: 'AGENTHUB_CLIENT_TLS' },
   { env: { AGENTHUB_CLIENT_CA_FILE: join(folder, 'missing') }, error: 'AGENTHUB_CLIENT_CA_FILE' },
   { env: { AGENTHUB_CLIENT_CERT_FILE: file('alone', 'PEM') }, error: 'AGENTHUB_CLIENT_KEY_FILE' },
-])('a wrong $error is refused by its name (%#)', ({ env, error = '' }) => {
+])('an invalid $error is refused, naming the variable (%#)', ({ env, error = '' }) => {
   expect(() => withEnvironment({}, env)).toThrow(
     expect.objectContaining({ code: 'invalid', field: error, message: expect.stringContaining(error) }),
   );
 });
 
-test('arguments win, and their variables are not read', () => {
+test('arguments take precedence, and their variables are not read', () => {
   const env = {
     AGENTHUB_BROKER_ADDR: 'http://wrong',
     AGENTHUB_BROKER_PORT: '7000',
@@ -62,7 +62,7 @@ test('arguments win, and their variables are not read', () => {
   });
 });
 
-test('the token file wins over the token, and is read for each connection', () => {
+test('the token file takes precedence over the token, and is read for each connection', () => {
   const env = {
     AGENTHUB_CLIENT_TOKEN: 'other',
     AGENTHUB_CLIENT_TOKEN_FILE: file('token', '\ufefffirst\r\n'),

@@ -27,7 +27,7 @@ describe('a payload', () => {
     ['a Buffer', Buffer.from([1, 2]), new Uint8Array([1, 2])],
     ['an ArrayBuffer', new Uint8Array([1, 2]).buffer, new Uint8Array([1, 2])],
     ['a typed array', floats, new Uint8Array(floats.buffer)],
-    ['a part of one', floats.subarray(1, 2), new Uint8Array(floats.buffer, 4, 4)],
+    ['a subarray of a typed array', floats.subarray(1, 2), new Uint8Array(floats.buffer, 4, 4)],
     ['a DataView', new DataView(floats.buffer, 8), new Uint8Array(floats.buffer, 8)],
   ])('a binary payload is sent unchanged: %s', (_what, value, bytes) => {
     const { payload, contentType } = encodePayload(value, 'task.payload');

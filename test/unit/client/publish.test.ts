@@ -264,7 +264,7 @@ describe('publish timeouts', () => {
   });
 
   test.each([
-    ['is out of reach', (broker: FakeBroker) => broker.link.break(new HubError('unavailable', 'cut'))],
+    ['is unreachable', (broker: FakeBroker) => broker.link.break(new HubError('unavailable', 'cut'))],
     ['reads nothing', (broker: FakeBroker) => void (broker.link.writable = false)],
   ])('a publish times out on schedule while the broker %s', async (_how, trouble) => {
     const broker = new FakeBroker();

@@ -263,8 +263,8 @@ describe('reconnecting', () => {
   });
 
   test.each([
-    ['that one has resumed', undefined],
-    ['that one has got further', 'hello.incarnation'],
+    ['the clone has resumed it', undefined],
+    ['the clone has a later incarnation', 'hello.incarnation'],
   ])('a session that a clone has taken over is replaced by a new one: %s', async (_what, field) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
@@ -1004,7 +1004,7 @@ describe('a worker', () => {
     expect(released).toHaveLength(50);
   });
 
-  test("a handler's error fails the attempt, and says whether it is retryable", async () => {
+  test("a handler's error fails the attempt, and determines whether it is retried", async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', (task) => {
@@ -1044,9 +1044,9 @@ describe('a worker', () => {
 
   test.each<[string, () => unknown]>([
     ['an error whose message was never set', () => Object.assign(new Error(), { message: undefined })],
-    ['an error whose message is no text', () => Object.assign(new Error(), { message: { code: 5 } })],
-    ['an object without anything', () => Object.create(null) as unknown],
-    ['nothing', () => undefined],
+    ['an error whose message is not a string', () => Object.assign(new Error(), { message: { code: 5 } })],
+    ['an object without a prototype', () => Object.create(null) as unknown],
+    ['undefined', () => undefined],
   ])('any thrown value fails the attempt, and the worker continues: %s', async (_what, thrown) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { configKeys, describeConfig } from '../../../src/config/keys.ts';
 
 describe('configuration keys', () => {
-  test('every key has a description, and says which values it accepts', () => {
+  test('every key has a description, and documents the values that it accepts', () => {
     expect(configKeys().length).toBeGreaterThan(50);
     for (const { description, kind } of configKeys()) {
       expect(description).toMatch(/\.$/);

@@ -289,8 +289,13 @@ describe('invalid configuration', () => {
       ['did you mean AGENTHUB_GRPC_PORT?'],
     ],
     ['a misspelt flag', { flags: { 'dta-dir': '1' } }, '--dta-dir', ['did you mean --data-dir?']],
-    ['a variable like nothing', { env: { AGENTHUB_XYZZY: '1' } }, 'AGENTHUB_XYZZY', ['agenthub config show']],
-    ['a file that is missing', { file: '/does/not/exist.yaml' }, '/does/not/exist.yaml', ['ENOENT']],
+    [
+      'an unknown variable without a close match',
+      { env: { AGENTHUB_XYZZY: '1' } },
+      'AGENTHUB_XYZZY',
+      ['agenthub config show'],
+    ],
+    ['a missing file', { file: '/does/not/exist.yaml' }, '/does/not/exist.yaml', ['ENOENT']],
   ])('the error for %s names the field and says what to do', (_, inputs, field, parts) => {
     const error = refusal(inputs);
     expect(error).toMatchObject({ code: 'invalid', field });

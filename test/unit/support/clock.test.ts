@@ -3,7 +3,7 @@ import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 
 describe('VirtualClock', () => {
-  test('lets time pass only when told to', () => {
+  test('advances only on request', () => {
     const clock = new VirtualClock({ start: 1000 });
     const happened: string[] = [];
     clock.after(20, () => happened.push(`b at ${clock.now()}`));
@@ -19,7 +19,7 @@ describe('VirtualClock', () => {
     expect(clock.pending).toBe(0);
   });
 
-  test('runs what becomes due on the way in its order', () => {
+  test('runs timers that become due during an advance in order', () => {
     const clock = new VirtualClock({ start: 0 });
     const happened: number[] = [];
     const again = (): void => {
@@ -32,7 +32,7 @@ describe('VirtualClock', () => {
     expect(clock.nextTimer).toBe(40);
   });
 
-  test('does not run what was cancelled', () => {
+  test('does not run cancelled timers', () => {
     const clock = new VirtualClock();
     const timer = clock.after(1, () => {
       throw new Error('it ran');
@@ -42,7 +42,7 @@ describe('VirtualClock', () => {
     clock.run();
   });
 
-  test('what is due at once runs in order, or in an order that the seed decides', () => {
+  test('runs simultaneous timers in creation order, or in a seeded random order', () => {
     const order = (random?: SeededRandom): number[] => {
       const clock = new VirtualClock(random === undefined ? {} : { random: () => random.float() });
       const happened: number[] = [];
@@ -57,7 +57,7 @@ describe('VirtualClock', () => {
     expect(order(new SeededRandom(1))).not.toEqual(order(new SeededRandom(2)));
   });
 
-  test('notices what never comes to rest', () => {
+  test('detects an endless chain of deferred calls', () => {
     const clock = new VirtualClock();
     const busy = (): void => clock.soon(busy);
     busy();

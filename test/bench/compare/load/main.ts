@@ -130,7 +130,7 @@ async function paced(
 let ledger: Ledger | undefined;
 let stopping = false;
 
-/** Publishes until it is told to stop, even while servers are down. Then waits for all accepted tasks. */
+/** Publishes until it is stopped, even while servers are down. Then waits for all accepted tasks. */
 async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise<LedgerTotals> {
   const book = new Ledger(1, 1, false);
   ledger = book;
@@ -184,6 +184,6 @@ const calls = {
 /** The functions that this process offers. */
 export type CompareCalls = typeof calls;
 
-// Client libraries may reject promises that nobody waits for when their server is killed.
+// Client libraries may cause unhandled rejections when their server is killed.
 process.on('unhandledRejection', () => {});
 serveCalls(calls);

@@ -108,8 +108,8 @@ test.each([
 });
 
 test.each([
-  ['also if sessions are kept apart only since then', UNRESTRICTED_CALLER.principal],
-  ['also if its client shows a token only since then', principal('token', 'planner')],
+  ['even if session isolation was enabled in between', UNRESTRICTED_CALLER.principal],
+  ['even if its client had no token before', principal('token', 'planner')],
 ])('a session resumes at another broker with its leases, %s', (_, who) => {
   const world = new SimBrokers(4);
   const [one, two] = world.start('a', 'b');
@@ -254,7 +254,7 @@ test('a lease that is delivered while the client lists its leases is kept, even 
   expect(client.deliveries).toHaveLength(1);
 });
 
-test('messages after a goodbye in the same frame do not revive the session', () => {
+test('messages after a goodbye in the same frame do not reopen the session', () => {
   const world = new SimBrokers(1);
   world.start('a', 'b');
   const owner = world.ownerOf('clerk');

@@ -12,8 +12,8 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test.each([
   ['split', [1, 4]],
-  ['split anew', [4, 3]],
-  ['put together again', [4, 1]],
+  ['repartitioned', [4, 3]],
+  ['merged into one partition', [4, 1]],
 ])('a leased task can be found and cancelled after its capability is %s', (_, spreads) => {
   const world = new SimBrokers(8);
   const [one, two] = world.start('a', 'b');

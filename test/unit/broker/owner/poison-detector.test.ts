@@ -17,7 +17,7 @@ const PAUSE_MS = 3 * GRACE_MS;
 const HOUR_MS = 3_600_000;
 const NO_FILTER = new Set<string>();
 
-/** A broker with two shards, whose workers accept every task and crash when the test says so. */
+/** A broker with two shards, whose workers accept every task and crash on demand. */
 class PoisonFixture {
   readonly clock = new VirtualClock();
   private readonly log = new MemoryLog({ clock: this.clock, shards: 2 });

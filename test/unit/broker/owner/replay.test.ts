@@ -94,8 +94,8 @@ describe('replay', () => {
   });
 
   test.each([
-    ['has its order', 1],
-    ['may get its order', 3],
+    ['has the same order number', 1],
+    ['may get the same order number', 3],
   ])('the copy of a kept result from a lost record is dropped if a new task %s', (_, lost) => {
     const reader = new Reader();
     const { replayer, state } = reader;

@@ -13,8 +13,8 @@ describe('loadScore', () => {
     ['CPU', { cpu: 1.5 }, 0.75],
     ['memory', { memory: 1e9 }, 0.25],
     ['the event loop', { eventLoopUtilization: 0.9 }, 0.9],
-    ['the scarcest of all', { activeAgents: 100, cpu: 1.5, memory: 1e9 }, 0.75],
-    ['more than there is', { memory: 5e9 }, 1],
+    ['the most utilized resource', { activeAgents: 100, cpu: 1.5, memory: 1e9 }, 0.75],
+    ['an overcommitted resource, capped at 1', { memory: 5e9 }, 1],
   ])('the load score is the used share of %s', (_, load, score) => {
     expect(loadScore({ ...idle, ...load }, capacity)).toBeCloseTo(score);
   });

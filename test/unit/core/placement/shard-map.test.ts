@@ -59,11 +59,11 @@ describe('ShardMap', () => {
     );
   });
 
-  test('a mailbox lives in the default pool if its rule names an unknown pool', () => {
+  test('a mailbox is placed in the default pool if its rule names an unknown pool', () => {
     expect(shardMap({ pool: 'mars', agents: '*' }).shardOf('planner')).toBe(shardOf('planner', 16));
   });
 
-  test('a change of the layout changes where a mailbox lives', () => {
+  test('a change of the layout changes the placement of a mailbox', () => {
     const one = ShardMap.plain(16);
     expect(one.neverHadRules).toBe(true);
     one.change(shardMap({ pool: 'hot', agents: 'planner' }).layout);

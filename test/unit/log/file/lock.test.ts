@@ -20,7 +20,7 @@ const HOLDER = `
     console.log(error.message);
   }
 `;
-/** A user to whom file modes apply, unlike root. */
+/** An unprivileged user, because root ignores file modes. */
 const ANYBODY = process.getuid?.() === 0 ? { uid: 65_534 } : {};
 
 describe('the lock of a folder', () => {

@@ -53,9 +53,12 @@ describe('recovery', () => {
     const last = places[2] as number;
     const tears: [string, (at: number) => Buffer][] = [
       ['ends', (at) => content.subarray(0, at)],
-      ['turns to zeros', (at) => Buffer.concat([content.subarray(0, at), Buffer.alloc(content.length - at)])],
       [
-        'turns to rubbish',
+        'continues with zeros',
+        (at) => Buffer.concat([content.subarray(0, at), Buffer.alloc(content.length - at)]),
+      ],
+      [
+        'continues with garbage',
         (at) => Buffer.concat([content.subarray(0, at), Buffer.alloc(end - at + 9, 0xa6)]),
       ],
     ];

@@ -33,12 +33,16 @@ describe('MessageValidator', () => {
   });
 
   test.each([
-    ['a text that is not UTF-8', part(1, INVALID_UTF8), 'id'],
-    ['a long text that is not UTF-8', part(1, Buffer.concat([Buffer.alloc(100, 0x61), INVALID_UTF8])), 'id'],
-    ['a number where text should be', count(1, 5), 'id'],
-    ['text where a number should be', part(5, 'x'), 'priority'],
-    ['a name of a header that is not UTF-8', part(12, part(1, INVALID_UTF8)), 'headers key'],
-    ['a value of a header that is no text', part(12, count(2, 1)), 'headers'],
+    ['a string that is not UTF-8', part(1, INVALID_UTF8), 'id'],
+    [
+      'a long string that is not UTF-8',
+      part(1, Buffer.concat([Buffer.alloc(100, 0x61), INVALID_UTF8])),
+      'id',
+    ],
+    ['a number in place of a string', count(1, 5), 'id'],
+    ['a string in place of a number', part(5, 'x'), 'priority'],
+    ['a header name that is not UTF-8', part(12, part(1, INVALID_UTF8)), 'headers key'],
+    ['a header value that is not a string', part(12, count(2, 1)), 'headers'],
   ])('a message with %s is refused, naming the field', (_, bytes, field) => {
     expect(() => check(tasks, bytes)).toThrow(expect.objectContaining({ code: 'invalid', field }));
   });

@@ -346,8 +346,8 @@ describe('check_duplicates', () => {
   });
 
   test.each([
-    ['an index that no batch has', [0x22, 4, 0xff, 0xff, 0xff, 0x7f], 'has the index'],
-    ['a number that reaches into the next field', [0x22, 1, 0x81, 0x08, 1], 'ends in the middle of a number'],
+    ['an index out of range', [0x22, 4, 0xff, 0xff, 0xff, 0x7f], 'has the index'],
+    ['a varint that extends into the next field', [0x22, 1, 0x81, 0x08, 1], 'ends in the middle of a number'],
     ['the wrong wire type', [0x25, 0, 0, 0, 0], 'wrong wire type'],
   ])('check_duplicates with %s is refused', (_, field, message) => {
     expect(() => read(...field)).toThrow(message);

@@ -109,7 +109,7 @@ describe('mapping of messages', () => {
   });
 });
 
-test('the mapping knows every message type of the native services', () => {
+test('the mapping covers every message type of the native services', () => {
   for (const schema of messagesOf([Broker, Admin]))
     expect(acme.unqualifyMessage(create(schema))).toEqual(create(schema));
 });

@@ -49,7 +49,7 @@ afterAll(() => {
   server.forceShutdown();
 });
 
-describe('a service made from its descriptor', () => {
+describe('a service built from its descriptor', () => {
   test('decodes requests and encodes responses', async () => {
     const { path, requestSerialize, responseDeserialize } = unaryMethod(Broker.method.getTask);
     const answer = await new Promise<GetTaskResponse | undefined>((resolve, reject) => {
@@ -61,7 +61,7 @@ describe('a service made from its descriptor', () => {
     expect(answer?.task?.id).toBe('t-1');
   });
 
-  test('passes the bytes of raw methods untouched', async () => {
+  test('passes the bytes of raw methods through unchanged', async () => {
     const { path, requestSerialize, responseDeserialize } = identityMethod('/agenthub.v1.Broker/Connect', {
       requestStream: true,
       responseStream: true,
@@ -74,7 +74,7 @@ describe('a service made from its descriptor', () => {
     expect(got).toEqual([Buffer.from([1, 2, 255, 1, 2, 255])]);
   });
 
-  test('a request that is no message of its kind is INVALID_ARGUMENT, and the server lives', async () => {
+  test('fails a malformed request with INVALID_ARGUMENT, and keeps serving', async () => {
     const { path } = unaryMethod(Broker.method.getTask);
     for (const bytes of [Buffer.from([0xff, 0xff]), Buffer.from([0x0a, 2, 0xc3, 0x28])]) {
       const error = await new Promise<ServiceError | null>((resolve) => {
@@ -93,7 +93,7 @@ describe('a service made from its descriptor', () => {
     }
   });
 
-  test('takes any request that protobuf-es makes', () => {
+  test('accepts any request that protobuf-es encodes', () => {
     const { getTask } = serviceDefinition(Broker);
     const request = create(GetTaskRequestSchema, { taskId: 'ü', includeTask: true });
     expect(getTask.requestSerialize(request)).toEqual(Buffer.from(toBinary(GetTaskRequestSchema, request)));

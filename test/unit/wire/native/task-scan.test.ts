@@ -132,17 +132,17 @@ describe('TaskScan', () => {
 
   test.each<[string, Init, string]>([
     ['no mailbox', {}, 'task.to'],
-    ['a mailbox of the broker', { to: 'reply:planner' }, 'task.to'],
-    ['dead letters as mailbox', { to: 'dead:planner' }, 'task.to'],
+    ['a reserved mailbox', { to: 'reply:planner' }, 'task.to'],
+    ['a dead-letter mailbox', { to: 'dead:planner' }, 'task.to'],
     ['control characters', { to: 'a\nb' }, 'task.to'],
     ['a long mailbox', { to: 'x'.repeat(257) }, 'task.to'],
     ['a long id', { to: 'x', id: 'ü'.repeat(129) }, 'task.id'],
     ['a long type', { to: 'x', type: 'x'.repeat(257) }, 'task.type'],
-    ['a requester that is no agent', { to: 'x', requester: 'type:x' }, 'task.requester'],
+    ['a requester that is not an agent', { to: 'x', requester: 'type:x' }, 'task.requester'],
     ['an unknown priority', { to: 'x', priority: 6 as 0 }, 'task.priority'],
     ['too many attempts', { to: 'x', maxAttempts: 256 }, 'task.max_attempts'],
-    ['a deadline before time', { to: 'x', deadlineMs: -1n }, 'task.deadline_ms'],
-    ['a time that no clock shows', { to: 'x', notBeforeMs: 2n ** 60n }, 'task.not_before_ms'],
+    ['a negative deadline', { to: 'x', deadlineMs: -1n }, 'task.deadline_ms'],
+    ['a time out of range', { to: 'x', notBeforeMs: 2n ** 60n }, 'task.not_before_ms'],
   ])('a task with %s is refused, naming the field', (_what, fields, field) => {
     const encoded = encode(fields);
     expect(() => new TaskScan(KEY, new TextCache(64)).read(encoded, 0, encoded.length)).toThrow(

@@ -131,7 +131,7 @@ describe('records of feature level 1', () => {
       'released tasks',
       (to, isMarked) => to.release(FIRST, 9, 4, 2, 0, true, isMarked ? Flag.lost | Flag.suspect : 0),
     ],
-    ['leases that resume', (to, isMarked) => to.lease(SESSION, FIRST, 9, 4, isMarked)],
+    ['resumed leases', (to, isMarked) => to.lease(SESSION, FIRST, 9, 4, isMarked)],
   ])('owner records mark %s only in the slot, which older versions treat as a hint', (_, write) => {
     const written = (isMarked: boolean): Buffer => {
       const writer = new OwnerRecordWriter();
