@@ -339,7 +339,7 @@ export class Ledger implements Observer {
     }
     const sessionOf = this.sessions.get(connection.session);
     if (!sessionOf) return;
-    // Frames from a replaced connection have no effect.
+    // Frames from a replaced connection are ignored, except for operations that a lagging broker may still apply.
     if (sessionOf.connection !== connection) return this.applyLate(connection.session, sessionOf, frame.ops);
     for (const op of frame.ops) this.apply(connection.session, sessionOf, op);
   }
