@@ -4,7 +4,7 @@ import { cpus, release as osRelease, totalmem, type } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { draw } from '../../src/cli/bench/svg.ts';
+import { draw } from './charts.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';

@@ -1,4 +1,5 @@
-import type { Bars, Chart } from '../../src/cli/bench/svg.ts';
+import type { Chart } from '../../src/cli/bench/svg.ts';
+import type { Bars } from './charts.ts';
 import type { Span } from './load/meter.ts';
 
 /** A headline figure of a measurement, which the index lists. */

@@ -15,29 +15,18 @@ export interface Chart {
   readonly series: readonly Series[];
 }
 
-/** A chart of bars, in named groups. */
-export interface Bars {
-  readonly title: string;
-  readonly unit: string;
-  readonly groups: readonly {
-    readonly name: string;
-    readonly bars: readonly { readonly name: string; readonly value: number; readonly ours: boolean }[];
-  }[];
-}
-
-const WIDTH = 760;
+export const WIDTH = 760;
 const HEIGHT = 400;
-const LEFT = 80;
-const RIGHT = 250;
-const TOP = 40;
+export const LEFT = 80;
+export const RIGHT = 250;
+export const TOP = 40;
 const BOTTOM = 50;
 /** Colours that colour-blind people can distinguish (Okabe and Ito, https://jfly.uni-koeln.de/color/). */
-const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000'];
+export const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000'];
 
 /** Longer lines have no markers, and only some of their x values are labelled. */
 const MAX_MARKERS = 40;
 const MAX_LABELS = 10;
-const ROW_HEIGHT = 22;
 
 /** Draws charts below each other, in one picture. */
 export function drawAll(charts: readonly Chart[]): string {
@@ -48,49 +37,21 @@ export function drawAll(charts: readonly Chart[]): string {
   return `<svg xmlns="http://www.w3.org/2000/svg" ${box}>\n${parts.join('')}</svg>\n`;
 }
 
-/** Draws the chart as SVG. */
-export function draw(chart: Chart | Bars): string {
-  return 'groups' in chart ? drawBars(chart) : drawLines(chart);
-}
-
-function drawBars({ title, unit, groups }: Bars): string {
-  const max = Math.max(...groups.flatMap(({ bars }) => bars.map(({ value }) => value)), 1e-9);
-  const rows = groups.reduce((sum, { bars }) => sum + bars.length + 1.5, 0);
-  const height = TOP + rows * ROW_HEIGHT + 10;
-  const [left, right] = [RIGHT, WIDTH - LEFT];
-  const parts = [...svgHeader(height), text(10, TOP - 18, 'start', `${title} (${unit})`)];
-  let y = TOP;
-  for (const { name, bars } of groups) {
-    y += ROW_HEIGHT;
-    parts.push(`<text x="10" y="${y - 6}" font-weight="bold">${escape(name)}</text>`);
-    for (const bar of bars) {
-      const width = Math.max(1, (bar.value / max) * (right - left));
-      const colour = bar.ours ? COLOURS[0]! : '#999999';
-      parts.push(
-        text(left - 8, y + 13, 'end', bar.name),
-        `<rect x="${left}" y="${y}" width="${width.toFixed(1)}" height="${ROW_HEIGHT - 6}" fill="${colour}"/>`,
-        text(left + width + 6, y + 13, 'start', significant(bar.value)),
-      );
-      y += ROW_HEIGHT;
-    }
-    y += ROW_HEIGHT / 2;
-  }
-  return [...parts, '</svg>', ''].join('\n');
-}
-
-function svgHeader(height: number): string[] {
+/** The opening tag and the background of a picture. */
+export function svgHeader(height: number): string[] {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="sans-serif" font-size="12">`,
     `<rect width="${WIDTH}" height="${height}" fill="#fff"/>`,
   ];
 }
 
-function text(x: number, y: number, anchor: string, content: string): string {
+/** A text element. */
+export function text(x: number, y: number, anchor: string, content: string): string {
   return `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}">${escape(content)}</text>`;
 }
 
 /** Draws a line chart. The vertical axis starts at 0. */
-function drawLines(chart: Chart): string {
+export function drawLines(chart: Chart): string {
   const points = chart.series.flatMap((series) => series.points);
   const scale = (x: number): number => (chart.logX ? Math.log10(Math.max(x, 1)) : x);
   const xs = points.map(([x]) => scale(x));
@@ -145,6 +106,7 @@ function niceCeiling(value: number): number {
   return power * ([1, 2, 2.5, 5, 10].find((step) => step * power >= value) ?? 10);
 }
 
-function escape(text: string): string {
+/** Escapes text for XML. */
+export function escape(text: string): string {
   return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 }

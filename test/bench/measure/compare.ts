@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { LedgerTotals } from '../../../src/cli/bench/ledger.ts';
-import type { Bars } from '../../../src/cli/bench/svg.ts';
+import type { Bars } from '../charts.ts';
 import { Child } from '../child.ts';
 import type { Daemon } from '../compare/daemon.ts';
 import type { Start, Running } from '../compare/servers.ts';
