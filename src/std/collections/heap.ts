@@ -6,13 +6,12 @@ const ABSENT = 0;
  * A min-heap of slots (small integers), each with a key. A slot can be in the heap only once. It holds the timers of
  * tasks: the slot is the task's, the key is the time.
  *
- * Among equal keys, the smaller `tie` comes first. There are no objects per entry, only 24 bytes in typed arrays, which
- * grow with the number of entries and with the highest slot. Operations take O(log n).
+ * There are no objects per entry, only 16 bytes in typed arrays, which grow with the number of entries and with the
+ * highest slot. Operations take O(log n).
  */
 export class SlotHeap {
   /** Indexed by position in the heap. */
   private keys = new Float64Array(16);
-  private ties = new Float64Array(16);
   private slots = new Uint32Array(16);
   private count = 0;
   /** Indexed by slot: its position + 1, or ABSENT. */
@@ -27,15 +26,15 @@ export class SlotHeap {
   }
 
   /** Adds `slot`, or moves it if it is already there. `key` may be Infinity, but not NaN. */
-  push(slot: number, key: number, tie = 0): void {
+  push(slot: number, key: number): void {
     if (Number.isNaN(key)) throw new RangeError(`the key of slot ${slot} is not a number`);
     if (this.has(slot)) {
-      this.sift(this.positions[slot]! - 1, slot, key, tie);
+      this.sift(this.positions[slot]! - 1, slot, key);
       return;
     }
     if (this.count === this.slots.length) this.grow();
     if (slot >= this.positions.length) this.growPositions(slot);
-    this.sift(this.count++, slot, key, tie);
+    this.sift(this.count++, slot, key);
   }
 
   /** Removes `slot`. Returns whether it was in the heap. */
@@ -45,7 +44,7 @@ export class SlotHeap {
     this.positions[slot] = ABSENT;
     const last = --this.count;
     if (position !== last) {
-      this.sift(position, this.slots[last]!, this.keys[last]!, this.ties[last]!);
+      this.sift(position, this.slots[last]!, this.keys[last]!);
     }
     return true;
   }
@@ -68,21 +67,21 @@ export class SlotHeap {
   }
 
   /** Sifts an entry up or down from `start`, whose former entry may be overwritten. */
-  private sift(start: number, slot: number, key: number, tie: number): void {
+  private sift(start: number, slot: number, key: number): void {
     let position = start;
     while (position > 0) {
       const parent = Math.floor((position - 1) / ARITY);
-      if (!this.precedes(key, tie, parent)) break;
-      this.put(position, this.slots[parent]!, this.keys[parent]!, this.ties[parent]!);
+      if (key >= this.keys[parent]!) break;
+      this.put(position, this.slots[parent]!, this.keys[parent]!);
       position = parent;
     }
     for (;;) {
       const child = this.smallestChild(position);
-      if (child < 0 || this.precedes(key, tie, child)) break;
-      this.put(position, this.slots[child]!, this.keys[child]!, this.ties[child]!);
+      if (child < 0 || key < this.keys[child]!) break;
+      this.put(position, this.slots[child]!, this.keys[child]!);
       position = child;
     }
-    this.put(position, slot, key, tie);
+    this.put(position, slot, key);
   }
 
   /** The smallest child of `position`, or -1. */
@@ -92,19 +91,13 @@ export class SlotHeap {
     const end = Math.min(start + ARITY, this.count);
     let first = start;
     for (let child = start + 1; child < end; child++) {
-      if (this.precedes(this.keys[child]!, this.ties[child]!, first)) first = child;
+      if (this.keys[child]! < this.keys[first]!) first = child;
     }
     return first;
   }
 
-  private precedes(key: number, tie: number, position: number): boolean {
-    const other = this.keys[position]!;
-    return key < other || (key === other && tie < this.ties[position]!);
-  }
-
-  private put(position: number, slot: number, key: number, tie: number): void {
+  private put(position: number, slot: number, key: number): void {
     this.keys[position] = key;
-    this.ties[position] = tie;
     this.slots[position] = slot;
     this.positions[slot] = position + 1;
   }
@@ -112,13 +105,10 @@ export class SlotHeap {
   private grow(): void {
     const length = 2 * this.slots.length;
     const keys = new Float64Array(length);
-    const ties = new Float64Array(length);
     const slots = new Uint32Array(length);
     keys.set(this.keys);
-    ties.set(this.ties);
     slots.set(this.slots);
     this.keys = keys;
-    this.ties = ties;
     this.slots = slots;
   }
 

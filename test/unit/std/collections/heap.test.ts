@@ -45,15 +45,6 @@ describe('SlotHeap', () => {
     expect(drain(heap)).toEqual([9, 1, 2, 3, 4, 6, 7, 8, 0]);
   });
 
-  test('equal keys are ordered by their ties, even after a move', () => {
-    const heap = new SlotHeap();
-    heap.push(1, 5, 30);
-    heap.push(2, 5, 10);
-    heap.push(3, 9, 20);
-    heap.push(3, 5, 20);
-    expect(drain(heap)).toEqual([2, 3, 1]);
-  });
-
   test('Infinity is a valid key, and NaN is refused', () => {
     const heap = new SlotHeap();
     heap.push(1, Infinity);
