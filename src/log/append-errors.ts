@@ -1,7 +1,7 @@
 import { HubError } from '../std/errors.ts';
 import type { Append } from './log.ts';
 
-/** The default limit for the size of a record: 8 MiB, which managed NATS services accept, too. */
+/** The limit for the size of a record: 8 MiB, which managed NATS services accept, too. */
 export const MAX_RECORD_BYTES = 8 * 1024 * 1024;
 
 /**

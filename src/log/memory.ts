@@ -11,8 +11,6 @@ export interface MemoryLogOptions {
   readonly maxBytes?: number;
   /** See `Log.generation`. Default: the empty string. */
   readonly generation?: string;
-  /** The maximum size of a record, in bytes. Default: 8 MiB. */
-  readonly maxRecordBytes?: number;
 }
 
 type AppendDone = Parameters<Log['append']>[2];
@@ -61,7 +59,6 @@ export class MemoryLog implements Log {
   readonly #clock: Clock;
   readonly #maxBytes: number;
   readonly generation: string;
-  readonly #maxRecordBytes: number;
   readonly #shards: Shard[];
   #waiting: AcceptedRecord[] = [];
   #bytes = 0;
@@ -73,7 +70,6 @@ export class MemoryLog implements Log {
     this.generation = options.generation ?? '';
     this.#clock = options.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
-    this.#maxRecordBytes = options.maxRecordBytes ?? MAX_RECORD_BYTES;
     this.#shards = Array.from({ length: options.shards }, () => new Shard());
   }
 
@@ -82,7 +78,7 @@ export class MemoryLog implements Log {
     const { subject, bytes } = append;
     const refused = this.#closed
       ? logClosedError()
-      : (checkAppend(append, state.acceptedOwner, this.#maxRecordBytes) ??
+      : (checkAppend(append, state.acceptedOwner, MAX_RECORD_BYTES) ??
         (append.settles !== true && bytes.length > this.freeBytes()
           ? logFullError('the log is full; finish tasks or raise the limit', 'data.maxBytes')
           : undefined));

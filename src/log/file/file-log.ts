@@ -33,8 +33,6 @@ export interface FileLogOptions {
   readonly segmentBytes?: number;
   /** The maximum size of the log on disk, in bytes. Default: limited only by the disk. */
   readonly maxBytes?: number;
-  /** The maximum size of a record, in bytes. Default: 8 MiB. */
-  readonly maxRecordBytes?: number;
 }
 
 type AppendDone = Parameters<Log['append']>[2];
@@ -84,7 +82,6 @@ export class FileLog implements Log {
   readonly #storage: Storage;
   readonly #clock: Clock;
   readonly #maxBytes: number;
-  readonly #maxRecordBytes: number;
   readonly #segmentBytes: number;
   readonly #shards: readonly Shard[];
   readonly #segments: SegmentUsage;
@@ -151,7 +148,6 @@ export class FileLog implements Log {
     this.#storage = storage;
     this.#clock = clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
-    this.#maxRecordBytes = options.maxRecordBytes ?? MAX_RECORD_BYTES;
     this.#segmentBytes = Math.min(segmentBytes, MAX_SEGMENT_BYTES);
     this.#segments = space;
     this.#shards = indexes.map((index) => ({
@@ -197,7 +193,7 @@ export class FileLog implements Log {
     const refused =
       this.#writer.failure ??
       (this.#closed === undefined ? undefined : logClosedError()) ??
-      checkAppend(append, state.acceptedOwner, this.#maxRecordBytes) ??
+      checkAppend(append, state.acceptedOwner, MAX_RECORD_BYTES) ??
       (append.settles === true ? undefined : this.#overLimit(bytes));
     if (refused !== undefined) {
       this.#clock.soon(() => done(refused, 0));
