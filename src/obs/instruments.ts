@@ -32,11 +32,8 @@ export class Histogram {
     this.#counts = new Float64Array(bounds.length + 1);
   }
 
-  /**
-   * Counts `value`, in the unit of the bounds, `times` times. Negative values, as after a clock was set back, count
-   * as 0.
-   */
-  observe(value: number, times = 1): void {
+  /** Counts `value`, in the unit of the bounds. Negative values, as after a clock was set back, count as 0. */
+  observe(value: number): void {
     const seen = value > 0 ? value : 0;
     const bounds = this.bounds;
     let bucket = this.#last;
@@ -45,8 +42,8 @@ export class Histogram {
       while (bucket < bounds.length && seen > (bounds[bucket] as number)) bucket++;
       this.#last = bucket;
     }
-    (this.#counts[bucket] as number) += times;
-    this.#sum += seen * times;
+    (this.#counts[bucket] as number) += 1;
+    this.#sum += seen;
     if (seen > this.#peak) this.#peak = seen;
   }
 
@@ -117,26 +114,25 @@ export const OTHER = 'other';
 
 /** Reads closer together than this return the same rate, because a shorter interval is too noisy. */
 const MIN_INTERVAL_MS = 100;
+const WINDOW_MS = 10_000;
 
 /**
  * How fast a total grows, per second, as an exponentially weighted moving average that follows 63 % of a change
- * within `windowMs`. It does no work between reads; after a long pause it is the average since the last read. Time
+ * within `WINDOW_MS`. It does no work between reads; after a long pause it is the average since the last read. Time
  * before the first read has no weight, as in Adam's bias correction (https://arxiv.org/abs/1412.6980 §3), so that a
  * new rate isn't too low.
  */
 export class Rate {
   readonly #clock: Clock;
   readonly #total: () => number;
-  readonly #windowMs: number;
   #readAt: number;
   #readTotal: number;
   #weighted = 0;
   #weight = 0;
 
-  constructor(clock: Clock, total: () => number, windowMs = 10_000) {
+  constructor(clock: Clock, total: () => number) {
     this.#clock = clock;
     this.#total = total;
-    this.#windowMs = windowMs;
     this.#readAt = clock.now();
     this.#readTotal = total();
   }
@@ -146,7 +142,7 @@ export class Rate {
     const elapsed = now - this.#readAt;
     if (elapsed >= MIN_INTERVAL_MS) {
       const total = this.#total();
-      const kept = Math.exp(-elapsed / this.#windowMs);
+      const kept = Math.exp(-elapsed / WINDOW_MS);
       // The total may have been reset, as for a shard that moved away and back.
       const increase = total < this.#readTotal ? total : total - this.#readTotal;
       this.#weighted = this.#weighted * kept + (increase / elapsed) * 1000 * (1 - kept);

@@ -147,14 +147,14 @@ export function parsePartition(
  *
  * @throws HubError `invalid`, naming the property: `placement.rules[2].range.last`.
  */
-export function checkPlacementRules(document: PlacementRules, field = 'placement'): void {
+export function checkPlacementRules(document: PlacementRules): void {
   const { version, defaultPool, rules } = document;
-  checkInteger(version, 0, Number.MAX_SAFE_INTEGER, `${field}.version`);
-  checkPool(defaultPool, `${field}.defaultPool`);
+  checkInteger(version, 0, Number.MAX_SAFE_INTEGER, 'placement.version');
+  checkPool(defaultPool, 'placement.defaultPool');
   if (rules.length > MAX_RULES) {
-    throw invalid(`${field}.rules`, `has ${rules.length} rules; at most ${MAX_RULES} are allowed`);
+    throw invalid('placement.rules', `has ${rules.length} rules; at most ${MAX_RULES} are allowed`);
   }
-  rules.forEach((rule, index) => checkRule(rule, `${field}.rules[${index}]`));
+  rules.forEach((rule, index) => checkRule(rule, `placement.rules[${index}]`));
 }
 
 function checkRule(rule: PlacementRule, field: string): void {

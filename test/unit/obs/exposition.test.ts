@@ -55,7 +55,8 @@ describe('the exposition', () => {
     const figures = metrics.taskTypes.of('summarise');
     figures.accepted.add(3);
     figures.completed.add(2);
-    figures.duration.observe(0.02, 2);
+    figures.duration.observe(0.02);
+    figures.duration.observe(0.02);
     const text = lines(await new Exposition(metrics).text());
     expect(text).toContain('agenthub_tasks_total{task_type="summarise",status="accepted"} 3');
     expect(text).toContain('agenthub_tasks_total{task_type="summarise",status="completed"} 2');

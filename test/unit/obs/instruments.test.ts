@@ -29,13 +29,6 @@ describe('a histogram', () => {
     );
   });
 
-  test('counts a value many times at once', () => {
-    const histogram = new Histogram([1, 2]);
-    histogram.observe(1.5, 100);
-    expect([...histogram.cumulative()]).toEqual([0, 100, 100]);
-    expect(histogram.sum).toBe(150);
-  });
-
   test.each([-5, Number.NaN])('counts %d as 0, as after the clock was set back', (value) => {
     const histogram = new Histogram([1]);
     histogram.observe(value);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
+import type { Histogram } from '../../../src/obs/instruments.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { RecentLatencies } from '../../../src/obs/sliding-histogram.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -11,6 +12,10 @@ function start(): { clock: VirtualClock; metrics: Metrics; latencies: RecentLate
   return { clock, metrics, latencies };
 }
 
+function observeMany(histogram: Histogram, value: number, times: number): void {
+  for (let i = 0; i < times; i++) histogram.observe(value);
+}
+
 describe('recent latencies', () => {
   test('are zero before the first observation', () => {
     const { latencies } = start();
@@ -19,8 +24,8 @@ describe('recent latencies', () => {
 
   test('are in milliseconds, and are interpolated within a bucket', () => {
     const { metrics, latencies } = start();
-    metrics.routing.observe(0.002, 90);
-    metrics.routing.observe(0.02, 10);
+    observeMany(metrics.routing, 0.002, 90);
+    observeMany(metrics.routing, 0.02, 10);
     const { p50, p90, p99, max, count } = latencies.read().routing;
     expect(count).toBe(100);
     expect(p50).toBeGreaterThan(1);
@@ -41,7 +46,7 @@ describe('recent latencies', () => {
 
   test('never exceed the largest observation', () => {
     const { clock, metrics, latencies } = start();
-    metrics.endToEnd.observe(1.01, 9);
+    observeMany(metrics.endToEnd, 1.01, 9);
     clock.advance(3000);
     latencies.snapshot();
     metrics.endToEnd.observe(1.02);
@@ -59,9 +64,9 @@ describe('recent latencies', () => {
         latencies.snapshot();
       }
     };
-    metrics.appendSeconds.observe(5, 10);
+    observeMany(metrics.appendSeconds, 5, 10);
     pass(30);
-    metrics.appendSeconds.observe(0.001, 3);
+    observeMany(metrics.appendSeconds, 0.001, 3);
     expect(latencies.read().append.count).toBe(13);
     pass(36);
     expect(latencies.read().append).toMatchObject({ count: 3, max: 1 });
@@ -73,7 +78,7 @@ describe('recent latencies', () => {
     const { clock, metrics, latencies } = start();
     clock.advance(3_600_000);
     latencies.snapshot();
-    metrics.appendSeconds.observe(5, 10);
+    observeMany(metrics.appendSeconds, 5, 10);
     clock.set(-3_600_000);
     for (let minute = 0; minute < 2; minute++) {
       latencies.snapshot();
@@ -86,7 +91,7 @@ describe('recent latencies', () => {
   test('combine the processing times of all task types', () => {
     const { metrics, latencies } = start();
     metrics.taskTypes.of('a').duration.observe(0.001);
-    metrics.taskTypes.of('b').duration.observe(0.1, 2);
+    observeMany(metrics.taskTypes.of('b').duration, 0.1, 2);
     expect(latencies.read().processing).toMatchObject({ count: 3, max: 100 });
   });
 });

@@ -223,12 +223,12 @@ describe('placement rules', () => {
     expect(() => new PlacementTable(rules)).toThrow(refusal);
   });
 
-  test('errors in rules use the field name that the caller passed', () => {
-    expect(() => checkPlacementRules({ ...document(), version: -1 }, 'spec.placement')).toThrow(
-      expect.objectContaining({ code: 'invalid', field: 'spec.placement.version' }),
+  test('an invalid version, default pool or number of rules is refused, naming the field', () => {
+    expect(() => checkPlacementRules({ ...document(), version: -1 })).toThrow(
+      expect.objectContaining({ code: 'invalid', field: 'placement.version' }),
     );
-    expect(() => checkPlacementRules({ ...document(), defaultPool: '' }, 'spec.placement')).toThrow(
-      expect.objectContaining({ code: 'invalid', field: 'spec.placement.defaultPool' }),
+    expect(() => checkPlacementRules({ ...document(), defaultPool: '' })).toThrow(
+      expect.objectContaining({ code: 'invalid', field: 'placement.defaultPool' }),
     );
     const many = document(...Array.from({ length: 10_001 }, () => range('a', 1, 2)));
     expect(() => checkPlacementRules(many)).toThrow(
