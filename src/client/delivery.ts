@@ -29,7 +29,6 @@ export class Delivery {
   readonly end: number;
   /** Offset of the lease; -1 for copies, which have none. */
   readonly lease: number;
-  readonly isResult: boolean;
   /** 1 for the first delivery. */
   readonly attempt: number;
   /** When the broker accepted the task, in Unix milliseconds. */
@@ -49,7 +48,6 @@ export class Delivery {
     this.start = scan.bodyStart;
     this.end = scan.bodyEnd;
     this.lease = scan.leaseEnd - scan.leaseStart === LEASE_BYTES ? scan.leaseStart : -1;
-    this.isResult = scan.isResult;
     this.attempt = scan.attempt;
     this.acceptedAtMs = scan.acceptedMs;
   }

@@ -124,13 +124,7 @@ export class Permissions {
       : this.denied(undefined);
   }
 
-  /** @throws HubError `permission`, naming the field and the rules, if the action is not allowed. */
-  require(action: Action, field: string): void {
-    const refusal = this.refusal(action, field);
-    if (refusal) throw refusal;
-  }
-
-  /** The error of {@link require}, or `undefined` if the action is allowed. */
+  /** The `permission` error, which names the field and the rules, or `undefined` if the action is allowed. */
   refusal(action: Action, field: string): HubError | undefined {
     if (this.unbounded) return undefined;
     const { allowed, why } = this.decide(action);

@@ -119,12 +119,6 @@ export class ServerFrameWriter {
   written(): Buffer {
     return this.writer.written();
   }
-
-  /** Returns the frame, and empties the writer. */
-  take(): Buffer {
-    this.delivered = 0;
-    return this.writer.take();
-  }
 }
 
 /** Receives the contents of a broker's frame. */

@@ -334,7 +334,6 @@ export interface TaskFields {
   readonly delayMs: number;
   readonly maxRunMs: number;
   readonly contextId: string;
-  readonly contentType: string;
   /** Set only for a schedule. */
   readonly repeat: Repeat | undefined;
   readonly ttlMs: number;
@@ -352,7 +351,6 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     delayMs: 0,
     maxRunMs: 0,
     contextId: '',
-    contentType: '',
     repeat: undefined as Repeat | undefined,
     ttlMs: 0,
   };
@@ -367,7 +365,6 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     else if (field === TaskField.delay) fields.delayMs = scanner.value;
     else if (field === TaskField.maxRun) fields.maxRunMs = scanner.value;
     else if (field === TaskField.context) fields.contextId = textOf(bytes, start, stop);
-    else if (field === TaskField.contentType) fields.contentType = textOf(bytes, start, stop);
     else if (field === TaskField.ttl) fields.ttlMs = scanner.value;
     else if (field === TaskField.repeat)
       fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);

@@ -203,7 +203,6 @@ export class Entry {
   kind = 0;
   priority = 0;
   flags = 0;
-  maxAttempts = 0;
   a = 0;
   b = 0;
   c = 0;
@@ -222,7 +221,6 @@ export class Entry {
     this.kind = bytes[offset + 8]!;
     this.priority = bytes[offset + 9]!;
     this.flags = bytes[offset + 10]!;
-    this.maxAttempts = bytes[offset + 11]!;
     this.a = reader.u32At(offset + 12);
     this.b = reader.u32At(offset + 16);
     this.c = reader.u32At(offset + 20);

@@ -32,11 +32,6 @@ export class TasksRecordWriter {
     this.reset();
   }
 
-  /** The size so far, in bytes. */
-  get length(): number {
-    return this.writer.length;
-  }
-
   /** Whether an entry with a body of that size still fits into the record. */
   fits(bytes: number): boolean {
     return (

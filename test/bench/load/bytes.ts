@@ -60,7 +60,7 @@ export function deliveryFrame(shape: BatchShape): Buffer {
     const body = { isResult: false, bytes: task, start: 0, end: task.length };
     writer.deliver({ attachment: 1, lease, ...times, ...body });
   }
-  return writer.take();
+  return writer.written();
 }
 
 /** As many bytes as the settlements of a batch. */

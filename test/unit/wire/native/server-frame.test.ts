@@ -93,7 +93,7 @@ describe('server frames', () => {
         writer.published(batch, 4);
         writer.settled(batch);
         writer.control({ listInFlight: true });
-        const frame = fromBinary(ServerFrameSchema, writer.take());
+        const frame = fromBinary(ServerFrameSchema, writer.written());
         expect(frame.delivery).toEqual(
           deliveries.map((one) =>
             create(DeliverySchema, {
@@ -108,6 +108,7 @@ describe('server frames', () => {
         expect(frame.publishAck).toEqual([create(PublishAckSchema, { batch: BigInt(batch), durability: 4 })]);
         expect(frame.settleAck).toEqual([create(SettleAckSchema, { batch: BigInt(batch) })]);
         expect(frame.listInFlight).toBe(true);
+        writer.clear();
         expect(writer.length).toBe(0);
       }),
     );

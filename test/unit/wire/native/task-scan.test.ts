@@ -221,10 +221,7 @@ describe('the rarely used fields of a task', () => {
   test('the fields match what protobuf-es decodes', () => {
     fc.assert(
       fc.property(good, (fields) => {
-        const { id, to, type, requester, backoffMs, maxRunMs, contextId, contentType } = create(
-          TaskSchema,
-          fields,
-        );
+        const { id, to, type, requester, backoffMs, maxRunMs, contextId } = create(TaskSchema, fields);
         expect(readTaskFields(encode(fields))).toMatchObject({
           id,
           to,
@@ -233,7 +230,6 @@ describe('the rarely used fields of a task', () => {
           backoffMs,
           maxRunMs,
           contextId,
-          contentType,
         });
       }),
     );

@@ -116,16 +116,15 @@ function readAll(record: Uint8Array): { tag: number; accepted: number; count: nu
     },
     entry(entry, index, source, number) {
       expect(index).toBe(result.entries.length);
-      const { kind, priority, flags, maxAttempts, a, b, c, d, deadline, notBefore, offset, length } = entry;
+      const { kind, priority, flags, a, b, c, d, deadline, notBefore, offset, length } = entry;
       expect(entryLength(record, offset)).toBe(length);
-      expect(entryMaxAttempts(record, offset)).toBe(maxAttempts);
       result.entries.push({
         mailbox: names[entry.mailbox]!,
         type: names[entry.type]!,
         kind,
         priority,
         flags,
-        maxAttempts,
+        maxAttempts: entryMaxAttempts(record, offset),
         hash: [a, b, c, d],
         origin: entryOrigin(record, offset),
         deadline,
