@@ -1,4 +1,5 @@
 import type { Clock } from '../std/clock.ts';
+import { messageOf } from '../std/errors.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
 import type { LinkHead, LinkId, LinkRole } from '../wire/peer/link-frame.ts';
 import { LinkKind, setLinkCounts, writeLinkHead } from '../wire/peer/link-frame.ts';
@@ -290,7 +291,7 @@ export class LinkEndpoint implements Link {
     try {
       call();
     } catch (error) {
-      this.fail(error instanceof Error ? error.message : String(error));
+      this.fail(messageOf(error));
     }
   }
 }

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { HubError } from '../std/errors.ts';
+import { HubError, messageOf } from '../std/errors.ts';
 import { textIn } from '../std/text.ts';
 
 /**
@@ -12,7 +12,9 @@ export function readText(path: string, what: string): string {
   try {
     return textIn(readFileSync(path));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new HubError('invalid', `${what} can't be read: ${reason}`, { field: path, cause: error });
+    throw new HubError('invalid', `${what} can't be read: ${messageOf(error)}`, {
+      field: path,
+      cause: error,
+    });
   }
 }

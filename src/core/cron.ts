@@ -1,5 +1,5 @@
 import { Cron } from 'croner';
-import { HubError } from '../std/errors.ts';
+import { invalid } from '../std/errors.ts';
 
 /** When a task repeats: a cron expression of five fields, or six with seconds first, and an IANA time zone. */
 export interface Repeat {
@@ -88,8 +88,4 @@ function withYearRange(cron: string, year: number): string {
 
 function parse({ cron, timeZone }: Repeat): Cron {
   return new Cron(cron, { timezone: timeZone || 'UTC' });
-}
-
-function invalid(field: string, what: string): HubError {
-  return new HubError('invalid', `${field}: ${what}`, { field });
 }

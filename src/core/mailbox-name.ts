@@ -1,4 +1,4 @@
-import { HubError } from '../std/errors.ts';
+import { invalid } from '../std/errors.ts';
 import { fnv1a, fnv1aText } from '../std/hash/fnv1a.ts';
 
 /**
@@ -225,8 +225,4 @@ function startsWith(bytes: Uint8Array, start: number, end: number, prefix: Uint8
     if (bytes[start + at] !== prefix[at]) return false;
   }
   return true;
-}
-
-function invalid(field: string, message: string): HubError {
-  return new HubError('invalid', `${field}: ${message}`, { field });
 }

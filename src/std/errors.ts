@@ -67,6 +67,11 @@ export function limitReached(name: string, message: string, retryAfterMs?: numbe
   return new HubError('exhausted', `${message} (${name})`, { limit: name, retryAfterMs });
 }
 
+/** The error for an input field with an invalid value. */
+export function invalid(field: string, problem: string): HubError {
+  return new HubError('invalid', `${field}: ${problem}`, { field });
+}
+
 /** Whether the same call may succeed later, unchanged. */
 export function retryable(error: unknown): boolean {
   return error instanceof HubError && ERRORS[error.code].retry;

@@ -16,7 +16,7 @@ import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../core/sh
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { checkRepeat } from '../../core/cron.ts';
-import { HubError } from '../../std/errors.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
@@ -205,8 +205,4 @@ function readResult(body: Uint8Array): Result {
 
 function checkTime(time: bigint, field: string): void {
   if (time < 0n || time > MAX_DATE_MS) throw invalid(field, 'must be Unix milliseconds');
-}
-
-function invalid(field: string, what: string): HubError {
-  return new HubError('invalid', `${field}: ${what}`, { field });
 }

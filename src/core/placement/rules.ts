@@ -1,4 +1,4 @@
-import { HubError } from '../../std/errors.ts';
+import { invalid } from '../../std/errors.ts';
 import { Glob } from '../../std/glob.ts';
 import { bareName } from '../namespace.ts';
 import { capabilityMailbox, checkName, routingKey, parseMailbox, regionOf } from '../mailbox-name.ts';
@@ -227,8 +227,4 @@ function addFirst(map: Map<string, number>, key: string, rule: number): void {
 function isDigit(text: string, at: number): boolean {
   const code = text.charCodeAt(at);
   return code >= 0x30 && code <= 0x39;
-}
-
-function invalid(field: string, message: string): HubError {
-  return new HubError('invalid', `${field}: ${message}`, { field });
 }

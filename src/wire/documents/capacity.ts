@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { HubError } from '../../std/errors.ts';
+import { parse } from './json.ts';
 
 /** More than any broker can handle. Larger values must be wrong, and their sums would not be exact integers. */
 const MAX_AMOUNT = 1e12;
@@ -94,19 +95,11 @@ export function withoutMailboxNames(capacity: Capacity): Capacity {
  * @throws HubError `invalid` if the text is not JSON, or a property is missing or out of range.
  */
 export function readCapacity(text: string): Capacity {
-  const result = Tolerant.safeParse(parse(text));
+  const result = Tolerant.safeParse(parse('capacity document', text));
   if (result.success) return result.data;
   throw new HubError('invalid', `invalid capacity document: ${describeIssues(result.error)}`, {
     field: result.error.issues[0]?.path.join('.') ?? '',
   });
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown;
-  } catch (cause) {
-    throw new HubError('invalid', 'invalid capacity document: not JSON', { cause });
-  }
 }
 
 function describeIssues({ issues }: z.ZodError): string {

@@ -5,6 +5,7 @@ import { checkPlacementRules } from '../../core/placement/rules.ts';
 import type { Pools } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
+import { parse } from './json.ts';
 
 // Unknown properties are ignored, because the writer may be newer. Only placement rules are strict, because users write
 // them.
@@ -182,12 +183,4 @@ function read<T>(what: string, schema: z.ZodType<T>, text: string): T {
       field: first?.path.join('.') ?? '',
     },
   );
-}
-
-function parse(what: string, text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown;
-  } catch (cause) {
-    throw new HubError('invalid', `invalid ${what}: not JSON`, { cause });
-  }
 }

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import { HubError } from '../../std/errors.ts';
 import { readPlacement } from './cluster-documents.ts';
+import { parse } from './json.ts';
 
 const count = z.int().nonnegative();
 
@@ -30,13 +31,7 @@ export function writePlacementDocument({ version, defaultPool, rules, pools }: P
  * @throws HubError `invalid` if the text is not such a document, or has rules that this version does not know.
  */
 export function readPlacementDocument(text: string): PlacementDocument {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (cause) {
-    throw new HubError('invalid', 'invalid placement document: not JSON', { cause });
-  }
-  const result = DocumentSchema.safeParse(value);
+  const result = DocumentSchema.safeParse(parse('placement document', text));
   if (!result.success) {
     const [issue] = result.error.issues;
     const at = issue?.path.join('.') ?? '';
