@@ -1,9 +1,4 @@
-import {
-  DEFAULT_NAMESPACE,
-  DEFAULT_NAMESPACE_NAME,
-  isNamespace,
-  NAMESPACE_ADVICE,
-} from '../core/namespace.ts';
+import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_ADVICE, namespaceNamed } from '../core/namespace.ts';
 import type { Done } from '../std/done.ts';
 import { HubError } from '../std/errors.ts';
 import type { CallInfo } from '../transport/call-info.ts';
@@ -89,8 +84,7 @@ export class AccessControl {
         return done(error, undefined);
       }
       const ownNamespace = this.namespaceOf(principal);
-      const namespace =
-        requested === undefined ? ownNamespace : requested === DEFAULT_NAMESPACE_NAME ? '' : requested;
+      const namespace = requested === undefined ? ownNamespace : namespaceNamed(requested);
       const refusal = this.namespaceRefusal(principal, namespace);
       if (refusal) {
         audit.refused(actorIn(ownNamespace, principal, peer), action, refusal);

@@ -1,7 +1,7 @@
 import type { JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, errors, jwtVerify } from 'jose';
 import type { RequiredClaims } from '../config/required-claims.ts';
-import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME } from '../core/namespace.ts';
+import { DEFAULT_NAMESPACE, namespaceNamed } from '../core/namespace.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Principal } from './policy/principal.ts';
@@ -145,7 +145,7 @@ export class JwtIssuer {
           `the token's claim ${namespaces} is not a string (${section}.namespaceClaim)`,
         );
       }
-      return principal(source, name, { groups, namespace: namespaceFromClaim(namespaceClaim), expiresAt });
+      return principal(source, name, { groups, namespace: namespaceNamed(namespaceClaim ?? ''), expiresAt });
     }
     const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
     if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
@@ -153,15 +153,10 @@ export class JwtIssuer {
     }
     return principal(source, `${namespace}/${account}`, {
       groups: [`serviceaccounts:${namespace}`],
-      namespace: namespaces === true ? namespaceFromClaim(namespace) : DEFAULT_NAMESPACE,
+      namespace: namespaces === true ? namespaceNamed(namespace) : DEFAULT_NAMESPACE,
       expiresAt,
     });
   }
-}
-
-/** Converts a namespace from a claim, where the default one may be called `default`. */
-function namespaceFromClaim(text = ''): string {
-  return text === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : text;
 }
 
 /** The issuer that a token names, which is not verified yet. Returns `undefined` if the token is not a JWT. */

@@ -39,6 +39,11 @@ export function isNamespace(text: string): boolean {
   return NAMESPACE.test(text) && text !== DEFAULT_NAMESPACE_NAME && text !== 'other';
 }
 
+/** The namespace that users write as `name`. */
+export function namespaceNamed(name: string): string {
+  return name === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : name;
+}
+
 /** Adds the namespace to the name of a mailbox or an agent. `name` must be unqualified. */
 export function qualified(namespace: string, name: string): string {
   if (namespace === DEFAULT_NAMESPACE) return name;

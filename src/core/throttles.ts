@@ -1,6 +1,6 @@
 import { Glob } from '../std/glob.ts';
 import { bareName } from './namespace.ts';
-import { parsePartition } from './placement/rules.ts';
+import { withoutPartition } from './placement/rules.ts';
 
 /** A concurrency limit or rate limit on each matching mailbox. */
 export interface Throttle {
@@ -38,7 +38,7 @@ export class Throttles {
   of(mailbox: string): MailboxLimits | undefined {
     const bare = bareName(mailbox);
     if (this.empty || bare.startsWith('reply:')) return undefined;
-    const name = parsePartition(bare)?.base ?? bare;
+    const name = withoutPartition(bare);
     const found = this.throttles.filter(({ glob }) => glob.matches(name)).map(({ throttle }) => throttle);
     if (found.length === 0) return undefined;
     return {

@@ -4,6 +4,7 @@ import {
   DEFAULT_NAMESPACE_NAME,
   isNamespace,
   NAMESPACE_ADVICE,
+  namespaceNamed,
 } from '../../core/namespace.ts';
 import { HubError } from '../../std/errors.ts';
 import { PrincipalMatcher } from './policy.ts';
@@ -79,10 +80,10 @@ export class Namespaces {
   private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
     this.members = entries
       .filter(({ who }) => who.length > 0)
-      .map(({ name, who }) => ({ namespace: idOf(name), who: new PrincipalMatcher(who) }));
+      .map(({ name, who }) => ({ namespace: namespaceNamed(name), who: new PrincipalMatcher(who) }));
     this.settings = new Map(
       entries.map(({ name, weight, limits }) => [
-        idOf(name),
+        namespaceNamed(name),
         {
           weight,
           limits: { ...UNLIMITED, ...defined(limits) },
@@ -141,10 +142,6 @@ function problemsOf(entries: z.output<typeof documentSchema>['namespaces']): str
     seen.add(name);
     return name === FALLBACK_ENTRY && who.length > 0 ? ['the entry * cannot have members (who)'] : [];
   });
-}
-
-function idOf(name: string): string {
-  return name === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : name;
 }
 
 function defined<T extends object>(limits: T): Partial<NamespaceLimits> {

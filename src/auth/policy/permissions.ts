@@ -1,5 +1,5 @@
 import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK } from '../../core/namespace.ts';
-import { parsePartition } from '../../core/placement/rules.ts';
+import { withoutPartition } from '../../core/placement/rules.ts';
 import { BROADCAST, routingKey, sourceMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Grant, Policy, Rule } from './policy.ts';
@@ -279,11 +279,6 @@ export class Permissions {
 function cachePut<V>(map: Map<string, V>, key: string, value: V): void {
   if (map.size >= CACHE_SIZE) map.clear();
   map.set(key, value);
-}
-
-/** The mailbox without its partition suffix, such as `~0`. */
-function withoutPartition(mailbox: string): string {
-  return parsePartition(mailbox)?.base ?? mailbox;
 }
 
 function describeAction(action: Action): string {

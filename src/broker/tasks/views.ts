@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { partition, parsePartition, MAX_SPREAD } from '../../core/placement/rules.ts';
+import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -109,8 +109,7 @@ export function isInOutbox(owners: readonly Owner[], mailbox: string, id: string
 
 /** The routing key of the mailbox, without a partition suffix. */
 function baseOf(mailbox: string): string {
-  const of = routingKey(mailbox);
-  return parsePartition(of)?.base ?? of;
+  return withoutPartition(routingKey(mailbox));
 }
 
 /** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */

@@ -142,6 +142,11 @@ export function parsePartition(
     : { base: mailbox.slice(0, mark), number: Number(mailbox.slice(mark + 1)) };
 }
 
+/** The mailbox without its partition suffix, such as `~0`. */
+export function withoutPartition(mailbox: string): string {
+  return parsePartition(mailbox)?.base ?? mailbox;
+}
+
 /**
  * Validates placement rules.
  *
