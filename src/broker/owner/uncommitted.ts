@@ -1,4 +1,5 @@
-import { grown, NONE } from '../../core/shard/task-table.ts';
+import { NONE } from '../../core/shard/task-table.ts';
+import { grown } from '../../std/collections/typed-array.ts';
 
 /** The transition of a task that the owner has made but the log has not committed yet. */
 export const PendingTransition = {
@@ -27,10 +28,10 @@ export class Uncommitted {
   ensureCapacity(capacity: number): void {
     const from = this.transition.length;
     if (capacity <= from) return;
-    this.transition = grown(this.transition, new Uint8Array(capacity));
-    this.holder = grown(this.holder, new Uint32Array(capacity));
+    this.transition = grown(this.transition, capacity);
+    this.holder = grown(this.holder, capacity);
     this.holder.fill(NONE, from);
-    this.deliveredAt = grown(this.deliveredAt, new Float64Array(capacity));
+    this.deliveredAt = grown(this.deliveredAt, capacity);
   }
 
   /** Clears the pending transition and the holder. */

@@ -1,3 +1,4 @@
+import { grown } from '../../std/collections/typed-array.ts';
 import { HubError } from '../../std/errors.ts';
 
 /** The slot of an id that is known but not live. */
@@ -286,10 +287,4 @@ export class Dedup {
 /** Ids are already hashes, so mixing the words with XOR is enough. */
 function fold(a: number, b: number, c: number, d: number): number {
   return (a ^ b ^ c ^ d) >>> 0;
-}
-
-function grown<T extends Uint32Array | Uint8Array>(array: T, length: number): T {
-  const copy = new (array.constructor as new (length: number) => T)(length);
-  copy.set(array);
-  return copy;
 }

@@ -1,5 +1,5 @@
+import { grown } from '../../std/collections/typed-array.ts';
 import { keptMailbox } from '../mailbox-name.ts';
-import { grown } from './task-table.ts';
 
 /** The kind of a mailbox. Derived from the name once, because reading the name usually misses the CPU cache. */
 const Role = { other: 0, reply: 1, replyQueue: 2, kept: 3 } as const;
@@ -94,11 +94,11 @@ export class Mailboxes {
 
   private grow(): void {
     const size = Math.max(16, this.queued.length * 2);
-    this.queued = grown(this.queued, new Uint32Array(size));
-    this.leased = grown(this.leased, new Uint32Array(size));
-    this.bytes = grown(this.bytes, new Float64Array(size));
-    this.references = grown(this.references, new Uint32Array(size));
-    this.roles = grown(this.roles, new Uint8Array(size));
+    this.queued = grown(this.queued, size);
+    this.leased = grown(this.leased, size);
+    this.bytes = grown(this.bytes, size);
+    this.references = grown(this.references, size);
+    this.roles = grown(this.roles, size);
   }
 }
 

@@ -1,5 +1,6 @@
+import { grown } from '../../std/collections/typed-array.ts';
 import type { ShardState } from './state.ts';
-import { Flag, grown, Kind, NONE, State } from './task-table.ts';
+import { Flag, Kind, NONE, State } from './task-table.ts';
 
 /** The number of priority levels. */
 export const PRIORITY_LEVELS = 5;
@@ -57,7 +58,7 @@ export class ReadyQueues {
   /** Adds a task that may be delivered now. */
   add(slot: number): void {
     const { tasks } = this.state;
-    if (slot >= this.locations.length) this.locations = grown(this.locations, new Uint8Array(tasks.capacity));
+    if (slot >= this.locations.length) this.locations = grown(this.locations, tasks.capacity);
     const mailbox = tasks.mailbox[slot]!;
     if (mailbox >= this.counts.length) this.growMailboxes();
     this.counts[mailbox]!++;
@@ -325,10 +326,10 @@ export class ReadyQueues {
   private growMailboxes(): void {
     const size = this.state.mailboxes.queued.length;
     const from = this.counts.length * PRIORITY_LEVELS;
-    this.counts = grown(this.counts, new Uint32Array(size));
-    this.heads = grown(this.heads, new Uint32Array(size * PRIORITY_LEVELS));
+    this.counts = grown(this.counts, size);
+    this.heads = grown(this.heads, size * PRIORITY_LEVELS);
     this.heads.fill(NONE, from);
-    this.tails = grown(this.tails, new Uint32Array(size * PRIORITY_LEVELS));
+    this.tails = grown(this.tails, size * PRIORITY_LEVELS);
     this.tails.fill(NONE, from);
   }
 }

@@ -1,3 +1,4 @@
+import { grown } from '../../std/collections/typed-array.ts';
 import { PendingReplies } from './pending-replies.ts';
 import { RetainedRecords } from './retained-records.ts';
 import { Dedup } from './dedup.ts';
@@ -6,17 +7,7 @@ import { Mailboxes } from './mailboxes.ts';
 import { StringInterner } from '../../std/collections/string-interner.ts';
 import { Outbox } from './outbox.ts';
 import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
-import {
-  Flag,
-  grown,
-  indexOf,
-  Kind,
-  MAX_DELIVERIES,
-  NONE,
-  sequenceOf,
-  State,
-  TaskTable,
-} from './task-table.ts';
+import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
 
 /**
  * How a task ended, with the numbers of `agenthub.v1.Outcome`. In addition, `moved` means that the task has not ended,
@@ -246,7 +237,7 @@ export class ShardState {
     if (session >= this.leaseHead.length) {
       const size = Math.max(16, session * 2);
       const from = this.leaseHead.length;
-      this.leaseHead = grown(this.leaseHead, new Uint32Array(size));
+      this.leaseHead = grown(this.leaseHead, size);
       this.leaseHead.fill(NONE, from);
     }
     const head = this.leaseHead[session]!;

@@ -1,3 +1,5 @@
+import { grown } from '../../std/collections/typed-array.ts';
+
 /** Means no slot, no entry or no session. */
 export const NONE = 0xffffffff;
 
@@ -163,31 +165,25 @@ export class TaskTable {
       64,
       this.state.length < 65_536 ? this.state.length * 2 : Math.ceil(this.state.length * 1.5),
     );
-    this.state = grown(this.state, new Uint8Array(size));
-    this.kind = grown(this.kind, new Uint8Array(size));
-    this.priority = grown(this.priority, new Uint8Array(size));
-    this.flags = grown(this.flags, new Uint8Array(size));
-    this.attempts = grown(this.attempts, new Uint8Array(size));
-    this.deliveries = grown(this.deliveries, new Uint16Array(size));
-    this.mailbox = grown(this.mailbox, new Uint32Array(size));
-    this.type = grown(this.type, new Uint32Array(size));
-    this.batch = grown(this.batch, new Uint32Array(size));
-    this.offset = grown(this.offset, new Uint32Array(size));
-    this.length = grown(this.length, new Uint32Array(size));
-    this.entry = grown(this.entry, new Uint32Array(size));
-    this.tag = grown(this.tag, new Uint32Array(size));
-    this.session = grown(this.session, new Uint32Array(size));
-    this.next = grown(this.next, new Uint32Array(size));
-    this.prev = grown(this.prev, new Uint32Array(size));
-    this.order = grown(this.order, new Float64Array(size));
-    this.accepted = grown(this.accepted, new Float64Array(size));
-    this.notBefore = grown(this.notBefore, new Float64Array(size));
-    this.deadline = grown(this.deadline, new Float64Array(size));
+    this.state = grown(this.state, size);
+    this.kind = grown(this.kind, size);
+    this.priority = grown(this.priority, size);
+    this.flags = grown(this.flags, size);
+    this.attempts = grown(this.attempts, size);
+    this.deliveries = grown(this.deliveries, size);
+    this.mailbox = grown(this.mailbox, size);
+    this.type = grown(this.type, size);
+    this.batch = grown(this.batch, size);
+    this.offset = grown(this.offset, size);
+    this.length = grown(this.length, size);
+    this.entry = grown(this.entry, size);
+    this.tag = grown(this.tag, size);
+    this.session = grown(this.session, size);
+    this.next = grown(this.next, size);
+    this.prev = grown(this.prev, size);
+    this.order = grown(this.order, size);
+    this.accepted = grown(this.accepted, size);
+    this.notBefore = grown(this.notBefore, size);
+    this.deadline = grown(this.deadline, size);
   }
-}
-
-/** Copies a column into a longer one. */
-export function grown<T extends Uint8Array | Uint16Array | Uint32Array | Float64Array>(from: T, to: T): T {
-  to.set(from);
-  return to;
 }

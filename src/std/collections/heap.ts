@@ -1,3 +1,5 @@
+import { grown } from './typed-array.ts';
+
 /** Children per node. This is flatter than a binary heap, and the keys of siblings fill half a cache line. */
 const ARITY = 4;
 const ABSENT = 0;
@@ -32,8 +34,12 @@ export class SlotHeap {
       this.sift(this.positions[slot]! - 1, slot, key);
       return;
     }
-    if (this.count === this.slots.length) this.grow();
-    if (slot >= this.positions.length) this.growPositions(slot);
+    if (this.count === this.slots.length) {
+      this.keys = grown(this.keys, 2 * this.count);
+      this.slots = grown(this.slots, 2 * this.count);
+    }
+    if (slot >= this.positions.length)
+      this.positions = grown(this.positions, Math.max(2 * this.positions.length, slot + 1));
     this.sift(this.count++, slot, key);
   }
 
@@ -100,21 +106,5 @@ export class SlotHeap {
     this.keys[position] = key;
     this.slots[position] = slot;
     this.positions[slot] = position + 1;
-  }
-
-  private grow(): void {
-    const length = 2 * this.slots.length;
-    const keys = new Float64Array(length);
-    const slots = new Uint32Array(length);
-    keys.set(this.keys);
-    slots.set(this.slots);
-    this.keys = keys;
-    this.slots = slots;
-  }
-
-  private growPositions(slot: number): void {
-    const positions = new Uint32Array(Math.max(2 * this.positions.length, slot + 1));
-    positions.set(this.positions);
-    this.positions = positions;
   }
 }
