@@ -5,12 +5,11 @@ import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError, limitReached, toHubError } from '../../std/errors.ts';
-import { fnv1aText } from '../../std/hash/fnv1a.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
-import { hashId, idKey } from '../../std/hash/id-hash.ts';
+import { idKey } from '../../std/hash/id-hash.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
-import { MAX_DATE_MS, rehashed, TaskScan, withId } from '../../wire/native/task-scan.ts';
+import { MAX_DATE_MS, rehashed, TaskScan, withId, taskHash } from '../../wire/native/task-scan.ts';
 import { SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
@@ -236,9 +235,7 @@ export class Ingress {
   private assignId(): string {
     const { head, mailbox } = this.scan;
     const id = `${this.idPrefix}-${(this.assignedIds++).toString(36)}`;
-    const text = Buffer.from(id);
-    hashId(text, 0, text.length, this.key, head.hash);
-    head.hash[0] = head.hash[0]! ^ fnv1aText(mailbox);
+    taskHash(this.key, mailbox, id, head.hash);
     return id;
   }
 
