@@ -93,7 +93,7 @@ export class Settler {
   }
 
   /** Fails a task. If its lease is no longer held, only reports that the work has {@link stopped}. */
-  failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs = 0, stack = ''): void {
+  failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs: number, stack = ''): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
     this.writer.failed(

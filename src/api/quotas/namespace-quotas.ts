@@ -281,7 +281,7 @@ export class NamespaceQuota {
    *
    * @throws HubError `exhausted` if the limit is reached.
    */
-  addSession(resumed = false): void {
+  addSession(resumed: boolean): void {
     this.requireRoom('sessions', this.moreSessions, resumed);
     this.moreSessions++;
   }
