@@ -128,7 +128,7 @@ export class Attachments {
     } else if (isTemporary(error)) {
       // The broker accepted the attachment earlier, so the refusal is temporary.
       this.retry(state, error.retryAfterMs ?? RETRY_MS);
-    } else if (error.code === 'permission' && state.receiver.retriesWhenDenied) {
+    } else if (error.code === 'permission' && state.receiver.returns) {
       if (!state.isDenied)
         this.logger.error(
           { mailbox: state.spec.mailbox, code: error.code },

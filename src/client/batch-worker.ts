@@ -28,7 +28,7 @@ export type BatchHandler = (deliveries: Delivery[], worker: BatchWorker) => unkn
  * turns false when the lease is lost; settle the delivery all the same, to free its slot in the broker's throttle.
  */
 export class BatchWorker implements Receiver {
-  readonly retriesWhenDenied = true;
+  readonly returns = true;
   readonly mailbox: string;
   /** Resolves after `close`. Rejects if the broker detaches the worker, or the session ends before that. */
   readonly closed: Promise<void>;

@@ -5,7 +5,7 @@ import type { DeliveryScan } from '../wire/native/server-frame.ts';
 /** Receives what is delivered to an attachment. Its methods must not throw. */
 export interface Receiver {
   /** Whether to keep retrying the attachment while a policy denies it. Earlier deliveries stay valid. */
-  readonly retriesWhenDenied: boolean;
+  readonly returns: boolean;
   /** Called with the deliveries of one frame, in order. */
   deliver(deliveries: Delivery[]): void;
   /** Called when a lease was lost, so that its work should stop. */
@@ -29,11 +29,12 @@ export class Delivery {
   readonly end: number;
   /** Offset of the lease; -1 for copies, which have none. */
   readonly lease: number;
+  readonly isResult: boolean;
   /** 1 for the first delivery. */
   readonly attempt: number;
   /** When the broker accepted the task, in Unix milliseconds. */
   readonly acceptedAtMs: number;
-  /** The receiver of its attachment; undefined if the attachment was removed. */
+  /** The receiver of its attachment; undefined if the attachment is gone. */
   readonly receiver: Receiver | undefined;
   /** Index among the held leases; -1 if it is not held. */
   place = -1;
@@ -48,6 +49,7 @@ export class Delivery {
     this.start = scan.bodyStart;
     this.end = scan.bodyEnd;
     this.lease = scan.leaseEnd - scan.leaseStart === LEASE_BYTES ? scan.leaseStart : -1;
+    this.isResult = scan.isResult;
     this.attempt = scan.attempt;
     this.acceptedAtMs = scan.acceptedMs;
   }

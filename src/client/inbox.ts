@@ -50,7 +50,7 @@ export interface Expectation {
  * readers of {@link results}. It is settled only when one of them has it, so none is lost.
  */
 export class Inbox implements Receiver {
-  readonly retriesWhenDenied = false;
+  readonly returns = false;
   private readonly session: Session;
   private readonly agent: string;
   private readonly isOwn: (taskId: string) => boolean;

@@ -13,7 +13,7 @@ const MAX_QUEUED_BYTES = 16 * 1024 * 1024;
 
 /** Receives copies of the tasks of a mailbox, without being responsible for them. */
 export class Listener implements Receiver {
-  readonly retriesWhenDenied = true;
+  readonly returns = true;
   readonly mailbox: string;
   private readonly session: Session;
   private readonly handler: (task: ReceivedTask) => unknown;

@@ -126,7 +126,7 @@ export interface TaskWorkerOptions {
 
 /** Runs a handler for each delivered task. */
 export class TaskWorker implements Worker, Receiver {
-  readonly retriesWhenDenied = true;
+  readonly returns = true;
   readonly mailbox: string;
   readonly closed: Promise<void>;
   private readonly session: Session;
