@@ -9,12 +9,12 @@ const HEAD =
 /** Selects the brokers among the targets of a Prometheus outside Kubernetes. */
 const TARGETS = 'job=~".*agenthub.*"';
 
-function groups(...abouts: readonly Alert['about'][]): string {
+function groups(...subjects: readonly Alert['about'][]): string {
   const groupOf = (about: Alert['about']): object => {
     const options: RulesOptions = { about, targets: TARGETS };
     return { name: `agenthub.${about}`, rules: alertRules(options) };
   };
-  return HEAD + stringify({ groups: abouts.map(groupOf) }, { lineWidth: 0 });
+  return HEAD + stringify({ groups: subjects.map(groupOf) }, { lineWidth: 0 });
 }
 
 const folder = join(process.argv[2] ?? '.', 'charts/agenthub/alerts');

@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readBrokerCluster } from '../operator/api/brokercluster.ts';
 import { officeDay, replay } from '../test/support/scaling-day.ts';
-import type { Decided } from '../test/support/scaling-day.ts';
+import type { ScaledSample } from '../test/support/scaling-day.ts';
 
 const WIDTH = 760;
 const HEIGHT = 260;
@@ -23,7 +23,7 @@ const x = (minute: number): number => LEFT + (minute / DAY) * (WIDTH - LEFT - RI
 const y = (share: number): number => HEIGHT - BOTTOM - share * (HEIGHT - TOP - BOTTOM);
 
 /** The SVG path of a series: a step chart if `steps` is set, otherwise a line with a point every five minutes. */
-function path(of: (each: Decided) => number, max: number, steps: boolean): string {
+function path(of: (each: ScaledSample) => number, max: number, steps: boolean): string {
   const points = day.filter(
     (each, at) =>
       at === 0 || at === day.length - 1 || (steps ? of(each) !== of(day[at - 1]!) : each.minute % 5 === 0),

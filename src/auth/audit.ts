@@ -51,9 +51,9 @@ export class Audit {
   }
 
   /** Runs an action, and logs its outcome. */
-  async during<T>(actor: Actor, action: string, on: string, record: () => T | Promise<T>): Promise<T> {
+  async during<T>(actor: Actor, action: string, on: string, run: () => T | Promise<T>): Promise<T> {
     try {
-      const value = await record();
+      const value = await run();
       this.record(actor, action, on);
       return value;
     } catch (error) {

@@ -179,7 +179,7 @@ export class Broker {
       capacity: {
         logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
         full: (shard, mailbox) => this.capacity.full(shard, mailbox),
-        duplicateCheck: (shard, hashes, answer) => this.duplicateCheck.check(shard, hashes, answer),
+        duplicateCheck: (shard, hashes, respond) => this.duplicateCheck.check(shard, hashes, respond),
         closed: () => this.closed(),
         recipients: (shard, namespace) => this.capacity.recipients(shard, namespace),
         isExact: (shard) => this.shards.owner(shard)?.isDelivering === true,

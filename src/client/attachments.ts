@@ -40,7 +40,7 @@ interface State extends Attachment {
   /** Whether a policy change has revoked the permission. */
   isDenied: boolean;
   /** Settles the promise of `attach`; undefined once the broker has responded. */
-  answer: { resolve: () => void; reject: (error: HubError) => void } | undefined;
+  pendingAttach: { resolve: () => void; reject: (error: HubError) => void } | undefined;
 }
 
 /**
@@ -74,7 +74,7 @@ export class Attachments {
       isSent: false,
       retry: undefined,
       isDenied: false,
-      answer: { resolve, reject },
+      pendingAttach: { resolve, reject },
     };
     const { ended } = this.sendBuffer;
     if (ended === undefined) {
@@ -115,16 +115,16 @@ export class Attachments {
     if (state === undefined && refusal === undefined) return this.sendDetach(attachment);
     if (state === undefined) return;
     if (refusal === undefined) {
-      state.answer?.resolve();
-      state.answer = undefined;
+      state.pendingAttach?.resolve();
+      state.pendingAttach = undefined;
       if (state.isDenied) this.logger.info({ mailbox: state.spec.mailbox }, 'attached again');
       state.isDenied = false;
       return;
     }
     const error = errorOfRefusal(refusal);
-    if (state.answer !== undefined) {
+    if (state.pendingAttach !== undefined) {
       this.states.delete(attachment);
-      state.answer.reject(error);
+      state.pendingAttach.reject(error);
     } else if (isTemporary(error)) {
       // The broker accepted the attachment earlier, so the refusal is temporary.
       this.retry(state, error.retryAfterMs ?? RETRY_MS);
@@ -166,9 +166,9 @@ export class Attachments {
   onSessionEnd(error: HubError): void {
     const states = [...this.states.values()];
     this.states.clear();
-    for (const { retry, answer, receiver } of states) {
+    for (const { retry, pendingAttach, receiver } of states) {
       retry?.cancel();
-      answer?.reject(error);
+      pendingAttach?.reject(error);
       receiver.lost(error);
     }
   }

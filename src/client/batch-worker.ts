@@ -71,15 +71,15 @@ export class BatchWorker implements Receiver {
   }
 
   /** Completes all deliveries with the same output. */
-  settleAll(deliveries: readonly Delivery[], answer?: TaskOutput): void {
-    for (const delivery of deliveries) this.complete(delivery, answer);
+  settleAll(deliveries: readonly Delivery[], output?: TaskOutput): void {
+    for (const delivery of deliveries) this.complete(delivery, output);
   }
 
   /** Completes one delivery. If the broker would refuse the result, the task fails permanently. */
-  complete(delivery: Delivery, answer?: TaskOutput): void {
+  complete(delivery: Delivery, output?: TaskOutput): void {
     try {
-      checkHeaders(answer?.headers, 'result.headers');
-      this.session.settler.completed(delivery, answer);
+      checkHeaders(output?.headers, 'result.headers');
+      this.session.settler.completed(delivery, output);
     } catch (error) {
       this.fail(delivery, toHubError(error).message, false);
     }

@@ -58,7 +58,7 @@ export class CancelCalls {
     });
   }
 
-  answered({ call, outcome, refusal }: CancelAnswer): void {
+  onResponse({ call, outcome, refusal }: CancelAnswer): void {
     const waiting = this.calls.get(call);
     if (waiting === undefined) return;
     waiting.retry?.cancel();

@@ -6,7 +6,7 @@ export type Failure =
   | { readonly kind: 'later'; readonly afterMs: number }
   | { readonly kind: 'attempt' | 'permanent'; readonly text: string; readonly stack: string };
 
-type Verdict =
+type Classification =
   { readonly kind: 'later'; readonly afterMs: number } | { readonly kind: 'attempt' | 'permanent' };
 
 /** A thrown value with the errors inside it. */
@@ -30,9 +30,9 @@ const GENERIC_CLASSES = new Set(['', 'Error', 'PermanentError']);
 export function failureOf(error: unknown): Failure {
   try {
     const tree = treeOf(error);
-    const verdict = verdictOf(tree) ?? { kind: 'attempt' };
-    if (verdict.kind === 'later') return verdict;
-    return { kind: verdict.kind, text: textOf(tree), stack: stackOf(tree) };
+    const classification = classify(tree) ?? { kind: 'attempt' };
+    if (classification.kind === 'later') return classification;
+    return { kind: classification.kind, text: textOf(tree), stack: stackOf(tree) };
   } catch {
     // A getter of the error has thrown.
     return { kind: 'attempt', text: messageOf(error), stack: '' };
@@ -61,11 +61,11 @@ function membersOf(error: Error): readonly unknown[] {
 }
 
 /** The outermost error with a classification decides; undefined if there is none. */
-function verdictOf({ error, members, cause }: ErrorTree): Verdict | undefined {
-  return ownVerdict(error) ?? groupVerdict(members) ?? (cause && verdictOf(cause));
+function classify({ error, members, cause }: ErrorTree): Classification | undefined {
+  return classifyOne(error) ?? classifyGroup(members) ?? (cause && classify(cause));
 }
 
-function ownVerdict(error: unknown): Verdict | undefined {
+function classifyOne(error: unknown): Classification | undefined {
   if (error instanceof RetryLater) return { kind: 'later', afterMs: error.ms };
   // A failed sub-task has used up its own attempts. Retries would multiply with each level of agents.
   if (error instanceof TaskFailedError)
@@ -76,12 +76,17 @@ function ownVerdict(error: unknown): Verdict | undefined {
   return undefined;
 }
 
-function groupVerdict(members: readonly ErrorTree[]): Verdict | undefined {
-  const verdicts = members.filter(({ error }) => !isCancellation(error)).map(verdictOf);
-  if (verdicts.every((verdict) => verdict === undefined)) return undefined;
-  if (verdicts.some((verdict) => verdict?.kind === 'permanent')) return { kind: 'permanent' };
-  if (!verdicts.every((verdict) => verdict?.kind === 'later')) return { kind: 'attempt' };
-  return { kind: 'later', afterMs: verdicts.reduce((longest, { afterMs }) => Math.max(longest, afterMs), 0) };
+function classifyGroup(members: readonly ErrorTree[]): Classification | undefined {
+  const classifications = members.filter(({ error }) => !isCancellation(error)).map(classify);
+  if (classifications.every((classification) => classification === undefined)) return undefined;
+  if (classifications.some((classification) => classification?.kind === 'permanent'))
+    return { kind: 'permanent' };
+  if (!classifications.every((classification) => classification?.kind === 'later'))
+    return { kind: 'attempt' };
+  return {
+    kind: 'later',
+    afterMs: classifications.reduce((longest, { afterMs }) => Math.max(longest, afterMs), 0),
+  };
 }
 
 function isCancellation(error: unknown): boolean {

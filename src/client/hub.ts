@@ -42,7 +42,7 @@ import type { TaskEvent } from './watcher.ts';
 import { Watcher } from './watcher.ts';
 import { withTimeout } from './timeout.ts';
 import type { Handler, Worker, WorkOptions } from './worker.ts';
-import { sizesOf, TaskWorker, WORK } from './worker.ts';
+import { sizesOf, TaskWorker, WORK_OPTION_NAMES } from './worker.ts';
 
 /** How many caller-chosen task ids are remembered as published by this connection. */
 const MAX_CHOSEN_IDS = 10_000;
@@ -177,12 +177,12 @@ export class Hub implements AsyncDisposable {
    */
   async publishBatch(tasks: readonly TaskInput[], options: PublishOptions = {}): Promise<BatchOutcome> {
     checkOptionNames(options, PUBLISH_BATCH);
-    const prepareTask = tasks.map((task) => this.prepareTask(task));
+    const outgoing = tasks.map((task) => this.prepareTask(task));
     const level = durabilityNumber(options.durability);
     const send = (all: readonly OutgoingTask[]): Promise<BatchOutcome> =>
       this.session.publisher.publishBatch(all, level);
     const { traces } = this.options;
-    return traces === undefined ? send(prepareTask) : traces.publishBatch(prepareTask, send);
+    return traces === undefined ? send(outgoing) : traces.publishBatch(outgoing, send);
   }
 
   /**
@@ -194,13 +194,13 @@ export class Hub implements AsyncDisposable {
    *   id has already been delivered and is not kept, `aborted` if the broker has lost the task.
    */
   request(task: TaskInput, options: RequestOptions = {}): Promise<TaskResult> {
-    const startRequest: Promise<TaskResult> = this.startRequest(task, options).catch((error: unknown) => {
+    const result: Promise<TaskResult> = this.startRequest(task, options).catch((error: unknown) => {
       // A cancelled handler with two pending requests awaits only the first. Avoid an unhandled rejection of the
       // second.
-      if (isCancelledByCaller(error)) startRequest.catch(() => {});
+      if (isCancelledByCaller(error)) result.catch(() => {});
       throw error;
     });
-    return startRequest;
+    return result;
   }
 
   private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
@@ -219,40 +219,40 @@ export class Hub implements AsyncDisposable {
       const message = 'task.repeat: a task that repeats has many results; publish it and read results()';
       throw new HubError('invalid', message, { field: 'task.repeat' });
     }
-    const prepareTask = this.prepareTask({ ...task, requester: this.requester(task.requester) });
+    const outgoing = this.prepareTask({ ...task, requester: this.requester(task.requester) });
     const { traces } = this.options;
-    if (traces === undefined) return this.runRequest(prepareTask, options);
-    return traces.request(prepareTask, (parent) => this.runRequest(prepareTask, options, parent));
+    if (traces === undefined) return this.runRequest(outgoing, options);
+    return traces.request(outgoing, (parent) => this.runRequest(outgoing, options, parent));
   }
 
   private async runRequest(
-    prepareTask: OutgoingTask,
+    outgoing: OutgoingTask,
     options: RequestOptions,
     parent?: Context,
   ): Promise<TaskResult> {
     const durability = durabilityNumber(options.durability);
-    const { to: mailbox, id, requester } = prepareTask;
+    const { to: mailbox, id, requester } = outgoing;
     if (mailbox === BROADCAST) {
       throw new HubError('invalid', 'a broadcast has many results; publish it and read results()', {
         field: 'task.to',
       });
     }
     const { clock, logger } = this.options;
-    const request = new Request(prepareTask, options, {
+    const request = new Request(outgoing, options, {
       clock,
       logger,
       inbox: this.inbox(requester),
-      publish: (retry) => this.send(prepareTask, durability, retry, parent),
+      publish: (retry) => this.send(outgoing, durability, retry, parent),
       cancel: (why) => this.session.cancelCalls.cancel(mailbox, id, why, true),
       lookupLimit: this.lookupLimit,
       poller: this.poller,
       proxyCuts: this.session.proxyCuts,
       lookUp: (includeResult) => this.getTask({ mailbox, id, includeResult }),
-      explainWait: () => this.explainWait(prepareTask),
+      explainWait: () => this.explainWait(outgoing),
       abandoned: this.abandoned,
     });
     this.requests.add(request);
-    const warningTimer = clock.after(NO_WORKER_WARNING_MS, () => void this.warnIfNoWorker(prepareTask));
+    const warningTimer = clock.after(NO_WORKER_WARNING_MS, () => void this.warnIfNoWorker(outgoing));
     try {
       return await request.result();
     } finally {
@@ -344,7 +344,7 @@ export class Hub implements AsyncDisposable {
   async work(mailbox: Mailbox, handler: Handler, options: WorkOptions = {}): Promise<Worker> {
     const { clock, logger } = this.options;
     checkHandler(handler);
-    checkOptionNames(options, WORK);
+    checkOptionNames(options, WORK_OPTION_NAMES);
     const { concurrency, window, prefetch } = sizesOf(options);
     const worker = new TaskWorker(this.session, taskMailboxName(mailbox), handler, {
       concurrency,
@@ -453,10 +453,10 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Warns, once per mailbox, that a request is waiting for a worker. */
-  private async warnIfNoWorker(prepareTask: OutgoingTask): Promise<void> {
-    const { id: task, to: mailbox } = prepareTask;
+  private async warnIfNoWorker(outgoing: OutgoingTask): Promise<void> {
+    const { id: task, to: mailbox } = outgoing;
     if (this.warnedMailboxes.get(mailbox)) return;
-    const why = await this.explainWait(prepareTask);
+    const why = await this.explainWait(outgoing);
     if (why === '' || this.warnedMailboxes.get(mailbox)) return;
     this.warnedMailboxes.set(mailbox, true);
     this.options.logger.warn({ task }, `a request is waiting${why}`);
@@ -482,7 +482,7 @@ export class Hub implements AsyncDisposable {
 
   /** Publishes a task; its span is a child of `under`. */
   private send(
-    prepareTask: OutgoingTask,
+    outgoing: OutgoingTask,
     durability: number,
     retry: RetryPredicate,
     parent?: Context,
@@ -490,20 +490,20 @@ export class Hub implements AsyncDisposable {
     const { traces } = this.options;
     const send = (task: OutgoingTask): Promise<TaskHandle> =>
       this.session.publisher.publish(task, durability, retry);
-    return traces === undefined ? send(prepareTask) : traces.publish(prepareTask, send, parent);
+    return traces === undefined ? send(outgoing) : traces.publish(outgoing, send, parent);
   }
 
   private prepareTask(task: TaskInput): OutgoingTask {
     const { agent } = this.options;
     const id = task.id || this.prefix + (this.published++).toString(36);
     if (task.id) this.chosenIds.set(id, true);
-    const prepareTask = fieldsOf(task, id, agent);
+    const outgoing = fieldsOf(task, id, agent);
     if (task.repeat && this.session.featureLevel < REPEAT_LEVEL) {
       const message =
         'task.repeat: this broker is too old for schedules, and would run the task only once; update it';
       throw new HubError('precondition', message, { field: 'task.repeat' });
     }
-    return prepareTask;
+    return outgoing;
   }
 
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */

@@ -115,7 +115,7 @@ export class Inbox implements Receiver {
   }
 
   /** Gives a kept result to the requests that wait for it. If it is also delivered here, that one is dropped. */
-  answer(result: TaskResult): void {
+  resolveKept(result: TaskResult): void {
     const key = keyOf(result.mailbox, result.taskId);
     for (const { resolve } of this.waitingFor(key)) resolve(result);
     if (this.expected.delete(key)) this.settled.set(key, {});

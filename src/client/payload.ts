@@ -6,7 +6,7 @@ import { stringifyJson } from './json.ts';
 const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 
 /** Encodes the return value of a handler; undefined if there is none. */
-export function answerOf(value: unknown): TaskOutput | undefined {
+export function outputOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
   const { payload, contentType } = encodePayload(value, 'result');
   return {

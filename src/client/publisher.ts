@@ -179,7 +179,7 @@ export class Publisher {
       recipients: undefined,
       duplicate: undefined,
     }));
-    const answers: Promise<number>[] = [];
+    const acks: Promise<number>[] = [];
     for (let from = 0; from < tasks.length;) {
       if (this.mustWait) {
         await this.waitForCapacity();
@@ -202,10 +202,10 @@ export class Publisher {
         } else outcome.error = this.tooLargeError();
       }
       const part = this.writer.take();
-      if (sent.length > 0) answers.push(this.sendBatch(part, sent, checks));
+      if (sent.length > 0) acks.push(this.sendBatch(part, sent, checks));
       this.notifyWaiters();
     }
-    const levels = await Promise.all(answers);
+    const levels = await Promise.all(acks);
     // Ignore failed batches, which have level 0.
     const accepted = levels.filter((level) => level > 0);
     return { durability: durabilityName(Math.min(...accepted)), outcomes };
@@ -468,8 +468,8 @@ export class Publisher {
 
 /** Whether a task is a duplicate, by index. Tasks whose status is unknown are missing. */
 function duplicatesIn({ duplicates, created }: PublishAck): ReadonlyMap<number, boolean> {
-  const answers = new Map<number, boolean>();
-  for (const index of duplicates) answers.set(index, true);
-  for (const index of created) answers.set(index, false);
-  return answers;
+  const byIndex = new Map<number, boolean>();
+  for (const index of duplicates) byIndex.set(index, true);
+  for (const index of created) byIndex.set(index, false);
+  return byIndex;
 }

@@ -58,7 +58,7 @@ export class Request {
   private readonly task: OutgoingTask;
   private readonly options: RequestOptions;
   private readonly deps: RequestDependencies;
-  private readonly answer = Promise.withResolvers<TaskResult>();
+  private readonly completion = Promise.withResolvers<TaskResult>();
   private readonly expectation: Expectation;
   private readonly lostResultDetector: LostResultDetector;
   private readonly published: Promise<TaskHandle>;
@@ -85,7 +85,7 @@ export class Request {
     this.options = options;
     this.deps = deps;
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
-    const { resolve, reject } = this.answer;
+    const { resolve, reject } = this.completion;
     this.expectation = { resolve, reject, onProgress: (progress) => this.pushed(progress) };
     this.lostResultDetector = new LostResultDetector(
       clock,
@@ -119,7 +119,7 @@ export class Request {
     const timer =
       timeoutMs === undefined ? undefined : this.deps.clock.after(timeoutMs, () => this.timeOut(timeoutMs));
     try {
-      const result = await this.answer.promise;
+      const result = await this.completion.promise;
       if (result.outcome !== 'succeeded' && result.outcome !== 'delivered') throw new TaskFailedError(result);
       return result;
     } finally {
@@ -173,7 +173,7 @@ export class Request {
     if (info?.progress) this.polled(info.progress);
     // A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next lookup.
     if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;
-    else if (info?.result) this.deps.inbox.answer(info.result);
+    else if (info?.result) this.deps.inbox.resolveKept(info.result);
     return info;
   }
 
@@ -201,7 +201,9 @@ export class Request {
   /** Ends the wait. Resolves when a late result has arrived and was dropped; undefined if there will be none. */
   private fail(error: HubError): Promise<void> | undefined {
     const { to, id, requester } = this.task;
-    this.answer.reject(requester.startsWith(GENERATED_NAME_PREFIX) ? withAdvice(error, requester) : error);
+    this.completion.reject(
+      requester.startsWith(GENERATED_NAME_PREFIX) ? withAdvice(error, requester) : error,
+    );
     return this.deps.inbox.forget(to, id, this.expectation);
   }
 

@@ -255,7 +255,7 @@ export class Session implements ServerFrameVisitor {
     for (const attached of frame.attached) this.attachments.attached(attached);
     this.abort(frame.abort);
     for (const progress of frame.progress) this.options.onProgress(progress);
-    for (const answer of frame.cancel) this.cancelCalls.answered(answer);
+    for (const response of frame.cancel) this.cancelCalls.onResponse(response);
     if (frame.listInFlight) this.sendBuffer.add(encodeFrame({ inFlight: { leases: this.inFlightLeases() } }));
     if (goAway !== undefined) this.goAway(goAway);
   }
@@ -424,8 +424,8 @@ export class Session implements ServerFrameVisitor {
     const shouldWarn =
       this.failures > 1 && this.opening === undefined && !this.loggedFailures.has(explanation.message);
     if (shouldWarn) this.loggedFailures.add(explanation.message);
-    const featureLevel = shouldWarn ? 'warn' : 'debug';
-    logger[featureLevel]({ code: why.code, wait: Math.round(wait) }, `reconnecting: ${explanation.message}`);
+    const logLevel = shouldWarn ? 'warn' : 'debug';
+    logger[logLevel]({ code: why.code, wait: Math.round(wait) }, `reconnecting: ${explanation.message}`);
     this.setState(this.opening === undefined ? 'reconnecting' : 'connecting', explanation);
     this.timer = clock.after(wait, () => this.dial());
   }

@@ -78,9 +78,9 @@ export class Settler {
    *
    * @throws HubError `invalid` if the output is too large for the broker.
    */
-  completed(delivery: Delivery, answer?: TaskOutput): void {
+  completed(delivery: Delivery, output?: TaskOutput): void {
     if (delivery.lease < 0 || delivery.settled || this.sendBuffer.ended !== undefined) return;
-    if (answer !== undefined && answer.payload.length > this.taskBytes) {
+    if (output !== undefined && output.payload.length > this.taskBytes) {
       throw new HubError(
         'invalid',
         `the result is larger than the ${this.taskBytes} bytes that the broker accepts; store the data elsewhere and return a reference`,
@@ -88,7 +88,7 @@ export class Settler {
       );
     }
     this.open();
-    this.writer.completed(delivery.frame, delivery.lease, answer);
+    this.writer.completed(delivery.frame, delivery.lease, output);
     this.added(delivery);
   }
 

@@ -85,13 +85,13 @@ export class ClientTraces {
     const { SpanKind, context, trace } = this.api;
     const attributes = messagingAttributes('request', undefined, task.id, task.to, task.type);
     const span = this.begin(this.names.of('request', task.type), SpanKind.CLIENT, attributes);
-    const answered = send(trace.setSpan(context.active(), span)).then((result) => {
+    const completed = send(trace.setSpan(context.active(), span)).then((result) => {
       const processSpan = this.spanOf(result.headers);
       if (processSpan !== undefined) span.addLink({ context: processSpan });
       span.setAttribute('agenthub.executor', result.executor);
       return result;
     });
-    return this.ended(span, answered);
+    return this.ended(span, completed);
   }
 
   /** Starts the span of a task that a worker begins. */
@@ -160,8 +160,8 @@ export class Processing {
   }
 
   /** Adds the span context to the headers of a handler's output. */
-  answer(answer: TaskOutput | undefined): TaskOutput {
-    const { payload, contentType, headers } = answer ?? {
+  withTraceHeaders(output: TaskOutput | undefined): TaskOutput {
+    const { payload, contentType, headers } = output ?? {
       payload: EMPTY,
       contentType: '',
       headers: undefined,

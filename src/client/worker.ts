@@ -9,7 +9,7 @@ import { isThenable } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import { ReceivedTask } from './messages.ts';
-import { answerOf } from './payload.ts';
+import { outputOf } from './payload.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
@@ -65,7 +65,12 @@ export interface WorkOptions {
 }
 
 /** The names in {@link WorkOptions}. */
-export const WORK = optionNames<WorkOptions>({ concurrency: true, window: true, types: true, agent: true });
+export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
+  concurrency: true,
+  window: true,
+  types: true,
+  agent: true,
+});
 
 /** A running worker. */
 export interface Worker {
@@ -315,9 +320,12 @@ export class TaskWorker implements Worker, Receiver {
 
   private completed(delivery: Delivery, value: unknown): void {
     try {
-      const answer = answerOf(value);
+      const output = outputOf(value);
       const processing = this.jobs.get(delivery)?.processing;
-      this.session.settler.completed(delivery, processing === undefined ? answer : processing.answer(answer));
+      this.session.settler.completed(
+        delivery,
+        processing === undefined ? output : processing.withTraceHeaders(output),
+      );
     } catch (error) {
       return this.failed(delivery, error);
     }

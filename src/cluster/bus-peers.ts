@@ -81,38 +81,38 @@ export class BusPeers implements Peers {
   }
 
   private onRequest(message: Buffer): void {
-    const pending = this.read(message, decodePeerRequest);
-    if (!pending) return;
-    let onResponse = false;
-    const answer = (error: HubError | undefined, response: Uint8Array): void => {
-      if (onResponse) return;
-      onResponse = true;
+    const request = this.read(message, decodePeerRequest);
+    if (!request) return;
+    let hasResponded = false;
+    const respond = (error: HubError | undefined, response: Uint8Array): void => {
+      if (hasResponded) return;
+      hasResponded = true;
       const long = response.length > MAX_BYTES ? tooLong('answer', response.length) : undefined;
       this.options.bus.publish(
-        `answer.${pending.caller}`,
-        encodePeerResponse(pending, error ?? long, response),
+        `answer.${request.caller}`,
+        encodePeerResponse(request, error ?? long, response),
       );
     };
-    const handler = this.handlers.get(pending.method);
+    const handler = this.handlers.get(request.method);
     if (!handler) {
-      const message = `this broker has no handler for "${pending.method}"; run the same version of AgentHub everywhere`;
-      return answer(new HubError('unimplemented', message), EMPTY);
+      const message = `this broker has no handler for "${request.method}"; run the same version of AgentHub everywhere`;
+      return respond(new HubError('unimplemented', message), EMPTY);
     }
     try {
-      handler(pending.request, answer);
+      handler(request.request, respond);
     } catch (error) {
-      answer(toHubError(error), EMPTY);
+      respond(toHubError(error), EMPTY);
     }
   }
 
   private onResponse(message: Buffer): void {
-    const answer = this.read(message, decodePeerResponse);
-    const pending = answer?.start === this.start ? this.pending.get(answer.call) : undefined;
+    const reply = this.read(message, decodePeerResponse);
+    const pending = reply?.start === this.start ? this.pending.get(reply.call) : undefined;
     // The response is late, or a duplicate.
-    if (!answer || !pending) return;
-    this.pending.delete(answer.call);
+    if (!reply || !pending) return;
+    this.pending.delete(reply.call);
     pending.timer.cancel();
-    pending.done(answer.error, answer.response);
+    pending.done(reply.error, reply.response);
   }
 
   private read<T>(message: Buffer, decode: (message: Buffer) => T): T | undefined {

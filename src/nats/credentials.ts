@@ -102,7 +102,7 @@ export class NatsCredentials {
    * name. The operator waits for it before it revokes old credentials.
    */
   get identity(): string | undefined {
-    const identities = new Set(this.connections.map(({ credential: options }) => options.identity));
+    const identities = new Set(this.connections.map(({ credential }) => credential.identity));
     const [identity] = identities;
     return identities.size === 1 && identity !== '' ? identity : undefined;
   }
@@ -110,20 +110,20 @@ export class NatsCredentials {
   /** Opens a connection with the current credentials. It is renewed when they change. */
   async connect(dial: DialOptions): Promise<NatsConnection> {
     this.dial = dial;
-    let options = this.accepted;
+    let credential = this.accepted;
     let tries = 0;
     const authenticator: Authenticator = (nonce) => {
       // During a rotation, a server may know only the old or only the new credentials.
-      options = tries++ % 2 === 0 ? this.accepted : this.latest;
-      return options.authenticator?.(nonce);
+      credential = tries++ % 2 === 0 ? this.accepted : this.latest;
+      return credential.authenticator?.(nonce);
     };
-    const nats = await connect({ ...dial, ...(options.authenticator && { authenticator }) });
-    const connection = { nats, credential: options };
+    const nats = await connect({ ...dial, ...(credential.authenticator && { authenticator }) });
+    const connection = { nats, credential };
     this.connections.push(connection);
     void (async () => {
       for await (const { type } of nats.status()) {
         if (type !== Events.Reconnect) continue;
-        connection.credential = options;
+        connection.credential = credential;
         tries = 0;
       }
     })();

@@ -26,7 +26,7 @@ export const API = {
 const FULL = new Set([10077, 10047, 10028, 10023, 10002, 10122]);
 const NO_JETSTREAM = new Set([10039, 10076]);
 const NO_REPLICAS = new Set([10074, 10005]);
-const TAKEN = new Set([10065, 10058]);
+const NAME_IN_USE_CODES = new Set([10065, 10058]);
 /**
  * Transient errors. 10194 and 10195 ("offline: <reason>") are not among them: they mean that the server can't read what
  * a newer version has written.
@@ -113,7 +113,7 @@ export function fromNatsError(error: unknown, action: string): HubError {
       { limit: 'nats.maxBytesPerShard', retryAfterMs: 1000, cause: error },
     );
   }
-  if (TAKEN.has(number)) {
+  if (NAME_IN_USE_CODES.has(number)) {
     return fault(
       'conflict',
       `the name or its subjects are already in use (${description}); choose another prefix`,

@@ -11,10 +11,10 @@ import type { ProcessProbe } from './process.ts';
 export type GaugeName = keyof typeof STATE_METRICS;
 
 /** One value, or one per value of the metric's only label. Without any value, the metric is absent. */
-export type Readings = number | Iterable<readonly [label: string, value: number]>;
+export type Samples = number | Iterable<readonly [label: string, value: number]>;
 
 /** Reads the current values of a metric. */
-export type GaugeSource = () => Readings | Promise<Readings>;
+export type GaugeSource = () => Samples | Promise<Samples>;
 
 const COUNTERS = [
   'delivered',
@@ -154,9 +154,9 @@ export class Exposition {
   #add(name: MetricName, read: GaugeSource): void {
     const [label = ''] = METRICS[name].labels;
     registerCollected(this.#registry, METRICS[name], async () => {
-      const readings = await read();
-      if (typeof readings === 'number') return [{ labels: {}, value: readings }];
-      return Array.from(readings, ([labelValue, value]) => ({ labels: { [label]: labelValue }, value }));
+      const samples = await read();
+      if (typeof samples === 'number') return [{ labels: {}, value: samples }];
+      return Array.from(samples, ([labelValue, value]) => ({ labels: { [label]: labelValue }, value }));
     });
   }
 
@@ -169,6 +169,6 @@ export class Exposition {
   }
 }
 
-function valuesOf(counters: Labelled<Counter>): Readings {
+function valuesOf(counters: Labelled<Counter>): Samples {
   return Array.from(counters.entries(), ([label, { value }]) => [label, value] as const);
 }

@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/broker.ts';
 import type { StoreUsage } from '../log/log.ts';
 import type { NatsMetrics } from '../nats/metrics.ts';
-import type { GaugeName, GaugeSource, Readings } from '../obs/exposition.ts';
+import type { GaugeName, GaugeSource, Samples } from '../obs/exposition.ts';
 import { OTHER } from '../obs/instruments.ts';
 import type { Clock } from '../std/clock.ts';
 import type { MailboxTotals } from '../api/admin/mailbox-totals.ts';
@@ -21,7 +21,7 @@ export interface GaugeSources {
   readonly memoryHighWaterBytes: number;
   readonly nats: NatsMetrics;
   /** In seconds; no value without TLS. */
-  readonly certificateRemaining: () => Readings;
+  readonly certificateRemaining: () => Samples;
 }
 
 /** How long expensive totals are cached, in milliseconds, so that a scrape computes them only once. */
@@ -42,7 +42,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     broker.owners.map(({ shard }) => read(shard));
   const replication = (): { available: boolean; behind: number; lag: number }[] =>
     broker.owners.flatMap(({ shard }) => log.replication?.(shard) ?? []);
-  const ofNamespaces = (what: 'agents' | 'queued' | 'queuedBytes'): Readings => {
+  const ofNamespaces = (what: 'agents' | 'queued' | 'queuedBytes'): Samples => {
     const usages = quotas.usageByNamespace();
     const shown = usages.slice(0, maxNamespaces).map(([name, amount]) => [name, amount[what]] as const);
     const rest = usages.slice(maxNamespaces);

@@ -15,15 +15,15 @@ export async function latencyAtHalfLoad(
   rig: Rig,
   port: number,
   span: Span,
-  tell: Rig['tell'],
+  showProgress: Rig['showProgress'],
 ): Promise<LatencyAtRate> {
   const load = { ...standardShape(agents(16)), ...span, port };
-  tell('saturated');
+  showProgress('saturated');
   const saturated = await rig.load((child) =>
     child.call('nativeLoad', { ...load, outstanding: 128, first: 1e9 }),
   );
   const rate = (saturated.tasks / saturated.ms) * 500;
-  tell(`${short(rate)} tasks/s`);
+  showProgress(`${short(rate)} tasks/s`);
   // When the first sessions of a broker end, V8 discards much of what it has compiled.
   const warmMs = 2 * span.warmMs;
   return { rate, ...(await openLoad({ ...load, warmMs, tasksPerSecond: rate, first: 2e9 })) };

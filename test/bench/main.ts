@@ -93,11 +93,11 @@ async function main(): Promise<void> {
   try {
     for (const [index, name] of names.entries()) {
       const { title, run } = MEASUREMENTS[name]!;
-      const tell = progress(`${index + 1}/${names.length} ${name}`);
+      const showProgress = progress(`${index + 1}/${names.length} ${name}`);
       const withheld = measureCpuSteal();
       try {
-        const report = await run(new Rig({ ...values, profile: values.profile, folder, tell }));
-        tell(undefined);
+        const report = await run(new Rig({ ...values, profile: values.profile, folder, showProgress }));
+        showProgress(undefined);
         const info = runInfo(name, withheld());
         console.log(page(title, report, info, []));
         if (out !== undefined) write(out, name, title, report, info);

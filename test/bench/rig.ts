@@ -31,7 +31,7 @@ export interface RigOptions {
   /** Measure only contenders whose names contain this. */
   readonly match: string;
   /** Shows the progress. */
-  readonly tell: (text: string) => void;
+  readonly showProgress: (text: string) => void;
 }
 
 /** A broker that is being measured. */
@@ -46,14 +46,14 @@ export class Rig {
   readonly quick: boolean;
   readonly folder: string;
   readonly match: string;
-  readonly tell: (text: string) => void;
+  readonly showProgress: (text: string) => void;
   private readonly profile: string | undefined;
 
   constructor(options: RigOptions) {
     this.quick = options.quick;
     this.folder = options.folder;
     this.match = options.match;
-    this.tell = options.tell;
+    this.showProgress = options.showProgress;
     this.profile = options.profile;
   }
 

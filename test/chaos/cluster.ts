@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { Crew } from '../support/crew.ts';
+import { AgentGroup } from '../support/crew.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
@@ -23,11 +23,11 @@ export function testClusterFaults(faults: number): void {
 
   let nats: NatsServer | undefined;
   const brokers: ServeProcess[] = [];
-  let crews: readonly Crew[] = [];
+  let agentGroups: readonly AgentGroup[] = [];
 
   afterAll(async () => {
     await Promise.all(brokers.map((broker) => broker.end('SIGKILL')));
-    await Promise.all(crews.map((crew) => crew.close()));
+    await Promise.all(agentGroups.map((agentGroup) => agentGroup.close()));
     await nats?.remove();
     rmSync(dir, { recursive: true, force: true });
   });
@@ -45,16 +45,16 @@ export function testClusterFaults(faults: number): void {
     `a cluster whose brokers crash, leave or are suspended ${faults} times under load loses nothing (SEED=${SEED})`,
     async () => {
       nats = await NatsServer.start();
-      const ledger = new Ledger((lane) => !lane.startsWith(SHARED));
+      const ledger = new Ledger((orderingKey) => !orderingKey.startsWith(SHARED));
       const ports = await Promise.all(Array.from({ length: BROKERS }, freePort));
       brokers.push(...ports.map((port, index) => serve(index, port)));
       await Promise.all(brokers.map((broker) => broker.ready()));
-      crews = await Promise.all(
-        brokers.map(({ grpc }, index) => Crew.start(`crew-${index}`, grpc, SHARED, ledger, random)),
+      agentGroups = await Promise.all(
+        brokers.map(({ grpc }, index) => AgentGroup.start(`crew-${index}`, grpc, SHARED, ledger, random)),
       );
       const another = soak(faults);
       for (let round = 0; another(round) && ledger.faults.length === 0; round++) {
-        await until(() => crews.every(({ connected }) => connected));
+        await until(() => agentGroups.every(({ connected }) => connected));
         await new Promise((resolve) => setTimeout(resolve, random.below(1500)));
         const index = random.below(BROKERS);
         const broker = brokers[index]!;
@@ -73,7 +73,7 @@ export function testClusterFaults(faults: number): void {
       }
       expect(ledger.faults).toEqual([]);
 
-      await Promise.all(crews.map((crew) => crew.stopPublishing()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.stopPublishing()));
       const deadline = Date.now() + 60_000;
       await until(() => ledger.missing().length === 0 || Date.now() > deadline);
       expect(ledger.missing()).toEqual([]);

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { Crew } from '../support/crew.ts';
+import { AgentGroup } from '../support/crew.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort } from '../support/nats-server.ts';
@@ -19,11 +19,11 @@ export function testKills(kills: number): void {
   const random = new SeededRandom(SEED);
 
   let broker: ServeProcess;
-  let crews: readonly Crew[] = [];
+  let agentGroups: readonly AgentGroup[] = [];
 
   afterAll(async () => {
     await broker.end('SIGKILL');
-    await Promise.all(crews.map((crew) => crew.close()));
+    await Promise.all(agentGroups.map((agentGroup) => agentGroup.close()));
     rmSync(dir, { recursive: true, force: true });
   });
 
@@ -38,19 +38,19 @@ export function testKills(kills: number): void {
   test(
     `a broker that is killed ${kills} times under load loses no acknowledged task (SEED=${SEED})`,
     async () => {
-      const ledger = new Ledger((lane) => !lane.startsWith(SHARED));
+      const ledger = new Ledger((orderingKey) => !orderingKey.startsWith(SHARED));
       const port = await freePort();
       // The first broker exits normally, to fill the compile cache.
       await (await serve(port).ready()).end('SIGTERM');
       broker = await serve(port).ready();
-      crews = await Promise.all(
-        ['ann', 'ben'].map((name) => Crew.start(name, broker.grpc, SHARED, ledger, random)),
+      agentGroups = await Promise.all(
+        ['ann', 'ben'].map((name) => AgentGroup.start(name, broker.grpc, SHARED, ledger, random)),
       );
       const another = soak(kills);
       for (let round = 0; another(round); round++) {
         // Sometimes while the broker starts or recovers, mostly when all agent groups are connected again.
         const starting = random.chance(0.2);
-        if (!starting) await until(() => crews.every(({ connected }) => connected));
+        if (!starting) await until(() => agentGroups.every(({ connected }) => connected));
         await new Promise((resolve) => setTimeout(resolve, random.below(starting ? 1000 : 150)));
         await broker.end('SIGKILL');
         broker = serve(port);
@@ -59,7 +59,7 @@ export function testKills(kills: number): void {
       expect(ledger.faults).toEqual([]);
 
       await broker.ready();
-      await Promise.all(crews.map((crew) => crew.stopPublishing()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.stopPublishing()));
       const deadline = Date.now() + 60_000;
       await until(() => ledger.missing().length === 0 || Date.now() > deadline);
       expect(ledger.missing()).toEqual([]);

@@ -18,7 +18,7 @@ const PASS = Number(process.env['PASS_MIB'] ?? 100) * MIB;
 const BOUND = 32 * MIB;
 const PAYLOAD = Buffer.alloc(20_000, 'x');
 /** How often NATS must report the same size before it counts as quiet. */
-const LOOKS = 12;
+const STABLE_SAMPLES = 12;
 
 const { start } = clusters();
 const hubs: Hub[] = [];
@@ -66,7 +66,7 @@ async function bytesWhenIdle(): Promise<number> {
     same = now === bytes ? same + 1 : 0;
     bytes = now;
     await new Promise((resolve) => setTimeout(resolve, 250));
-    return same === LOOKS;
+    return same === STABLE_SAMPLES;
   });
   return bytes;
 }
@@ -84,9 +84,9 @@ test(`the number of streams and consumers stays constant while clients and broke
     for (let index = 0; index < 50; index++)
       await hub.work(`agent-${session}-${index}`, (task) => task.text());
   }
-  const asker = await hubOf(one, 'asker');
+  const requester = await hubOf(one, 'asker');
   const answers = Array.from({ length: 100 }, (_, index) =>
-    asker.request({ to: `agent-${index % 10}-${index % 50}`, payload: `${index}` }),
+    requester.request({ to: `agent-${index % 10}-${index % 50}`, payload: `${index}` }),
   );
   expect((await Promise.all(answers)).map((answer) => answer.text())).toEqual(
     Array.from({ length: 100 }, (_, index) => `${index}`),
@@ -104,7 +104,7 @@ test(`the number of streams and consumers stays constant while clients and broke
     for await (const { outcome } of load.results()) if (outcome === 'succeeded') done++;
   })();
   let sent = 0;
-  let most = 0;
+  let peak = 0;
   while (sent * PAYLOAD.length < PASS) {
     const { outcomes } = await load.publishBatch(names.map((to) => ({ to, payload: PAYLOAD })));
     sent += outcomes.filter(({ error }) => !error).length;
@@ -113,7 +113,7 @@ test(`the number of streams and consumers stays constant while clients and broke
     // Truncations are seconds apart. In that time a fast machine writes more than the bound.
     await until(async () => {
       const stored = storedBytes(await streamsOf(jsm));
-      most = Math.max(most, stored);
+      peak = Math.max(peak, stored);
       return stored < BOUND;
     });
   }
@@ -128,5 +128,5 @@ test(`the number of streams and consumers stays constant while clients and broke
   const resting = await bytesWhenIdle();
   expect(resting).toBeLessThan(BOUND);
   if (process.env['PASS_MIB'])
-    console.log({ sent, mostMiB: most / MIB, restingMiB: resting / MIB, bytesPerTask: resting / sent });
+    console.log({ sent, mostMiB: peak / MIB, restingMiB: resting / MIB, bytesPerTask: resting / sent });
 }, 600_000);

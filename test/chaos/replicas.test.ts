@@ -5,7 +5,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import type { JetStreamManager, NatsConnection } from 'nats';
 import { connect as connectNats } from 'nats';
 import { connect } from '../../src/client/index.ts';
-import { Crew } from '../support/crew.ts';
+import { AgentGroup } from '../support/crew.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { NatsServer } from '../support/nats-server.ts';
@@ -24,11 +24,11 @@ const SHARED = 'type:chaos';
 const BROKERS = 3;
 const SHARDS = 6;
 /** The longest suspension, in milliseconds: long enough to be declared dead. */
-const STILL_MS = 4000;
+const MAX_SUSPENSION_MS = 4000;
 /** The time to recover fully after the last fault, in milliseconds. A busy machine needs more. */
 const WHOLE_MS = Number(process.env['WHOLE_MS'] ?? 15_000);
 /** The time until NATS is idle. Logs are truncated once a second, and orphaned consumers are removed after 30 s. */
-const REST_MS = 90_000;
+const IDLE_TIMEOUT_MS = 90_000;
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-replicas-'));
 const random = new SeededRandom(SEED);
@@ -36,12 +36,12 @@ const random = new SeededRandom(SEED);
 let servers: NatsServer[] = [];
 let proxies: Proxy[] = [];
 const brokers: ServeProcess[] = [];
-let crews: readonly Crew[] = [];
+let agentGroups: readonly AgentGroup[] = [];
 let nats: NatsConnection | undefined;
 
 afterAll(async () => {
   await Promise.all(brokers.map((broker) => broker.end('SIGKILL')));
-  await Promise.all(crews.map((crew) => crew.close()));
+  await Promise.all(agentGroups.map((agentGroup) => agentGroup.close()));
   await nats?.close();
   await Promise.all(proxies.map((proxy) => proxy.close()));
   await Promise.all(servers.map((server) => server.remove()));
@@ -96,8 +96,8 @@ test(
     const ledger = new Ledger(() => false);
     for (let index = 0; index < BROKERS; index++) brokers.push(serve(index));
     await Promise.all(brokers.map((broker) => broker.ready()));
-    crews = await Promise.all(
-      brokers.map(({ grpc }, index) => Crew.start(`crew-${index}`, grpc, SHARED, ledger, random)),
+    agentGroups = await Promise.all(
+      brokers.map(({ grpc }, index) => AgentGroup.start(`crew-${index}`, grpc, SHARED, ledger, random)),
     );
     nats = await connectNats({ servers: servers.map(({ url }) => url), maxReconnectAttempts: -1 });
     const jsm = await nats.jetstreamManager();
@@ -108,20 +108,20 @@ test(
       'a broker stands still': async () => {
         const broker = brokers[random.below(BROKERS)]!;
         broker.signal('SIGSTOP');
-        await pause(random.below(STILL_MS));
+        await pause(random.below(MAX_SUSPENSION_MS));
         broker.signal('SIGCONT');
       },
       'a server dies': async () => {
         const server = servers[random.below(3)]!;
         await server.kill();
-        await pause(random.below(STILL_MS));
+        await pause(random.below(MAX_SUSPENSION_MS));
         await server.start();
         await waitForReplicas(jsm);
       },
       'a server stands still': async () => {
         const server = servers[random.below(3)]!;
         await server.pause();
-        await pause(random.below(STILL_MS));
+        await pause(random.below(MAX_SUSPENSION_MS));
         server.resume();
         await waitForReplicas(jsm);
       },
@@ -131,7 +131,7 @@ test(
       },
       'the network stands still': async () => {
         for (const proxy of proxies) proxy.stall(true);
-        await pause(random.below(STILL_MS));
+        await pause(random.below(MAX_SUSPENSION_MS));
         for (const proxy of proxies) proxy.stall(false);
       },
       'a broker joins, and leaves for good': async () => {
@@ -144,7 +144,7 @@ test(
     const happened: string[] = [];
     const another = soak(FAULTS);
     for (let moment = 0; another(moment) && ledger.faults.length === 0; moment++) {
-      await until(() => crews.every(({ connected }) => connected));
+      await until(() => agentGroups.every(({ connected }) => connected));
       await pause(random.below(1000));
       // First each kind of fault once, then random ones.
       const name = names[moment < names.length ? moment : random.below(names.length)]!;
@@ -162,7 +162,7 @@ test(
 
     // That was the last fault.
     const since = Date.now();
-    await Promise.all(crews.map((crew) => crew.stopPublishing()));
+    await Promise.all(agentGroups.map((agentGroup) => agentGroup.stopPublishing()));
     await using hub = await connect({ address: brokers[1]!.grpc });
     let left: readonly string[];
     do left = [...ledger.missing(), ...(await convergenceProblems(hub))];
@@ -175,7 +175,7 @@ test(
     // Then NATS has one stream per shard and the bucket, and one consumer per reader, and nothing is written.
     let quiet = { bytes: -1, since: 0 };
     await until(async () => {
-      if (Date.now() > since + REST_MS) throw new Error('NATS does not come to rest');
+      if (Date.now() > since + IDLE_TIMEOUT_MS) throw new Error('NATS does not come to rest');
       await pause(500);
       const all = await streamsOf(jsm);
       const bytes = storedBytes(all);

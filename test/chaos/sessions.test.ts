@@ -12,7 +12,7 @@ import { until } from '../support/inbox.ts';
 
 const SESSIONS = 10_000;
 /** How many sessions are open at the same time, and on how many connections. */
-const CROWD = 1_000;
+const SESSIONS_PER_BATCH = 1_000;
 const CONNECTIONS = 10;
 
 interface Memory {
@@ -51,11 +51,11 @@ afterAll(async () => {
   await gone;
 });
 
-async function ask<T>(question: 'sessions' | 'memory'): Promise<T> {
+async function query<T>(metric: 'sessions' | 'memory'): Promise<T> {
   const answer = once(child, 'message');
-  child.send(question);
-  const [said] = (await answer) as [T];
-  return said;
+  child.send(metric);
+  const [value] = (await answer) as [T];
+  return value;
 }
 
 /** Opens a session that works on a mailbox, and publishes a task to it. Resolves when the session has the task. */
@@ -83,19 +83,19 @@ function open(client: Client, mailbox: string): Promise<() => void> {
 
 /** Opens many sessions, and cuts their connections while they have a task. Returns the memory afterwards. */
 async function wave(): Promise<Memory> {
-  for (let done = 0; done < SESSIONS; done += CROWD) {
+  for (let done = 0; done < SESSIONS; done += SESSIONS_PER_BATCH) {
     const clients = Array.from(
       { length: CONNECTIONS },
       () => new Client(address, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 }),
     );
-    const opened = Array.from({ length: CROWD }, (_, index) =>
+    const opened = Array.from({ length: SESSIONS_PER_BATCH }, (_, index) =>
       open(clients[index % CONNECTIONS]!, `agent-${index}`),
     );
     for (const drop of await Promise.all(opened)) drop();
     for (const client of clients) client.close();
-    await until(async () => (await ask<{ sessions: number }>('sessions')).sessions === 0);
+    await until(async () => (await query<{ sessions: number }>('sessions')).sessions === 0);
   }
-  return ask('memory');
+  return query('memory');
 }
 
 test(`${SESSIONS} sessions that are opened and dropped leak no memory`, async () => {

@@ -108,12 +108,12 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     describe('delivery', () => {
       test('a request reaches its worker, and the requester receives progress and the result', async () => {
         const [name, self] = [d().name('greeter'), d().name('planner')];
-        const heard = Promise.withResolvers<void>();
+        const progressSeen = Promise.withResolvers<void>();
         await (
           await worker()
         ).work(name, async (task, context) => {
           context.progress(50, 'thinking', { half: true });
-          await heard.promise;
+          await progressSeen.promise;
           return { hello: task.json<{ name: string }>()?.name, by: task.headers['tenant'] };
         });
         const progress: unknown[] = [];
@@ -125,7 +125,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
             onProgress: ({ percent, message, json }) => {
               progress.push([percent, message]);
               expect(json).toBeDefined();
-              heard.resolve();
+              progressSeen.resolve();
             },
           },
         );
@@ -225,16 +225,16 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
 
       test('a task whose type a worker filters out waits for a worker that accepts it', async () => {
         const to = d().name('studio');
-        const painter = await agentAt(d().far);
-        await painter.attach(1, to, { types: ['paint'] });
-        await painter.publish([
+        const paintWorker = await agentAt(d().far);
+        await paintWorker.attach(1, to, { types: ['paint'] });
+        await paintWorker.publish([
           { id: 'song', to, type: 'sing' },
           { id: 'picture', to, type: 'paint' },
         ]);
-        expect(await painter.ids(1)).toEqual(['picture']);
-        const singer = await agentAt(d().near);
-        await singer.attach(1, to, { types: ['sing'] });
-        expect(await singer.ids(1)).toEqual(['song']);
+        expect(await paintWorker.ids(1)).toEqual(['picture']);
+        const singWorker = await agentAt(d().near);
+        await singWorker.attach(1, to, { types: ['sing'] });
+        expect(await singWorker.ids(1)).toEqual(['song']);
       });
 
       test('a task can be settled only once', async () => {
@@ -292,10 +292,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const one = await attached(d().near, `reply:${requester}`);
         const two = await attached(d().far, `reply:${requester}`);
         const executor = await attached(d().far, to);
-        const asks = (prefix: string): TaskInit[] =>
+        const tasksWithPrefix = (prefix: string): TaskInit[] =>
           Array.from({ length: 20 }, (_, index) => ({ id: `${prefix}${index}`, to, requester }));
-        await one.publish(asks('one-'));
-        await two.publish(asks('two-'));
+        await one.publish(tasksWithPrefix('one-'));
+        await two.publish(tasksWithPrefix('two-'));
         for (const { lease } of await executor.deliveries.take(40)) executor.complete(lease);
         const [first, second] = await Promise.all([one.ids(20), two.ids(20)]);
         expect(first.every((id) => id.startsWith('one-'))).toBe(true);
@@ -402,12 +402,12 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await silent.publish([{ id: 'a', to, requester, keepResult: true }]);
         const executor = await attached(d().far, to);
         const { lease } = await executor.delivery();
-        const asked = (await connectRequester(requester)).request({ id: 'a', to, keepResult: true });
+        const pending = (await connectRequester(requester)).request({ id: 'a', to, keepResult: true });
         executor.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
         // This session never settles the result, so that delivery is not passed to another session.
         expect((await silent.delivery()).result?.taskId).toBe('a');
-        expect(await asked).toMatchObject({ executor: to, attempts: 1, headers: { cost: '1' } });
-        expect((await asked).text()).toBe('4');
+        expect(await pending).toMatchObject({ executor: to, attempts: 1, headers: { cost: '1' } });
+        expect((await pending).text()).toBe('4');
       });
 
       test('a task with a kept result continues after its request times out or is aborted', async () => {
@@ -469,8 +469,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const to = d().name('writer');
         const hub = await connectRequester();
         const task = { id: 'a', to, keepResult: true };
-        const asked = hub.request(task);
-        const cancelled = expect(asked).rejects.toMatchObject({ result: { outcome: 'cancelled' } });
+        const pending = hub.request(task);
+        const cancelled = expect(pending).rejects.toMatchObject({ result: { outcome: 'cancelled' } });
         await untilState(to, 'a', TaskState.QUEUED);
         await hub.cancel({ mailbox: to, id: 'a', reason: 'too long' });
         await cancelled;
@@ -1033,7 +1033,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       /** The event bus searches all mailboxes for an id, so each id is used only once. */
       let ids = 0;
       const fresh = (): string => `${what}-${ids++}`;
-      const ask = (to: string, from: string, more: EventBusTask = {}) => ({
+      const taskFor = (to: string, from: string, more: EventBusTask = {}) => ({
         taskId: fresh(),
         taskType: 'greet',
         requesterAgentId: from,
@@ -1046,7 +1046,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const streams = [await open(there().tasks(to)), await open(here().tasks(to))];
         const other = await open(there().tasks(d().name('other')));
         const sent = create(TaskMessageSchema, {
-          ...ask(to, 'x'),
+          ...taskFor(to, 'x'),
           parameters: { name: 'World', deep: { list: [1, 'two', null, { yes: true }] } },
           deadline: timestampFromMs(Date.now() + 60_000),
           priority: BusPriority.HIGH,
@@ -1061,10 +1061,10 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('a new stream receives queued tasks once, by priority, and filtered by type', async () => {
         const to = d().name('worker');
         const { LOW, CRITICAL } = BusPriority;
-        await here().publish(ask(to, 'x', { taskId: 'low', priority: LOW }));
-        await here().publish(ask(to, 'x', { taskId: 'song', taskType: 'sing' }));
-        await here().publish(ask(to, 'x', { taskId: 'critical', priority: CRITICAL }));
-        await there().publish(ask(to, 'x', { taskId: 'critical', priority: CRITICAL }));
+        await here().publish(taskFor(to, 'x', { taskId: 'low', priority: LOW }));
+        await here().publish(taskFor(to, 'x', { taskId: 'song', taskType: 'sing' }));
+        await here().publish(taskFor(to, 'x', { taskId: 'critical', priority: CRITICAL }));
+        await there().publish(taskFor(to, 'x', { taskId: 'critical', priority: CRITICAL }));
         await untilState(to, 'critical', TaskState.QUEUED);
         const greetings = await open(there().tasks(to, ['greet']));
         expect((await greetings.take(2)).map(({ taskId }) => taskId)).toEqual(['critical', 'low']);
@@ -1081,7 +1081,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         );
         const results = await open(here().results(self));
         const others = await open(there().results(d().name('somebody')));
-        const { taskId, ...task } = ask('', self, { parameters: { n: 1 } });
+        const { taskId, ...task } = taskFor('', self, { parameters: { n: 1 } });
         await here().publish({ taskId, ...task });
         for (const stream of workers)
           expect(await stream.next()).toMatchObject({ taskId, responderAgentId: '', parameters: { n: 1 } });
@@ -1097,7 +1097,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const stream = await open(there().tasks(to));
         const mine = [await open(here().results(self)), await open(there().results(self))];
         const other = await open(there().results(d().name('somebody')));
-        const task = ask(to, self);
+        const task = taskFor(to, self);
         await here().publish(task);
         await stream.next();
         const sent = create(TaskResultSchema, {
@@ -1115,7 +1115,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         });
         expect(other.pending).toEqual([]);
         const absent = d().name('absent');
-        const late = ask(to, absent);
+        const late = taskFor(to, absent);
         await here().publish(late);
         await stream.next();
         await there().result({ taskId: late.taskId, status: TaskStatus.COMPLETED, executorAgentId: to });
@@ -1126,7 +1126,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('a result ends a queued task, and the result of an unknown task reaches every result stream', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const results = await open(here().results(self));
-        const task = ask(to, self);
+        const task = taskFor(to, self);
         await here().publish(task);
         await untilState(to, task.taskId, TaskState.QUEUED);
         const failed = { status: TaskStatus.FAILED, errorMessage: 'could not', executorAgentId: to };
@@ -1144,7 +1144,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const stream = await open(there().tasks(to));
         const mine = [await open(here().progresses(self)), await open(there().progresses(self))];
         const other = await open(there().progresses(d().name('somebody')));
-        const task = ask(to, self);
+        const task = taskFor(to, self);
         await here().publish(task);
         await stream.next();
         const sent = create(TaskProgressSchema, {
@@ -1168,7 +1168,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const results = await open(here().results(self));
         const progress = await open(here().progresses(self));
         const agent = await attached(d().far, to);
-        const task = ask(to, self, { parameters: { a: 1 } });
+        const task = taskFor(to, self, { parameters: { a: 1 } });
         await here().publish(task);
         const { task: got, lease } = await agent.delivery();
         expect(got).toMatchObject({ id: task.taskId, to, type: 'greet', requester: self });
@@ -1187,11 +1187,11 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
           result: { b: 2 },
           executorAgentId: to,
         });
-        const [stream, asking] = [d().name('stream'), d().name('native')];
+        const [stream, nativeRequester] = [d().name('stream'), d().name('native')];
         const tasks = await open(there().tasks(stream));
-        const planner = await attached(d().near, `reply:${asking}`);
+        const planner = await attached(d().near, `reply:${nativeRequester}`);
         const taskId = fresh();
-        await planner.publish([{ id: taskId, to: stream, type: 'greet', requester: asking }]);
+        await planner.publish([{ id: taskId, to: stream, type: 'greet', requester: nativeRequester }]);
         expect((await tasks.next()).taskId).toBe(taskId);
         await there().result({ taskId, status: TaskStatus.COMPLETED, executorAgentId: stream });
         expect((await planner.delivery()).result).toMatchObject({
@@ -1205,7 +1205,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test('the requester of an expired task receives FAILED', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const results = await open(here().results(self));
-        const task = ask(to, self, { deadline: timestampFromMs(Date.now() - 1000) });
+        const task = taskFor(to, self, { deadline: timestampFromMs(Date.now() - 1000) });
         await here().publish(task);
         expect(await results.next()).toMatchObject({ taskId: task.taskId, status: TaskStatus.FAILED });
       });

@@ -29,7 +29,7 @@ test('a starting broker waits while a stream is offline, and opens the log when 
   });
   await Promise.race([opening, until(() => lines.some((line) => line.includes('stream is offline')))]);
   await holder.start();
-  const foundation = await opening;
-  fixtures.defer(() => foundation.close());
-  expect(await readAll(foundation.log, 0)).toMatchObject([{ text: 'task' }]);
+  const backend = await opening;
+  fixtures.defer(() => backend.close());
+  expect(await readAll(backend.log, 0)).toMatchObject([{ text: 'task' }]);
 });

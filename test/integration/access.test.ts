@@ -93,8 +93,8 @@ const CALLERS = TABLE.trim().split('\n')[0]!.split(/\s+/);
 const ALLOWED = 'token-of-the-right-one';
 const OTHER = 'token-of-some-other';
 const ADMIN = 'token-of-the-admin';
-const TENANT = 'token-of-a-tenant';
-const TENANT_ADMIN = 'token-of-its-boss';
+const NAMESPACE_USER = 'token-of-a-tenant';
+const NAMESPACE_ADMIN = 'token-of-its-boss';
 /** A token, followed by the namespace that the call names. */
 const FOREIGN = `${OTHER} acme`;
 const OVER_QUOTA = 'token-without-quota';
@@ -152,10 +152,10 @@ beforeAll(async () => {
     auth: {
       tokensFile: file(
         'tokens',
-        `${ALLOWED} right\n${OTHER} other\n${TENANT} tenant namespace=acme\n${OVER_QUOTA} spent namespace=spent\n`,
+        `${ALLOWED} right\n${OTHER} other\n${NAMESPACE_USER} tenant namespace=acme\n${OVER_QUOTA} spent namespace=spent\n`,
       ),
       adminTokens: ADMIN,
-      adminTokensFile: file('admins', `${TENANT_ADMIN} boss namespace=acme\n`),
+      adminTokensFile: file('admins', `${NAMESPACE_ADMIN} boss namespace=acme\n`),
       policyFile: file('policy.yaml', POLICY),
       namespacesFile: file('namespaces.yaml', NAMESPACES),
     },
@@ -185,12 +185,12 @@ describe('the access table', () => {
   });
 
   test('has a row for every route and method', async () => {
-    const { body } = await ask('GET', '/no-such-resource', ADMIN);
+    const { body } = await httpCall('GET', '/no-such-resource', ADMIN);
     const { error } = JSON.parse(body) as { error: { message: string } };
     const paths = error.message.match(/\/[\w-]+/g) ?? [];
     const routes = await Promise.all(
       paths.map(async (path) => {
-        const { allow } = await ask('OPTIONS', path, ADMIN);
+        const { allow } = await httpCall('OPTIONS', path, ADMIN);
         return allow.map((method) => `${method} ${path}`);
       }),
     );
@@ -216,8 +216,8 @@ test.each(rows)('$of', async ({ of, expected }) => {
     OTHER,
     ALLOWED,
     ADMIN,
-    TENANT,
-    TENANT_ADMIN,
+    NAMESPACE_USER,
+    NAMESPACE_ADMIN,
     FOREIGN,
     OVER_QUOTA,
   ];
@@ -414,19 +414,19 @@ function standard(path: string): Readonly<Record<string, Call>> {
 function http(of: string): Call {
   return async (token) => {
     const [method = '', path = ''] = of.split(' ');
-    const { status } = await ask(method, path, token);
+    const { status } = await httpCall(method, path, token);
     if (status === 401) return '401';
     return status === 403 ? '403' : 'ok';
   };
 }
 
-function ask(
+function httpCall(
   method: string,
   path: string,
   token: string | undefined,
 ): Promise<{ status: number; body: string; allow: string[] }> {
   return new Promise((resolve, reject) => {
-    const asked = request(
+    const outgoing = request(
       { port: hub.embedded.httpPort, host: '127.0.0.1', method, path, headers: headers(token) },
       (response) => {
         let body = '';
@@ -437,8 +437,8 @@ function ask(
         });
       },
     );
-    asked.on('error', reject);
-    asked.end();
+    outgoing.on('error', reject);
+    outgoing.end();
   });
 }
 

@@ -224,8 +224,8 @@ describe('purge', () => {
 
   test('a purge of a reply mailbox empties the reply queues of all sessions', async () => {
     const broker = await hub.start();
-    const asker = await Agent.connect(broker);
-    await asker.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
+    const requester = await Agent.connect(broker);
+    await requester.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
     await publish(broker, { id: 'b', to: 'worker', requester: 'asker' });
     const worker = await Agent.connect(broker);
     await worker.attach(1, 'worker');

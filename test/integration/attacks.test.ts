@@ -10,8 +10,8 @@ import { pathOf } from '../../src/wire/native/service.ts';
 import type { Hub, PublishOutcome } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import type { Flood } from '../support/floods.ts';
-import { flood, floods, hoard } from '../support/floods.ts';
-import { HonestClients } from '../support/honest.ts';
+import { flood, floods, sendPartialMessages } from '../support/floods.ts';
+import { BackgroundClients } from '../support/honest.ts';
 import {
   callHeaders,
   END_HEADERS,
@@ -63,7 +63,7 @@ const SHORT_TIMEOUTS = {
 
 let broker: ServeProcess;
 let port: number;
-let honest: HonestClients;
+let background: BackgroundClients;
 let before: number;
 const raw: RawConnection[] = [];
 const sockets: Socket[] = [];
@@ -82,15 +82,15 @@ afterAll(async () => {
 });
 
 beforeEach(async () => {
-  honest = await HonestClients.start(broker.grpc);
-  await honest.progress();
+  background = await BackgroundClients.start(broker.grpc);
+  await background.progress();
   before = await memoryMiB();
 });
 
 /** After every attack: the broker runs, the background clients have lost nothing, and memory is bounded. */
 afterEach(async () => {
-  await honest.progress();
-  expect(await honest.finish()).toEqual({ published: expect.any(Number), lost: [] });
+  await background.progress();
+  expect(await background.finish()).toEqual({ published: expect.any(Number), lost: [] });
   expect((await memoryMiB()) - before).toBeLessThan(SPARE_MIB);
   for (const connection of raw.splice(0)) connection.destroy();
   for (const socket of sockets.splice(0)) socket.destroy();
@@ -216,13 +216,13 @@ describe('oversized input', () => {
 
 describe('memory exhaustion', () => {
   test('incomplete requests on one connection are refused', async () => {
-    await expectLimitHit('grpc.maxConnectionBytes', async () => hoard(await attacker(), 40));
+    await expectLimitHit('grpc.maxConnectionBytes', async () => sendPartialMessages(await attacker(), 40));
   });
 
   test('incomplete requests on many connections are refused', async () => {
     await expectLimitHit('grpc.maxBufferBytes', async () => {
       const connections = await Promise.all(Array.from({ length: 15 }, () => attacker()));
-      for (const connection of connections) await hoard(connection, 3);
+      for (const connection of connections) await sendPartialMessages(connection, 3);
     });
   });
 

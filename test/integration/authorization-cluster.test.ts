@@ -92,9 +92,9 @@ test('a lease can be settled through any broker, and survives a change of broker
 test("another principal can't take over a session at another broker", async () => {
   const worker = await Agent.connect(other, {}, WORKER);
   await worker.attach(1, 'worker');
-  const thief = Agent.open(owner, SPY);
-  thief.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
-  expect(await thief.status).toMatchObject({ code: PERMISSION_DENIED });
+  const intruder = Agent.open(owner, SPY);
+  intruder.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
+  expect(await intruder.status).toMatchObject({ code: PERMISSION_DENIED });
 });
 
 test('every broker shows and cancels a task for its authorized caller, despite other tasks with the same id', async () => {

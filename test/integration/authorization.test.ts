@@ -63,7 +63,7 @@ function as(token: string): Readonly<Record<string, string>> {
 }
 
 /** The final status of a call. */
-async function ending(call: Promise<unknown>): Promise<{ code: number; details: string }> {
+async function statusOf(call: Promise<unknown>): Promise<{ code: number; details: string }> {
   try {
     await call;
     return { code: OK, details: '' };
@@ -113,9 +113,9 @@ describe('authorization of sessions', () => {
   test("another principal can't resume a session", async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
-    const thief = Agent.open(broker, SPY);
-    thief.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
-    expect(await thief.status).toMatchObject({ code: PERMISSION_DENIED });
+    const intruder = Agent.open(broker, SPY);
+    intruder.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
+    expect(await intruder.status).toMatchObject({ code: PERMISSION_DENIED });
     const again = await Agent.connect(broker, { sessionId: worker.sessionId, incarnation: 1 }, WORKER);
     expect(again.welcome?.resumed).toBe(true);
   });
@@ -125,9 +125,9 @@ describe('authorization of sessions', () => {
     const worker = await Agent.connect(broker, {}, WORKER);
     const { sessionId } = worker;
     await broker.restart();
-    const thief = Agent.open(broker, SPY);
-    thief.send({ hello: { sessionId, incarnation: 1 } });
-    expect(await thief.status).toMatchObject({ code: PERMISSION_DENIED });
+    const intruder = Agent.open(broker, SPY);
+    intruder.send({ hello: { sessionId, incarnation: 1 } });
+    expect(await intruder.status).toMatchObject({ code: PERMISSION_DENIED });
     const again = await Agent.connect(broker, { sessionId, incarnation: 1 }, WORKER);
     expect(again.welcome?.resumed).toBe(true);
   });
@@ -188,18 +188,18 @@ describe('authorization of sessions', () => {
 
   test('a revoked attachment is restored without a restart when the policy allows it again', async () => {
     const broker = await start();
-    const told: string[] = [];
-    const tell = (_fields: object, message: string): void => void told.push(message);
+    const logged: string[] = [];
+    const log = (_fields: object, message: string): void => void logged.push(message);
     await using hub = await connect({
       address: `127.0.0.1:${broker.embedded.grpcPort}`,
       token: WORKER,
       agent: 'worker',
-      logger: { debug: () => {}, info: tell, warn: tell, error: tell },
+      logger: { debug: () => {}, info: log, warn: log, error: log },
     });
     const done: string[] = [];
     await hub.work({ capability: 'ocr' }, (task) => void done.push(task.id));
     put('policy.yaml', POLICY.replace("work: ['type:ocr'], ", ''));
-    await until(() => told.some((message) => message.startsWith('detached until the policy allows')));
+    await until(() => logged.some((message) => message.startsWith('detached until the policy allows')));
     await broker.call(Broker.method.publish, { tasks: [{ to: 'type:ocr', id: 'a' }] }, as(PLANNER));
     expect(done).toEqual([]);
     put('policy.yaml', POLICY);
@@ -242,7 +242,7 @@ describe('authorization of task RPCs', () => {
       expect(named.task?.id).toBe('job');
       expect(unnamed.task?.task?.payload).toEqual(new Uint8Array(Buffer.from('secret')));
     }
-    const spied = (request: object) => ending(broker.call(Broker.method.getTask, request, as(SPY)));
+    const spied = (request: object) => statusOf(broker.call(Broker.method.getTask, request, as(SPY)));
     expect(await spied({ taskId: 'job', mailbox: 'worker' })).toMatchObject({ code: PERMISSION_DENIED });
     expect(await spied({ taskId: 'no-job', mailbox: 'worker' })).toMatchObject({ code: PERMISSION_DENIED });
     expect(await spied({ taskId: 'job' })).toMatchObject({ code: NOT_FOUND });
@@ -264,7 +264,7 @@ describe('authorization of task RPCs', () => {
       const { task, result } = await broker.call(Broker.method.getTask, request, as(token));
       expect([task?.id, result?.taskId]).toEqual(['kept', taskId]);
     }
-    expect(await ending(broker.call(Broker.method.getTask, request, as(SPY)))).toMatchObject({
+    expect(await statusOf(broker.call(Broker.method.getTask, request, as(SPY)))).toMatchObject({
       code: PERMISSION_DENIED,
     });
   });
@@ -281,7 +281,7 @@ describe('authorization of task RPCs', () => {
     const cancel = (request: object, token: string) =>
       broker.call(Broker.method.cancelTask, request, as(token));
     const at = { taskId: 'job', mailbox: 'worker' };
-    expect(await ending(cancel(at, SPY))).toMatchObject({ code: PERMISSION_DENIED });
+    expect(await statusOf(cancel(at, SPY))).toMatchObject({ code: PERMISSION_DENIED });
     expect((await cancel({ taskId: 'job' }, SPY)).outcome).toBe(CancelOutcome.NOT_FOUND);
     const spy = await Agent.connect(broker, {}, SPY);
     spy.send({ cancel: [{ call: 1n, ...at }] });
@@ -308,13 +308,13 @@ describe('authorization of task RPCs', () => {
       { requester: 'planner' },
       { mailbox: 'reply:planner' },
     ]) {
-      expect(await ending(list(request, SPY))).toMatchObject({ code: PERMISSION_DENIED });
+      expect(await statusOf(list(request, SPY))).toMatchObject({ code: PERMISSION_DENIED });
     }
   });
 
   test('watching a mailbox needs the permission to read it', async () => {
     const watch = (mailbox: string, token: string) =>
-      ending(broker.call(Broker.method.watchTasks, { mailbox }, as(token)));
+      statusOf(broker.call(Broker.method.watchTasks, { mailbox }, as(token)));
     for (const token of [WORKER, ADMIN]) expect((await watch('worker', token)).code).toBe(OK);
     for (const token of [SPY, PLANNER]) expect((await watch('worker', token)).code).toBe(PERMISSION_DENIED);
     expect((await watch('reply:worker', WORKER)).details).toContain('must be an agent or type:…');
@@ -327,10 +327,10 @@ describe('authorization of task RPCs', () => {
     await worker.settled();
     const replay = { mailbox: 'worker' };
     for (const token of [SPY, PLANNER]) {
-      const refused = await ending(broker.call(Admin.method.replayDeadLetters, replay, as(token)));
+      const refused = await statusOf(broker.call(Admin.method.replayDeadLetters, replay, as(token)));
       expect(refused).toMatchObject({ code: PERMISSION_DENIED });
       const purge = broker.call(Admin.method.purgeMailbox, { mailbox: 'dead:worker' }, as(token));
-      expect(await ending(purge)).toMatchObject({ code: PERMISSION_DENIED });
+      expect(await statusOf(purge)).toMatchObject({ code: PERMISSION_DENIED });
     }
     expect((await broker.call(Admin.method.replayDeadLetters, replay, as(WORKER))).replayed).toBe(1n);
     expect((await worker.delivery()).task?.id).toBe('job');
@@ -346,7 +346,7 @@ describe('authorization of task RPCs', () => {
       broker.call(Broker.method.listTasks, { mailbox: 'type:ocr', states }, as(token));
     expect((await list(ADMIN)).tasks).toMatchObject([{ id: 'scan', mailbox: 'dead:type:ocr' }]);
     expect((await list(WORKER)).tasks).toEqual([]);
-    expect(await ending(list(WORKER, TaskState.DEAD))).toMatchObject({ code: PERMISSION_DENIED });
+    expect(await statusOf(list(WORKER, TaskState.DEAD))).toMatchObject({ code: PERMISSION_DENIED });
   });
 });
 
@@ -372,7 +372,7 @@ describe('authorization on the event bus', () => {
     const task = { taskId: 'job', taskType: 'ocr', requesterAgentId: 'planner', responderAgentId: 'worker' };
     await broker.call(EventBus.method.publishTask, { task }, as(PLANNER));
     const report = (executorAgentId: string, taskId: string, token: string) =>
-      ending(
+      statusOf(
         broker.call(
           EventBus.method.publishTaskResult,
           { result: { taskId, executorAgentId, status: TaskStatus.COMPLETED } },
@@ -386,9 +386,11 @@ describe('authorization on the event bus', () => {
     expect(await report('worker', 'job', WORKER)).toMatchObject({ code: OK });
     expect(await results.next()).toMatchObject({ taskId: 'job', executorAgentId: 'worker' });
     const forged = { ...task, requesterAgentId: 'worker', responderAgentId: 'planner' };
-    expect(await ending(broker.call(EventBus.method.publishTask, { task: forged }, as(SPY)))).toMatchObject({
-      code: PERMISSION_DENIED,
-    });
+    expect(await statusOf(broker.call(EventBus.method.publishTask, { task: forged }, as(SPY)))).toMatchObject(
+      {
+        code: PERMISSION_DENIED,
+      },
+    );
     results.cancel();
   });
 
@@ -411,7 +413,7 @@ test('a token that is removed from its file is refused, and its sessions end', a
   const planner = await Agent.connect(broker, {}, PLANNER);
   put('tokens', `${PLANNER} planner\n`);
   const call = () => broker.call(Broker.method.publish, { tasks: [{ to: 'planner' }] }, as(WORKER));
-  await until(async () => (await ending(call())).code === UNAUTHENTICATED);
+  await until(async () => (await statusOf(call())).code === UNAUTHENTICATED);
   expect((await worker.goAways.next()).reason).toContain('revoked');
   expect((await worker.status).code).toBe(UNAUTHENTICATED);
   expect((await planner.publish([{ to: 'worker' }])).refused).toEqual([]);
@@ -421,7 +423,7 @@ test('rotating a token ends the sessions of the old token, while the holder of t
   const broker = await start({ session: { heartbeatMs: '100ms', graceMs: '2s' } });
   const other = 'another-token-01234';
   const holder = await Agent.connect(broker, {}, WORKER);
-  const thief = await Agent.connect(broker, {}, WORKER);
+  const intruder = await Agent.connect(broker, {}, WORKER);
   await holder.attach(1, 'worker');
   await broker.call(Broker.method.publish, { tasks: [{ to: 'worker', id: 'a' }] }, as(PLANNER));
   const { lease } = await holder.delivery();
@@ -431,14 +433,14 @@ test('rotating a token ends the sessions of the old token, while the holder of t
   const resumed = await Agent.connect(broker, back, other);
   resumed.complete(lease);
   expect((await resumed.settled()).refused).toEqual([]);
-  expect(await thief.status).toMatchObject({ code: UNAUTHENTICATED });
+  expect(await intruder.status).toMatchObject({ code: UNAUTHENTICATED });
   expect((await resumed.publish([{ to: 'planner' }])).refused).toEqual([]);
 });
 
 test('an empty admin tokens file does not make local callers administrators', async () => {
   const adminTokensFile = put('admins', `${ADMIN} root\n`);
   const broker = await start({ auth: { adminTokensFile } });
-  const stats = (metadata = {}) => ending(broker.call(Admin.method.stats, {}, metadata));
+  const stats = (metadata = {}) => statusOf(broker.call(Admin.method.stats, {}, metadata));
   expect((await stats(as(ADMIN))).code).toBe(OK);
   put('admins', '# nobody\n');
   await until(async () => (await stats(as(ADMIN))).code === UNAUTHENTICATED);

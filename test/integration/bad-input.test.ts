@@ -374,14 +374,14 @@ describe('malformed session frames', () => {
     await worker.attach(1, 'worker');
     worker.send({ publish: [{ batch: 1n, tasks: [{ id: 'a', to: 'worker' }] }] });
     const { lease } = await worker.deliveries.next();
-    const thief = await Agent.connect(broker, {
+    const intruder = await Agent.connect(broker, {
       sessionId: '0123456789abcdef',
       incarnation: 5,
       inFlight: [lease],
     });
-    expect(await thief.aborts.next()).toMatchObject({ lease });
-    thief.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
-    expect((await thief.settleAcks.next()).refused).toHaveLength(1);
+    expect(await intruder.aborts.next()).toMatchObject({ lease });
+    intruder.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+    expect((await intruder.settleAcks.next()).refused).toHaveLength(1);
     worker.send({ settle: [{ batch: 2n, settlements: [{ lease }] }] });
     expect(await worker.settleAcks.next()).toMatchObject({ batch: 2n, refused: [] });
   });

@@ -102,14 +102,14 @@ describe('text input', () => {
 
   test('a typed answer keeps U+2028, and is asked for again if it is not UTF-8', async () => {
     const keyboard = Object.assign(new PassThrough(), { isTTY: true });
-    const person = terminal(keyboard);
-    const worked = person.run('work', 'by-hand', '--limit', '1');
-    const asked = hub.request({ to: 'by-hand', payload: 'Who?' });
-    await until(() => person.stderr.text.endsWith('> '));
+    const interactive = terminal(keyboard);
+    const worked = interactive.run('work', 'by-hand', '--limit', '1');
+    const pending = hub.request({ to: 'by-hand', payload: 'Who?' });
+    await until(() => interactive.stderr.text.endsWith('> '));
     keyboard.write(Buffer.from('Zoë\n', 'latin1'));
-    await until(() => /the answer was not sent.*\n> $/.test(person.stderr.text));
+    await until(() => /the answer was not sent.*\n> $/.test(interactive.stderr.text));
     keyboard.write('Zoë\u2028Müller\r\n');
-    expect((await asked).text()).toBe('Zoë\u2028Müller');
+    expect((await pending).text()).toBe('Zoë\u2028Müller');
     expect((await worked).code).toBe(0);
   });
 
@@ -256,17 +256,17 @@ describe('duplicates and failures', () => {
       return gate.promise;
     });
     await hub.publish({ to: 'shared', id: 's1', requester: 'first', keepResult: true });
-    const ask = ['task', 'publish', 'shared', 'x', '--id', 's1', '--keep-result', '--wait'];
+    const publishArgs = ['task', 'publish', 'shared', 'x', '--id', 's1', '--keep-result', '--wait'];
     const second = terminal();
-    const asked = second.run(...ask);
+    const pending = second.run(...publishArgs);
     await until(() => second.stderr.text.includes('60 % most of it'));
     gate.resolve('for both');
-    expect(await asked).toEqual({
+    expect(await pending).toEqual({
       code: 0,
       stdout: 'for both',
       stderr: expect.stringContaining('duplicate'),
     });
-    expect(JSON.parse((await cli(...ask, '-o', 'json')).stdout)).toMatchObject({
+    expect(JSON.parse((await cli(...publishArgs, '-o', 'json')).stdout)).toMatchObject({
       payload: 'for both',
       duplicate: true,
     });

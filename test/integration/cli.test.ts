@@ -140,8 +140,17 @@ describe('task', () => {
         await worker.work('type:sing', () => undefined);
         const terminal = new TestTerminal();
         Object.assign(terminal.stderr, { isTTY: true });
-        const said = await terminal.run('task', 'publish', 'sing', 'x', '--id', 's1', '--broker', serve.grpc);
-        expect(said).toMatchObject({
+        const output = await terminal.run(
+          'task',
+          'publish',
+          'sing',
+          'x',
+          '--id',
+          's1',
+          '--broker',
+          serve.grpc,
+        );
+        expect(output).toMatchObject({
           code: 0,
           stderr: 'sing has no workers. type:sing has workers; did you mean that?\n',
         });
@@ -167,7 +176,11 @@ describe('task', () => {
       const worker = await connect({ address: serve.grpc });
       const { promise, resolve } = Promise.withResolvers<void>();
       try {
-        const asked = await worker.work('busy', () => promise, { types: ['file'], window: 1, agent: 'ann' });
+        const pending = await worker.work('busy', () => promise, {
+          types: ['file'],
+          window: 1,
+          agent: 'ann',
+        });
         for (const [id, type] of Object.entries({ w3: 'file', w4: 'file', w5: 'print' }))
           await json('task', 'publish', 'busy', 'x', '--id', id, '--type', type);
         expect(await why('w3')).toMatchObject({
@@ -192,7 +205,7 @@ describe('task', () => {
         expect(await why('w4', '--mailbox', 'busy')).toMatchObject({
           why: 'it has ended: a worker completed it',
         });
-        await asked.close();
+        await pending.close();
       } finally {
         await worker.close();
       }
@@ -365,15 +378,15 @@ describe('task', () => {
   });
 
   test('task list shows what each task is waiting for', async () => {
-    await using picky = await connect({ address: serve.grpc });
-    await picky.work('reasons', () => {}, { types: ['other'] });
+    await using filtered = await connect({ address: serve.grpc });
+    await filtered.work('reasons', () => {}, { types: ['other'] });
     await json('task', 'publish', 'reasons', 'x', '--id', 'v1', '--type', 'odd');
     await json('task', 'publish', 'reasons', 'x', '--id', 'v2', '--delay', '1h');
     expect(await json('task', 'list', 'reasons')).toMatchObject([
       { waitsFor: 'type' },
       { waitsFor: 'delay' },
     ]);
-    await picky.close();
+    await filtered.close();
     const { stdout } = await hub('task', 'list', 'reasons');
     expect(stdout).toMatch(/WHY\n.*no workers\n.*delayed by its publisher\n/);
   });
@@ -383,14 +396,16 @@ describe('task', () => {
     await json('task', 'publish', 'type:news', '', '--id', 'news', ...when);
     const repeat = { cron: '0 7 * * 1-5', timeZone: 'Europe/Berlin' };
     expect(await json('task', 'list', 'type:news')).toMatchObject([{ id: 'news', state: 'delayed', repeat }]);
-    const said = async (...args: string[]): Promise<string> => (await hub('task', ...args)).stdout;
-    expect(await said('list', 'type:news')).toMatch(/repeats 0 7 \* \* 1-5 Europe\/Berlin, next 20.*:00:00/);
-    expect(await said('get', 'news')).toMatch(/repeats +0 7 \* \* 1-5 Europe\/Berlin\n/);
-    expect(await said('why', 'news')).toMatch(/it repeats; the next run is in /);
+    const output = async (...args: string[]): Promise<string> => (await hub('task', ...args)).stdout;
+    expect(await output('list', 'type:news')).toMatch(
+      /repeats 0 7 \* \* 1-5 Europe\/Berlin, next 20.*:00:00/,
+    );
+    expect(await output('get', 'news')).toMatch(/repeats +0 7 \* \* 1-5 Europe\/Berlin\n/);
+    expect(await output('why', 'news')).toMatch(/it repeats; the next run is in /);
     // Purging the backlog keeps schedules.
     expect(await json('task', 'purge', 'type:news', '--all')).toEqual({ mailbox: 'type:news', purged: 0 });
     expect(await json('task', 'cancel', 'news')).toMatchObject({ outcome: 'cancelled' });
-    expect(await said('list', 'type:news')).toBe('No tasks.\n');
+    expect(await output('list', 'type:news')).toBe('No tasks.\n');
     const { code, stderr } = await hub('task', 'publish', 'type:news', '', '--time-zone', 'Europe/Berlin');
     expect([code, stderr]).toEqual([2, expect.stringContaining('--time-zone requires --repeat')]);
   });
@@ -574,13 +589,13 @@ describe('work', () => {
     const keyboard = Object.assign(new PassThrough(), { isTTY: true });
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' }, keyboard);
     const worked = terminal.run('work', 'type:approve', '--broker', serve.grpc);
-    const asked = hub('task', 'publish', 'type:approve', 'Pay 30 euros?', '--id', 'refund-1', '--wait');
+    const pending = hub('task', 'publish', 'type:approve', 'Pay 30 euros?', '--id', 'refund-1', '--wait');
     await until(() => terminal.stderr.text.includes('refund-1'));
     expect(terminal.stderr.text).toMatch(/refund-1 from .*: Pay 30 euros\?\n> $/);
     keyboard.write('\n');
     await until(() => terminal.stderr.text.endsWith('> > '));
     keyboard.write('yes, do\n');
-    expect(await asked).toMatchObject({ code: 0, stdout: 'yes, do' });
+    expect(await pending).toMatchObject({ code: 0, stdout: 'yes, do' });
     await json('task', 'publish', 'type:approve', 'And 40?', '--id', 'refund-2');
     await until(() => terminal.stderr.text.includes('And 40?'));
     keyboard.end();
@@ -617,9 +632,9 @@ describe('work', () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const exec = 'echo "attempt $TASK_ATTEMPT" >&2; read kind; [ "$kind" = hopeless ] && exit 65; exit 1';
     const worked = terminal.run('work', 'breaker', '--exec', exec, '--broker', serve.grpc);
-    const hopeless = await hub('task', 'publish', 'breaker', 'hopeless', '--wait');
-    expect(hopeless.code).toBe(3);
-    expect(hopeless.stderr).toContain('attempt 1');
+    const permanent = await hub('task', 'publish', 'breaker', 'hopeless', '--wait');
+    expect(permanent.code).toBe(3);
+    expect(permanent.stderr).toContain('attempt 1');
     const stubborn = await hub('task', 'publish', 'breaker', 'x', '--max-attempts', '2', '--wait');
     expect(stubborn.code).toBe(3);
     expect(stubborn.stderr).toContain('attempt 2');
@@ -698,7 +713,7 @@ describe('work', () => {
     const exec = `read word; [ $word = quick ] || { ${slow}; }; echo $word`;
     const flags = ['--limit', '2', '--concurrency', '2', '--broker', serve.grpc];
     const worker = new CliProcess(['work', 'limited', '--exec', exec, ...flags]);
-    const asked = json('task', 'publish', 'limited', 'slow', '--wait');
+    const pending = json('task', 'publish', 'limited', 'slow', '--wait');
     await until(() => existsSync(begun));
     for (const word of ['quick', 'surplus']) await json('task', 'publish', 'limited', word);
     await until(async () => {
@@ -708,7 +723,7 @@ describe('work', () => {
     worker.signal('SIGTERM');
     await until(async () => (await json<{ workers: number }[]>('mailboxes', 'limited'))[0]?.workers === 0);
     writeFileSync(go, '');
-    expect(await asked).toMatchObject({ outcome: 'succeeded', payload: 'slow\n', attempts: 1 });
+    expect(await pending).toMatchObject({ outcome: 'succeeded', payload: 'slow\n', attempts: 1 });
     expect((await worker.ended).code).toBe(0);
   });
 
@@ -1009,7 +1024,8 @@ describe('inspection and administration', () => {
     await until(() => terminal.stdout.text.split('since start').length > 2);
     terminal.interrupt();
     const { stdout } = await watched;
-    for (const look of stdout.split('\u001b[H\u001b[J').slice(1)) expect(look.split('\n')).toHaveLength(5);
+    for (const screen of stdout.split('\u001b[H\u001b[J').slice(1))
+      expect(screen.split('\n')).toHaveLength(5);
   });
 
   test('top runs until it is interrupted', async () => {
@@ -1070,12 +1086,12 @@ describe('bench', () => {
 
   test('bench loses nothing with broken connections, bursts, mixed sizes and priorities, and writes a chart', async () => {
     // This broker has the default grace period: a session that resumes too late may get results twice.
-    const patient = await ServeProcess.start(join(dir, 'patient'));
+    const target = await ServeProcess.start(join(dir, 'patient'));
     const plot = join(dir, 'bench.svg');
     const load = ['--rate', '400', '--fan-out', '4', '--payload', '64,1KiB,16KiB', '--mixed-priorities'];
     const faults = ['--kill-connection-every', '300ms', '--plot', plot];
     const span = ['--duration', '1500ms', '--warmup', '100ms', '--sessions', '2'];
-    const args = ['bench', ...span, ...load, ...faults, '--broker', patient.grpc, '-o', 'json'];
+    const args = ['bench', ...span, ...load, ...faults, '--broker', target.grpc, '-o', 'json'];
     const { code, stdout, stderr } = await new TestTerminal().run(...args);
     expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
     const report = JSON.parse(stdout) as Report & { timeline: object[]; connectionsBroken: number };
@@ -1085,7 +1101,7 @@ describe('bench', () => {
     expect(report.connectionsBroken).toBeGreaterThan(0);
     expect(report.timeline.length).toBeGreaterThan(0);
     expect(readFileSync(plot, 'utf8')).toContain('<polyline');
-    await patient.end('SIGTERM');
+    await target.end('SIGTERM');
   });
 
   test('bench exits with the reason if the broker refuses its payloads permanently', async () => {
@@ -1247,9 +1263,9 @@ describe('tokens', () => {
     try {
       const run = (env: Record<string, string>, ...args: string[]): Promise<CommandResult> =>
         new TestTerminal(env).run(...args, '--broker', locked.grpc);
-      const nobody = await run({}, 'task', 'list');
-      expect(nobody.code).toBe(6);
-      expect(nobody.stderr).toContain('hint: pass a token with --token');
+      const anonymous = await run({}, 'task', 'list');
+      expect(anonymous.code).toBe(6);
+      expect(anonymous.stderr).toContain('hint: pass a token with --token');
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'task', 'list')).code).toBe(0);
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'shards')).code).toBe(6);
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'shards', '--token', ADMIN)).code).toBe(0);

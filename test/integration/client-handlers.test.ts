@@ -109,9 +109,9 @@ test('cancelling a parent cancels the sub-tasks that got its signal, however the
     return aborted;
   });
   await hub.work('parent', (_task, { signal }) => {
-    const ask = (): Promise<unknown> => hub.request({ to: 'child' }, { signal });
-    void ask();
-    return Promise.all([Promise.race([ask(), ask()]), Promise.allSettled([ask()])]);
+    const request = (): Promise<unknown> => hub.request({ to: 'child' }, { signal });
+    void request();
+    return Promise.all([Promise.race([request(), request()]), Promise.allSettled([request()])]);
   });
   const parent = await hub.publish({ to: 'parent' });
   await allRunning.promise;

@@ -62,10 +62,10 @@ describe('requests and workers', () => {
       { agent: 'greeter' },
     );
     const hub = await hubOf(broker, { agent: 'planner' });
-    const heard: unknown[] = [];
+    const progressSeen: unknown[] = [];
     const result = await hub.request(
       { capability: 'greet', payload: { name: 'Ada' }, headers: { tenant: 'x' }, contextId: 'c' },
-      { onProgress: (progress) => heard.push([progress.percent, progress.message, progress.json()]) },
+      { onProgress: (progress) => progressSeen.push([progress.percent, progress.message, progress.json()]) },
     );
     expect(result.json()).toEqual({ hello: 'Ada', by: 'x' });
     expect(result).toMatchObject({
@@ -75,7 +75,7 @@ describe('requests and workers', () => {
       contextId: 'c',
       outcome: 'succeeded',
     });
-    expect(heard).toEqual([[50, 'thinking', { half: true }]]);
+    expect(progressSeen).toEqual([[50, 'thinking', { half: true }]]);
   });
 
   test('many agents share a connection, and each gets only its own tasks', async () => {
@@ -90,14 +90,14 @@ describe('requests and workers', () => {
   test('workers share tasks within their concurrency, and no task runs twice', async () => {
     const broker = await start();
     const seen: string[] = [];
-    let most = 0;
+    let maxRunning = 0;
     for (const name of ['a', 'b', 'c']) {
       const hub = await hubOf(broker);
       let running = 0;
       await hub.work(
         'type:job',
         async (task) => {
-          most = Math.max(most, ++running);
+          maxRunning = Math.max(maxRunning, ++running);
           await new Promise((resolve) => setImmediate(resolve));
           running--;
           seen.push(task.id);
@@ -111,7 +111,7 @@ describe('requests and workers', () => {
     expect(new Set(results.map((result) => result.text()))).toEqual(new Set(['a', 'b', 'c']));
     expect(new Set(seen).size).toBe(300);
     expect(seen).toHaveLength(300);
-    expect(most).toBeLessThanOrEqual(4);
+    expect(maxRunning).toBeLessThanOrEqual(4);
   });
 
   test("a listener gets copies of a worker's tasks", async () => {
@@ -277,8 +277,8 @@ describe('failures and limits', () => {
     await (await hubOf(broker)).work('loud', handler);
     const planner = await hubOf(broker);
     for (const to of ['quiet', 'loud']) await expect(planner.request({ to })).rejects.toThrow('no such form');
-    const facts = expect.stringMatching(/PermanentError: no such form.*mailbox: 'loud'/s);
-    expect(seen.mock.calls).toEqual([['agenthub:', 'a task failed permanently', facts]]);
+    const diagnostic = expect.stringMatching(/PermanentError: no such form.*mailbox: 'loud'/s);
+    expect(seen.mock.calls).toEqual([['agenthub:', 'a task failed permanently', diagnostic]]);
     seen.mockRestore();
   });
 
@@ -401,10 +401,10 @@ describe('failures and limits', () => {
   test('the timeout of a request says that only listeners have received its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
-    const heard = gate();
-    await hub.listen('diary', () => heard.open());
+    const progressSeen = gate();
+    await hub.listen('diary', () => progressSeen.open());
     const late = hub.request({ to: 'diary' }, { timeoutMs: 2_000 });
-    await heard.promise;
+    await progressSeen.promise;
     await expect(late).rejects.toMatchObject({
       code: 'deadline',
       message: expect.stringContaining(': only listeners to diary have received it;'),

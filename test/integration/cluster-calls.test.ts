@@ -160,19 +160,19 @@ describe('calls at any broker', () => {
 
   test('oversized fields from a client do not break the link between brokers', async () => {
     const { far } = farFrom('talker');
-    const talker = await Agent.connect(far);
+    const agent = await Agent.connect(far);
     const much = 'x'.repeat(8 * 1024 * 1024 - 60);
-    expect((await talker.attach(1, 'talker', { types: [much] })).code).toBe(3);
-    await talker.attach(1, 'talker');
+    expect((await agent.attach(1, 'talker', { types: [much] })).code).toBe(3);
+    await agent.attach(1, 'talker');
     await publish(far, { id: 'a', to: 'talker' });
-    const { lease } = await talker.delivery();
-    talker.send({ progress: [{ lease, message: much }] });
-    talker.fail(lease, { error: much });
-    expect((await talker.settled()).refused).toMatchObject([{ code: 8, limit: 'limits.taskBytes' }]);
-    talker.complete(lease);
-    expect((await talker.settled()).refused).toEqual([]);
-    talker.send({ goodbye: true });
-    await talker.status;
+    const { lease } = await agent.delivery();
+    agent.send({ progress: [{ lease, message: much }] });
+    agent.fail(lease, { error: much });
+    expect((await agent.settled()).refused).toMatchObject([{ code: 8, limit: 'limits.taskBytes' }]);
+    agent.complete(lease);
+    expect((await agent.settled()).refused).toEqual([]);
+    agent.send({ goodbye: true });
+    await agent.status;
   });
 
   test('ListTasks pages through tasks with large progress payloads', async () => {
@@ -421,24 +421,28 @@ describe('the event bus', () => {
 describe('progress', () => {
   test('progress reaches the requesting session and event bus streams at other brokers', async () => {
     const [a, b, c] = cluster().brokers as [TestBroker, TestBroker, TestBroker];
-    const asker = await Agent.connect(a);
+    const publisher = await Agent.connect(a);
     const worker = await Agent.connect(b);
     for (const mailbox of named('busy', 6)) {
       const requester = `asker-${mailbox}`;
       const stream = c.subscribe(EventBus.method.subscribeToTaskProgress, { requesterAgentId: requester });
       await until(() => c.broker.progress.listening);
       await worker.attach(Number(mailbox.slice(-2)) + 1, mailbox, { agent: 'w' });
-      await asker.publish([{ id: mailbox, to: mailbox, requester }]);
+      await publisher.publish([{ id: mailbox, to: mailbox, requester }]);
       const { lease } = await worker.delivery();
       worker.send({ progress: [{ lease, percent: 40, message: 'on it' }] });
-      expect(await asker.progresses.next()).toMatchObject({ taskId: mailbox, percent: 40, message: 'on it' });
+      expect(await publisher.progresses.next()).toMatchObject({
+        taskId: mailbox,
+        percent: 40,
+        message: 'on it',
+      });
       expect(await stream.next()).toMatchObject({ taskId: mailbox, progressPercentage: 40 });
       worker.complete(lease);
       await worker.settled();
       stream.cancel();
       await until(() => !c.broker.progress.listening);
     }
-    expect(asker.progresses.pending).toEqual([]);
+    expect(publisher.progresses.pending).toEqual([]);
   });
 });
 

@@ -64,10 +64,10 @@ async function openBus(url: string, options: Partial<NatsBusOptions> = {}): Prom
 }
 
 /** Queries NATS directly. */
-async function queryNats<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
+async function queryNats<T>(server: NatsServer, query: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url });
   try {
-    return await question(await nats.jetstreamManager());
+    return await query(await nats.jetstreamManager());
   } finally {
     await nats.close();
   }
@@ -315,33 +315,33 @@ describe('a bus over NATS', () => {
   test('the bus delivers every message to exactly its subject, in order, including to the sender', async () => {
     const server = await serve();
     const [one, other] = [await openBus(server.url), await openBus(server.url)];
-    const heard: string[] = [];
-    one.subscribe('a.b', (bytes) => heard.push(`one ${bytes.toString()}`));
-    other.subscribe('a.b', (bytes) => heard.push(`other ${bytes.toString()}`));
-    other.subscribe('a', () => heard.push('a'));
+    const received: string[] = [];
+    one.subscribe('a.b', (bytes) => received.push(`one ${bytes.toString()}`));
+    other.subscribe('a.b', (bytes) => received.push(`other ${bytes.toString()}`));
+    other.subscribe('a', () => received.push('a'));
     const foreign = await openBus(server.url, { prefix: 'u' });
-    foreign.subscribe('a.b', () => heard.push('foreign'));
+    foreign.subscribe('a.b', () => received.push('foreign'));
     // A client's publishes follow its own subscriptions, but the server must know those of the other clients, too.
     for (const bus of [other, foreign]) await roundTrip(bus);
     for (let n = 0; n < 100; n++) one.publish('a.b', Buffer.from(`${n}`));
-    await until(() => heard.length === 200);
+    await until(() => received.length === 200);
     const numbers = Array.from({ length: 100 }, (_, n) => n);
-    expect(heard.filter((each) => each.startsWith('one'))).toEqual(numbers.map((n) => `one ${n}`));
-    expect(heard.filter((each) => each.startsWith('other'))).toEqual(numbers.map((n) => `other ${n}`));
+    expect(received.filter((each) => each.startsWith('one'))).toEqual(numbers.map((n) => `one ${n}`));
+    expect(received.filter((each) => each.startsWith('other'))).toEqual(numbers.map((n) => `other ${n}`));
   });
 
   test('the bus delivers bytes that the receiver owns, and nothing after stop', async () => {
     const bus = await openBus((await serve()).url);
-    const heard: Buffer[] = [];
-    const subscription = bus.subscribe('a', (bytes) => heard.push(bytes));
+    const received: Buffer[] = [];
+    const subscription = bus.subscribe('a', (bytes) => received.push(bytes));
     for (let n = 0; n < 10; n++) bus.publish('a', Buffer.alloc(40_000, n));
-    await until(() => heard.length === 10);
+    await until(() => received.length === 10);
     // No message retains the socket buffer that it arrived in.
-    expect(heard.map(({ buffer }) => buffer.byteLength)).toEqual(Array<number>(10).fill(40_000));
+    expect(received.map(({ buffer }) => buffer.byteLength)).toEqual(Array<number>(10).fill(40_000));
     subscription.stop();
     bus.publish('a', Buffer.alloc(100));
     await roundTrip(bus);
-    expect(heard).toHaveLength(10);
+    expect(received).toHaveLength(10);
   });
 
   test('the bus reports a disconnect and a reconnect, and then delivers again', async () => {
@@ -349,8 +349,8 @@ describe('a bus over NATS', () => {
     const bus = await openBus(server.url);
     const states: boolean[] = [];
     bus.watch((connected) => states.push(connected));
-    const heard: string[] = [];
-    bus.subscribe('a', (bytes) => heard.push(bytes.toString()));
+    const received: string[] = [];
+    bus.subscribe('a', (bytes) => received.push(bytes.toString()));
     await server.kill();
     await until(() => states.length === 1);
     expect(bus.connected).toBe(false);
@@ -360,8 +360,8 @@ describe('a bus over NATS', () => {
     expect(states).toEqual([false, true]);
     expect(bus.connected).toBe(true);
     bus.publish('a', Buffer.from('heard'));
-    await until(() => heard.length > 0);
-    expect(heard).toEqual(['heard']);
+    await until(() => received.length > 0);
+    expect(received).toEqual(['heard']);
   });
 });
 

@@ -36,8 +36,8 @@ describe('three brokers', () => {
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
     const worker = await hubOf(two);
     for (const name of NAMES) await worker.work(name, (task) => `${name} did ${task.text()}`);
-    const asker = await hubOf(three, 'asker');
-    const results = await Promise.all(NAMES.map((to) => asker.request({ to, payload: 'it' })));
+    const requester = await hubOf(three, 'asker');
+    const results = await Promise.all(NAMES.map((to) => requester.request({ to, payload: 'it' })));
     expect(results.map((result) => result.text())).toEqual(NAMES.map((name) => `${name} did it`));
     expect(one.broker.sessions.size).toBe(0);
   });
@@ -54,7 +54,7 @@ describe('three brokers', () => {
     const worker = await hubOf(other);
     const seen: string[] = [];
     await worker.work('clerk', ({ id }) => void seen.push(id), { concurrency: 10 });
-    const asker = await hubOf(other, 'asker');
+    const requester = await hubOf(other, 'asker');
     const sent: string[] = [];
     const works = (broker: TestBroker): boolean =>
       [...broker.broker.sessions.values()].some((session) =>
@@ -62,7 +62,7 @@ describe('three brokers', () => {
       );
     while (!works(owner)) {
       const ids = Array.from({ length: 20 }, (_, index) => `${sent.length + index}`);
-      await asker.publishBatch(ids.map((id) => ({ to: 'clerk', id })));
+      await requester.publishBatch(ids.map((id) => ({ to: 'clerk', id })));
       sent.push(...ids);
     }
     await until(() => seen.length >= sent.length);
@@ -78,16 +78,16 @@ describe('three brokers', () => {
     await until(() => cluster.served.join() === '2,2,2');
     const owner = cluster.ownerOf('clerk')!;
     const other = cluster.brokers.find((broker) => broker !== owner)!;
-    const asker = await hubOf(other);
+    const requester = await hubOf(other);
     const sent: string[] = [];
     while (owner.broker.sessions.size === 0) {
       const ids = Array.from({ length: 1000 }, (_, index) => `${sent.length + index}`);
-      const { outcomes } = await asker.publishBatch(ids.map((id) => ({ to: 'clerk', id })));
+      const { outcomes } = await requester.publishBatch(ids.map((id) => ({ to: 'clerk', id })));
       expect(outcomes.find(({ error }) => error)).toBeUndefined();
       sent.push(...ids);
     }
     const seen: string[] = [];
-    await asker.work('clerk', ({ id }) => void seen.push(id));
+    await requester.work('clerk', ({ id }) => void seen.push(id));
     await until(() => seen.length >= sent.length);
     expect(seen).toEqual(sent);
   });
@@ -119,8 +119,8 @@ describe('three brokers', () => {
     while (!(await left())) await new Promise((resolve) => setImmediate(resolve));
     await until(() => cluster.served.join() === '0,3,3');
     expect(one.broker.sessions.connected).toBe(0);
-    const asker = await hubOf(two, 'asker');
-    await Promise.all(NAMES.map((to) => asker.request({ to, id: `for ${to}` })));
+    const requester = await hubOf(two, 'asker');
+    await Promise.all(NAMES.map((to) => requester.request({ to, id: `for ${to}` })));
     expect([...seen].sort()).toEqual(NAMES.map((name) => `for ${name}`).sort());
 
     await one.call(Admin.method.drain, { cancel: true });
@@ -134,13 +134,13 @@ describe('three brokers', () => {
     const worker = await hubOf(two);
     const seen: string[] = [];
     for (const name of NAMES) await worker.work(name, ({ id }) => void seen.push(id), { concurrency: 10 });
-    const asker = await hubOf(three, 'asker');
+    const requester = await hubOf(three, 'asker');
     const sent: string[] = [];
     let leaving = true;
     const publishing = (async () => {
       for (let round = 0; leaving || round < 20; round++) {
         const tasks = NAMES.map((to) => ({ to, id: `${to}/${round}` }));
-        await asker.publishBatch(tasks);
+        await requester.publishBatch(tasks);
         sent.push(...tasks.map(({ id }) => id));
       }
     })();
@@ -154,17 +154,17 @@ describe('three brokers', () => {
 
 test('other brokers refuse tasks for an owner whose memory is full', async () => {
   const cluster = await start(server, 1, { shards: 2 });
-  const roomy = cluster.brokers[0]!;
+  const notFull = cluster.brokers[0]!;
   const full = await cluster.add({}, { limits: { memoryHighWaterBytes: '64MiB' } });
   await until(() => cluster.served.join() === '1,1');
   const of = (broker: TestBroker): string => NAMES.find((name) => cluster.ownerOf(name) === broker)!;
-  const asker = await hubOf(roomy);
-  const publish = async (to: string) => (await asker.publishBatch([{ to }])).outcomes[0]!.error;
+  const requester = await hubOf(notFull);
+  const publish = async (to: string) => (await requester.publishBatch([{ to }])).outcomes[0]!.error;
   await until(async () => (await publish(of(full))) !== undefined);
   expect(await publish(of(full))).toMatchObject({
     code: 'exhausted',
     limit: 'limits.memoryHighWaterBytes',
     retryAfterMs: 1000,
   });
-  expect(await publish(of(roomy))).toBeUndefined();
+  expect(await publish(of(notFull))).toBeUndefined();
 });

@@ -140,13 +140,13 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
 
     test('a task without a responder reaches only agents that subscribe to its type, and leaves no copy', async () => {
       const { broker, program } = await start();
-      const picky = await program.tasks('picky', ['translate']);
+      const filtered = await program.tasks('picky', ['translate']);
       const other = await program.tasks('other');
       await program.publish(task('all', ''));
       expect((await other.next()).taskId).toBe('all');
       const seen = await failure(broker.call(Broker.method.getTask, { taskId: 'all', mailbox: 'picky' }));
       expect(seen.code).toBe(5);
-      expect(picky.pending).toEqual([]);
+      expect(filtered.pending).toEqual([]);
     });
 
     test('a task that is published before any subscription succeeds, and is delivered later', async () => {
@@ -383,7 +383,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
     test('of several results for one task the first counts, and none reaches another requester', async () => {
       const { broker, program } = await start();
       const workers = [await program.tasks('pool'), await program.tasks('pool')];
-      const strangers = await program.results('somebody');
+      const otherResults = await program.results('somebody');
       const results = await program.results('asker');
       await program.publish(task('t1', 'pool'));
       for (const worker of workers) await worker.next();
@@ -394,7 +394,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await of(program, 'pool-3', TaskStatus.FAILED)).success).toBe(false);
       await program.result({ taskId: 'mark' });
       expect((await results.take(2)).map(({ taskId }) => taskId).sort()).toEqual(['mark', 't1']);
-      expect((await strangers.next()).taskId).toBe('mark');
+      expect((await otherResults.next()).taskId).toBe('mark');
       if (log === 'memory') return;
       await broker.restart();
       const again = new Program(broker);

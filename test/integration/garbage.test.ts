@@ -4,7 +4,7 @@ import { agents, standardShape } from '../bench/load/shapes.ts';
 import { withNats } from '../bench/nats.ts';
 import { Rig } from '../bench/rig.ts';
 
-const rig = new Rig({ quick: true, folder: tmpdir(), profile: undefined, match: '', tell() {} });
+const rig = new Rig({ quick: true, folder: tmpdir(), profile: undefined, match: '', showProgress() {} });
 
 // Otherwise there is a full collection every few seconds. One misplaced Map or array is enough; see `ChurnMap`.
 test('tasks that pass through a broker on NATS leave almost nothing in the old generation', async () => {
@@ -13,9 +13,9 @@ test('tasks that pass through a broker on NATS leave almost nothing in the old g
       rig.load(async (load) => {
         const shape = { ...standardShape(agents(16)), port, outstanding: 64, warmMs: 0, measureMs: 1000 };
         let turns = 0;
-        const pass = async (least: number): Promise<number> => {
+        const pass = async (minTasks: number): Promise<number> => {
           let tasks = 0;
-          while (tasks < least)
+          while (tasks < minTasks)
             tasks += (await load.call('nativeLoad', { ...shape, first: 1e8 * ++turns })).tasks;
           return tasks;
         };

@@ -188,10 +188,10 @@ function call(
 function raw(port: number, use: (socket: Socket) => void): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => use(socket));
-    let said = '';
-    socket.on('data', (chunk) => (said += chunk.toString('latin1')));
+    let response = '';
+    socket.on('data', (chunk) => (response += chunk.toString('latin1')));
     socket.on('error', () => undefined);
-    socket.on('close', () => resolve(said));
+    socket.on('close', () => resolve(response));
   });
 }
 
@@ -510,18 +510,18 @@ describe('misbehaving clients', () => {
 
   test('a client that sends its headers very slowly is disconnected', async () => {
     const { port } = await start({ requestTimeoutMs: 200 });
-    const said = await raw(port, (socket) => {
+    const response = await raw(port, (socket) => {
       socket.write('GET /healthz HTTP/1.1\r\nHost: a\r\n');
       const drip = setInterval(() => socket.write('x-a: b\r\n'), 20);
       socket.on('close', () => clearInterval(drip));
     });
-    expect(said).toMatch(/^$|^HTTP\/1\.1 408 /);
+    expect(response).toMatch(/^$|^HTTP\/1\.1 408 /);
   });
 
   test('a client that disconnects before its response does not affect the server', async () => {
     const { broker, port } = await start();
     let answer: (text: string) => void = () => undefined;
-    const asked = new Promise<void>((resolve) => {
+    const requested = new Promise<void>((resolve) => {
       broker.metricsText = () => {
         resolve();
         return new Promise((ready) => (answer = ready));
@@ -529,7 +529,7 @@ describe('misbehaving clients', () => {
     });
     const gone = raw(port, (socket) => {
       socket.write('GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n');
-      void asked.then(() => socket.destroy());
+      void requested.then(() => socket.destroy());
     });
     await gone;
     answer('x'.repeat(1_000_000));
@@ -554,7 +554,7 @@ describe('server lifecycle', () => {
   test('a pending response is still sent during close, and ends its connection', async () => {
     const { broker, edge: server, port } = await start();
     let answer: (text: string) => void = () => undefined;
-    const asked = new Promise<void>((resolve) => {
+    const requested = new Promise<void>((resolve) => {
       broker.metricsText = () => {
         resolve();
         return new Promise((ready) => (answer = ready));
@@ -562,7 +562,7 @@ describe('server lifecycle', () => {
     });
     const agent = new Agent({ keepAlive: true });
     const reply = call(port, '/metrics', { agent });
-    await asked;
+    await requested;
     const closed = server.close();
     answer('late 1\n');
     expect((await reply).body).toBe('late 1\n');

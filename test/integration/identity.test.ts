@@ -95,13 +95,13 @@ describe('JWT authentication', () => {
 describe('a JWKS URL', () => {
   let server: Server;
   let shown: string;
-  let asked: number;
+  let jwksRequests: number;
 
   beforeEach(async () => {
-    asked = 0;
+    jwksRequests = 0;
     shown = keySet(signer);
     server = createServer((_request, response) => {
-      asked++;
+      jwksRequests++;
       response.end(shown);
     });
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -118,18 +118,18 @@ describe('a JWKS URL', () => {
     for (const name of ['alice', 'bob', 'carol']) {
       expect((await statusWith(broker, await signer.sign(name))).code).toBe(OK);
     }
-    expect(asked).toBe(1);
+    expect(jwksRequests).toBe(1);
   });
 
   test('unknown keys trigger a fetch at most every few seconds', async () => {
     const broker = await start({}, url());
     await statusWith(broker, await signer.sign('alice'));
-    const stranger = await Signer.make('unknown');
+    const unknownSigner = await Signer.make('unknown');
     for (let i = 0; i < 20; i++) {
-      expect((await statusWith(broker, await stranger.sign(`s${i}`))).code).toBe(UNAUTHENTICATED);
+      expect((await statusWith(broker, await unknownSigner.sign(`s${i}`))).code).toBe(UNAUTHENTICATED);
     }
     // Once at the start, and once for each five seconds that have passed.
-    expect(asked).toBeLessThan(20);
+    expect(jwksRequests).toBeLessThan(20);
   });
 
   test('if the keys cannot be fetched, calls fail with UNAVAILABLE', async () => {
@@ -243,7 +243,7 @@ describe('a client certificate', () => {
     );
     const client = new Client(`localhost:${broker.embedded.grpcPort}`, lock);
     const locate = unaryMethod(Broker.method.locate);
-    const ask = (mailbox: string): Promise<number> =>
+    const statusFor = (mailbox: string): Promise<number> =>
       new Promise((resolve) => {
         client.makeUnaryRequest(
           locate.path,
@@ -254,8 +254,8 @@ describe('a client certificate', () => {
           (error) => resolve(error?.code ?? OK),
         );
       });
-    expect(await ask('planner')).toBe(OK);
-    expect(await ask('another')).toBe(7);
+    expect(await statusFor('planner')).toBe(OK);
+    expect(await statusFor('another')).toBe(7);
     client.close();
   });
 });

@@ -55,10 +55,10 @@ async function open(server: NatsServer, options: Partial<JetStreamLogOptions> = 
 }
 
 /** Queries NATS directly. */
-async function queryNats<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
+async function queryNats<T>(server: NatsServer, query: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url, user: 'u', pass: 'p' });
   try {
-    return await question(await nats.jetstreamManager());
+    return await query(await nats.jetstreamManager());
   } finally {
     await nats.close();
   }
@@ -342,7 +342,7 @@ describe('streams and consumers', () => {
   test('there is one stream per shard, one consumer per reader, and no orphaned consumer', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'facts', shards: 3 });
-    const readings = [0, 1, 2].map((shard) => log.read(shard, 1, new Recorder()));
+    const reads = [0, 1, 2].map((shard) => log.read(shard, 1, new Recorder()));
     const consumers = (): Promise<number> =>
       queryNats(server, async (jsm) => {
         const streams = await jsm.streams.list().next();
@@ -353,7 +353,7 @@ describe('streams and consumers', () => {
     await server.kill();
     await server.start();
     await until(async () => (await consumers()) === 3);
-    for (const reading of readings) reading.stop();
+    for (const reading of reads) reading.stop();
     await until(async () => (await consumers()) === 0);
   });
 

@@ -23,7 +23,7 @@ class LoadGenerator implements LinkListener {
   readonly perLink: { next: number; bytes: number; inOrder: boolean }[] = [];
   private readonly padding: number;
   link: Link | undefined;
-  private said = 0;
+  private sent = 0;
   private stopped = false;
 
   constructor(padding: number) {
@@ -33,9 +33,9 @@ class LoadGenerator implements LinkListener {
 
   opened(link: Link): void {
     this.link = link;
-    this.said = 0;
+    this.sent = 0;
     this.perLink.push({ next: 1, bytes: 0, inOrder: true });
-    this.talk(link);
+    this.sendMessages(link);
   }
 
   received(_link: Link, bytes: Buffer, start: number, end: number): void {
@@ -49,7 +49,7 @@ class LoadGenerator implements LinkListener {
   }
 
   drained(link: Link): void {
-    this.talk(link);
+    this.sendMessages(link);
   }
 
   closed(): void {
@@ -57,15 +57,15 @@ class LoadGenerator implements LinkListener {
   }
 
   /** Sends up to a hundred operations per event-loop iteration. */
-  private talk(link: Link): void {
+  private sendMessages(link: Link): void {
     if (this.link !== link || !link.ready || this.stopped) return;
     for (let count = 0; count < 100 && link.ready; count++) {
-      link.writer.u32(++this.said);
+      link.writer.u32(++this.sent);
       link.writer.u32(this.padding);
       link.writer.claim(this.padding);
       link.touch();
     }
-    systemClock.soon(() => this.talk(link));
+    systemClock.soon(() => this.sendMessages(link));
   }
 }
 
@@ -83,67 +83,67 @@ async function openBus(url: string): Promise<NatsBus> {
 
 async function pair(
   padding: number,
-): Promise<{ proxy: Proxy; server: NatsServer; edge: LoadGenerator; owner: LoadGenerator }> {
+): Promise<{ proxy: Proxy; server: NatsServer; gateway: LoadGenerator; owner: LoadGenerator }> {
   const server = await NatsServer.start({ jetstream: false });
   ends.push(() => server.remove());
   const proxy = await startProxy(Number(server.url.split(':')[1]));
   ends.push(() => proxy.close());
-  const edge = new LoadGenerator(padding);
+  const gateway = new LoadGenerator(padding);
   const owner = new LoadGenerator(padding);
   const parts = { clock: systemClock, random: systemRandom, logger: silent };
-  const nobody = new LoadGenerator(0);
+  const unused = new LoadGenerator(0);
   const near = new Links(
     { self: 'near', bus: await openBus(proxy.address), ...parts },
-    { edge, owner: nobody },
+    { edge: gateway, owner: unused },
   );
   ends.push(() => near.stop());
-  const far = new Links({ self: 'far', bus: await openBus(server.url), ...parts }, { edge: nobody, owner });
+  const far = new Links({ self: 'far', bus: await openBus(server.url), ...parts }, { edge: unused, owner });
   ends.push(() => far.stop());
   near.connect('far');
-  return { proxy, server, edge, owner };
+  return { proxy, server, gateway, owner };
 }
 
 /** Waits until much more than the credit has passed in both directions, on a link after the first `lives`. */
-async function flow(edge: LoadGenerator, owner: LoadGenerator, lives: number): Promise<void> {
-  const both = [edge, owner];
+async function flow(gateway: LoadGenerator, owner: LoadGenerator, lives: number): Promise<void> {
+  const both = [gateway, owner];
   await until(() => both.every(({ perLink }) => perLink.slice(lives).some(({ bytes }) => bytes > 20 * MIB)));
   expect(both.flatMap(({ perLink }) => perLink).filter(({ inOrder }) => !inOrder)).toEqual([]);
 }
 
 test('a link over NATS delivers everything within its credit, in order', async () => {
-  const { edge, owner } = await pair(200);
-  await flow(edge, owner, 0);
-  expect([edge.perLink.length, owner.perLink.length]).toEqual([1, 1]);
+  const { gateway, owner } = await pair(200);
+  await flow(gateway, owner, 0);
+  expect([gateway.perLink.length, owner.perLink.length]).toEqual([1, 1]);
 });
 
 test('operations of 4 MiB fit into NATS messages', async () => {
-  const { edge, owner } = await pair(4 * MIB);
-  await flow(edge, owner, 0);
-  expect([edge.perLink.length, owner.perLink.length]).toEqual([1, 1]);
+  const { gateway, owner } = await pair(4 * MIB);
+  await flow(gateway, owner, 0);
+  expect([gateway.perLink.length, owner.perLink.length]).toEqual([1, 1]);
 });
 
 test('after a broken connection, both brokers continue on a new link', async () => {
-  const { proxy, edge, owner } = await pair(200);
-  await flow(edge, owner, 0);
+  const { proxy, gateway, owner } = await pair(200);
+  await flow(gateway, owner, 0);
   proxy.cut();
-  await flow(edge, owner, 1);
+  await flow(gateway, owner, 1);
 });
 
 test('both brokers close a stalled link, and open a new one when the connection recovers', async () => {
-  const { proxy, edge, owner } = await pair(200);
-  await flow(edge, owner, 0);
+  const { proxy, gateway, owner } = await pair(200);
+  await flow(gateway, owner, 0);
   proxy.stall(true);
-  await until(() => edge.link === undefined && owner.link === undefined);
+  await until(() => gateway.link === undefined && owner.link === undefined);
   proxy.cut();
-  await flow(edge, owner, 1);
+  await flow(gateway, owner, 1);
 });
 
 test('links recover after NATS is killed and restarted', async () => {
-  const { server, edge, owner } = await pair(200);
-  await flow(edge, owner, 0);
+  const { server, gateway, owner } = await pair(200);
+  await flow(gateway, owner, 0);
   await server.kill();
   await server.start();
-  await flow(edge, owner, 1);
+  await flow(gateway, owner, 1);
 });
 
 test('an RPC over NATS gets its response', async () => {
@@ -153,9 +153,9 @@ test('an RPC over NATS gets its response', async () => {
   const near = new BusPeers({ self: 'near', bus: await openBus(server.url), ...parts });
   const far = new BusPeers({ self: 'far', bus: await openBus(server.url), ...parts });
   far.handle('double', (request, answer) => answer(undefined, Buffer.concat([request, request])));
-  const doubled = (asker: BusPeers, half: string): Promise<string> =>
+  const doubled = (caller: BusPeers, half: string): Promise<string> =>
     new Promise((resolve, reject) => {
-      asker.call('far', 'double', Buffer.from(half), 10_000, (error, response) =>
+      caller.call('far', 'double', Buffer.from(half), 10_000, (error, response) =>
         error ? reject(error) : resolve(response.toString()),
       );
     });

@@ -10,10 +10,10 @@ const { start } = brokers();
 const before = getServers();
 /** A DNS server that never answers, and the queries that it received. */
 const dns = createSocket('udp4');
-const asked: Buffer[] = [];
+const queries: Buffer[] = [];
 
 beforeAll(async () => {
-  dns.on('message', (question) => asked.push(question));
+  dns.on('message', (query) => queries.push(query));
   dns.bind(0, '127.0.0.1');
   await once(dns, 'listening');
   setServers([`127.0.0.1:${dns.address().port}`]);
@@ -33,5 +33,5 @@ test('brokers and clients resolve localhost without a DNS query', async () => {
   });
   const hub = stack.use(await connect({ address: `localhost:${embedded.grpcPort}` }));
   expect(hub.state).toBe('connected');
-  expect(asked).toEqual([]);
+  expect(queries).toEqual([]);
 });

@@ -170,7 +170,7 @@ test('cancel_task stops the agent that works on the task', async () => {
 });
 
 test('a cancelled call leaves its task running, and both list_tasks and a retry lead to the result', async () => {
-  const patient = await started('--wait', '1m');
+  const longWait = await started('--wait', '1m');
   const gate = Promise.withResolvers<void>();
   let runs = 0;
   await hub.work('slow', async () => {
@@ -178,20 +178,20 @@ test('a cancelled call leaves its task running, and both list_tasks and a retry 
     await gate.promise;
     return `run ${run}`;
   });
-  const question = { agent: 'slow', task: 'think' };
+  const args = { agent: 'slow', task: 'think' };
   const stop = new AbortController();
-  const asked = call('ask_agent', question, { signal: stop.signal }, patient);
+  const pending = call('ask_agent', args, { signal: stop.signal }, longWait);
   await until(() => runs === 1);
   const id = await idOfTaskFor('slow');
   stop.abort();
-  await expect(asked).rejects.toThrow();
-  expect(await call('list_tasks', { agent: 'slow' }, {}, patient)).toContain(`${id} for slow: running`);
+  await expect(pending).rejects.toThrow();
+  expect(await call('list_tasks', { agent: 'slow' }, {}, longWait)).toContain(`${id} for slow: running`);
   gate.resolve();
-  const listed = (): Promise<string> => call('list_tasks', { agent: 'slow' }, {}, patient);
+  const listed = (): Promise<string> => call('list_tasks', { agent: 'slow' }, {}, longWait);
   await until(async () => (await listed()) === `${id} for slow: ended, get_result has the result`);
-  expect(await call('ask_agent', question, {}, patient)).toBe('run 1');
-  expect(await call('ask_agent', question, {}, patient)).toBe('run 2');
-  await patient.close();
+  expect(await call('ask_agent', args, {}, longWait)).toBe('run 1');
+  expect(await call('ask_agent', args, {}, longWait)).toBe('run 2');
+  await longWait.close();
 });
 
 test('get_result gives the outcome of tasks that another server process has published', async () => {
@@ -203,12 +203,12 @@ test('get_result gives the outcome of tasks that another server process has publ
     return 'kept';
   });
   const former = await started('--wait', '0');
-  const ask = async (task: string): Promise<string> => {
+  const askAgent = async (task: string): Promise<string> => {
     const id = (await call('ask_agent', { agent: 'type:later', task }, {}, former)).split(' ')[1]!;
     await until(async () => (await hub.getTask({ mailbox: 'type:later', id })) !== undefined);
     return id;
   };
-  const [good, bad] = [await ask('good'), await ask('bad')];
+  const [good, bad] = [await askAgent('good'), await askAgent('bad')];
   await former.close();
   await until(async () => (await call('get_result', { task_id: good })).includes('It is at 30 %: waiting'));
   gate.resolve();
@@ -244,10 +244,12 @@ test('the server starts without a broker, and works once the broker is up', asyn
 
 test('an object or an array as the task reaches the agent as JSON', async () => {
   await hub.work('mirror', (task) => `${task.contentType} ${task.text()}`);
-  const ask = (task: unknown): Promise<string> => finished('ask_agent', { agent: 'mirror', task });
-  expect(await ask({ city: 'Köln', days: [1, 2] })).toBe('application/json {"city":"Köln","days":[1,2]}');
-  expect(await ask(['a', {}])).toBe('application/json ["a",{}]');
-  expect(await ask('{"a":1}')).toBe('text/plain {"a":1}');
+  const askAgent = (task: unknown): Promise<string> => finished('ask_agent', { agent: 'mirror', task });
+  expect(await askAgent({ city: 'Köln', days: [1, 2] })).toBe(
+    'application/json {"city":"Köln","days":[1,2]}',
+  );
+  expect(await askAgent(['a', {}])).toBe('application/json ["a",{}]');
+  expect(await askAgent('{"a":1}')).toBe('text/plain {"a":1}');
 });
 
 test.each([
@@ -278,11 +280,11 @@ test.each(['1s', '1m'])(
       return gate.promise;
     });
     const other = await started('--agent', 'reader', '--wait', wait);
-    const asked = call('ask_agent', { agent: `thorough ${wait}`, task: 'all of it' }, {}, other);
-    asked.catch(() => {});
+    const pending = call('ask_agent', { agent: `thorough ${wait}`, task: 'all of it' }, {}, other);
+    pending.catch(() => {});
     await begun.promise;
     // With the short wait the client exits after the call; with the long one, during the call.
-    if (wait === '1s') expect(await asked).toContain('not done yet');
+    if (wait === '1s') expect(await pending).toContain('not done yet');
     await other.close();
     gate.resolve('done at last');
     for await (const result of hub.results('reader')) {

@@ -105,9 +105,9 @@ test('a session can be resumed only in its namespace, and its leases are invalid
   await hub.call(Broker.method.publish, { tasks: [{ to: 'worker', id: 'held' }] }, as(ACME));
   const { lease } = await worker.delivery();
   for (const token of [GLOBEX, NOBODY]) {
-    const thief = Agent.open(hub, token);
-    thief.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
-    expect(await thief.status).toMatchObject({ code: PERMISSION_DENIED });
+    const intruder = Agent.open(hub, token);
+    intruder.send({ hello: { sessionId: worker.sessionId, incarnation: 1 } });
+    expect(await intruder.status).toMatchObject({ code: PERMISSION_DENIED });
     const other = await Agent.connect(hub, {}, token);
     other.complete(lease);
     expect((await other.settled()).refused).toHaveLength(1);

@@ -65,11 +65,11 @@ function on(at: NatsServer, streamPrefix: string, more: object = {}): Settings {
 /** Runs `use` with a direct connection to NATS. */
 async function withNats<T>(
   at: NatsServer,
-  speak: (nats: NatsConnection, jsm: JetStreamManager) => Promise<T>,
+  use: (nats: NatsConnection, jsm: JetStreamManager) => Promise<T>,
 ): Promise<T> {
   const nats = await connectNats({ servers: at.url });
   try {
-    return await speak(nats, await nats.jetstreamManager());
+    return await use(nats, await nats.jetstreamManager());
   } finally {
     await nats.close();
   }
@@ -363,19 +363,19 @@ test('without NATS a broker stays ready, and its status and errors name the caus
   const cluster = await startCluster(own, 2);
   const [{ embedded, broker }] = cluster.brokers as [TestBroker, TestBroker];
   await until(() => cluster.served.join() === '2,2');
-  const ask = (...args: readonly string[]) =>
+  const runCli = (...args: readonly string[]) =>
     new TestTerminal().run(...args, '--broker', `127.0.0.1:${embedded.grpcPort}`);
-  expect((await ask('cluster')).stdout).not.toContain('cut off');
+  expect((await runCli('cluster')).stdout).not.toContain('cut off');
   await own.kill();
   await until(() => broker.isIsolated);
-  const { stdout } = await ask('cluster');
+  const { stdout } = await runCli('cluster');
   expect(stdout).toMatch(/nats +unreachable/);
   expect(stdout.match(/ cut off /g)).toHaveLength(2);
   const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
   expect(ready.status).toBe(200);
   expect(await ready.text()).toContain('NATS is unreachable');
-  expect(await ask('top', '--once', '--here')).toMatchObject({ code: 0 });
-  expect((await ask('task', 'list')).stderr).toContain('this broker can not reach NATS');
+  expect(await runCli('top', '--once', '--here')).toMatchObject({ code: 0 });
+  expect((await runCli('task', 'list')).stderr).toContain('this broker can not reach NATS');
   await own.start();
 }, 60_000);
 
@@ -386,14 +386,14 @@ test('without a NATS quorum a broker stays ready, and reports which shards are s
       nats: { servers: servers.map(({ url }) => url).join(), streamPrefix: 'q', replicas: 3 },
     });
     const [{ embedded, broker }] = brokers as [TestBroker];
-    const ask = (...args: readonly string[]) =>
+    const runCli = (...args: readonly string[]) =>
       new TestTerminal().run(...args, '--broker', `127.0.0.1:${embedded.grpcPort}`);
-    expect((await ask('shards')).stdout).not.toContain('log stalled');
+    expect((await runCli('shards')).stdout).not.toContain('log stalled');
     await Promise.all(servers.slice(1).map((server) => server.kill()));
     await until(() => broker.stalledShards === served[0]);
-    expect((await ask('shards')).stdout.match(/\(log stalled\)/g)).toHaveLength(served[0]!);
+    expect((await runCli('shards')).stdout.match(/\(log stalled\)/g)).toHaveLength(served[0]!);
     // The broker may be disconnected for a moment, until it has found the remaining server.
-    await until(async () => /nats +not responding.* log stalled /s.test((await ask('cluster')).stdout));
+    await until(async () => /nats +not responding.* log stalled /s.test((await runCli('cluster')).stdout));
     await until(async () => {
       const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
       expect(ready.status).toBe(200);

@@ -13,7 +13,7 @@ import { freePort } from '../support/nats-server.ts';
 const fixtures = new NatsFixtures();
 
 /** Starts a proxy that changes fields of the server's first INFO, and returns its address. */
-async function disguise(server: NatsServer, info: object): Promise<string> {
+async function proxyWithInfo(server: NatsServer, info: object): Promise<string> {
   const proxy = createServer((near) => {
     const far = connect(Number(server.url.split(':')[1]), '127.0.0.1');
     near.on('error', () => far.destroy());
@@ -90,7 +90,7 @@ describe('the version of NATS', () => {
     const warned: string[] = [];
     for (const version of ['2.10.0', '2.10.29', '2.11.0-RC.1', '2.11.0', '2.100.0', '3.0.0']) {
       const { logger, lines } = recordingLogger();
-      await fixtures.log(await disguise(server, { version }), { logger });
+      await fixtures.log(await proxyWithInfo(server, { version }), { logger });
       if (lines.some((line) => line.includes('older than 2.11') && line.includes(version)))
         warned.push(version);
     }
@@ -98,7 +98,7 @@ describe('the version of NATS', () => {
   });
 
   test('NATS below 2.10 is refused as too old for any log', async () => {
-    const ancient = await disguise(await fixtures.server(), { version: '2.9.25' });
+    const ancient = await proxyWithInfo(await fixtures.server(), { version: '2.9.25' });
     await expect(fixtures.log(ancient)).rejects.toMatchObject({
       code: 'precondition',
       message: expect.stringContaining('this NATS is too old'),
@@ -107,14 +107,14 @@ describe('the version of NATS', () => {
 
   test('NATS below 2.11 prevents new replicated streams and buckets', async () => {
     const server = await fixtures.server();
-    const old = await disguise(server, OLD);
+    const old = await proxyWithInfo(server, OLD);
     await expect(fixtures.log(old, { replicas: 3 })).rejects.toMatchObject(refusal('creating'));
     await expect(fixtures.store(old, { replicas: 3 })).rejects.toMatchObject(refusal('creating'));
     expect(await streamNames(await fixtures.client(server.url))).toEqual([]);
   });
 
   test('NATS below 2.11 prevents raising the replicas of streams and buckets', async () => {
-    const old = await disguise(await fixtures.server(), OLD);
+    const old = await proxyWithInfo(await fixtures.server(), OLD);
     await fixtures.log(old);
     await fixtures.store(old);
     await expect(fixtures.log(old, { replicas: 3 })).rejects.toMatchObject(refusal('raising'));
@@ -123,7 +123,7 @@ describe('the version of NATS', () => {
 
   test('the version is checked on every reachable configured server', async () => {
     const server = await fixtures.server();
-    const servers = [server.url, await disguise(server, OLD), `127.0.0.1:${await freePort()}`];
+    const servers = [server.url, await proxyWithInfo(server, OLD), `127.0.0.1:${await freePort()}`];
     await expect(fixtures.log(server.url, { servers, replicas: 3 })).rejects.toMatchObject(
       refusal('creating'),
     );
@@ -131,7 +131,7 @@ describe('the version of NATS', () => {
 
   test('the version is checked on servers that are only advertised', async () => {
     const server = await fixtures.server();
-    const current = await disguise(server, { connect_urls: [await disguise(server, OLD)] });
+    const current = await proxyWithInfo(server, { connect_urls: [await proxyWithInfo(server, OLD)] });
     const { logger, lines } = recordingLogger();
     await expect(fixtures.log(current, { replicas: 3, logger })).rejects.toMatchObject(refusal('creating'));
     expect(lines).toEqual([expect.stringContaining('old runs 2.10.29')]);

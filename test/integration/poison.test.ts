@@ -24,14 +24,14 @@ function supervise(address: string, capability: string): void {
 test("a task that kills its worker is dead-lettered, and the worker's other tasks complete", async () => {
   const { embedded } = await hub.start({ session: { graceMs: '1s' } });
   const address = `127.0.0.1:${embedded.grpcPort}`;
-  await using asker = await connect({ address, agent: 'asker' });
-  const ask = (payload: string): Promise<string> =>
-    asker.request({ capability: 'parse', payload, backoffMs: 10 }).then(
+  await using requester = await connect({ address, agent: 'asker' });
+  const request = (payload: string): Promise<string> =>
+    requester.request({ capability: 'parse', payload, backoffMs: 10 }).then(
       (result) => result.text(),
       (error: unknown) => (error instanceof TaskFailedError ? error.result.error : String(error)),
     );
   const payloads = ['good', 'good', 'poison', ...Array.from({ length: 40 }, () => 'good')];
-  const answers = Promise.all(payloads.map(ask));
+  const answers = Promise.all(payloads.map(request));
   supervise(address, 'parse');
   const [poison] = (await answers).splice(2, 1);
   expect(poison).toContain('worker');

@@ -46,7 +46,7 @@ async function twoPools(): Promise<TestCluster> {
 }
 
 /** Sets the placement rules, and waits until every broker applies them. */
-async function place({ brokers }: TestCluster, ...rules: PlacementRule[]): Promise<void> {
+async function applyRules({ brokers }: TestCluster, ...rules: PlacementRule[]): Promise<void> {
   const { version } = (await brokers[0]!.call(Admin.method.getPlacement, {})).placement!;
   const request = writeRules({ version: Number(version), defaultPool: 'default', rules });
   await brokers[0]!.call(Admin.method.setPlacement, request);
@@ -88,7 +88,7 @@ describe('two pools', () => {
 
   test('range, glob, task type and region rules place mailboxes, which clients reach from any broker', async () => {
     const cluster = await twoPools();
-    await place(
+    await applyRules(
       cluster,
       { pool: 'default', agents: 'agent_7' },
       { pool: 'eu-west', range: { prefix: 'agent_', first: 1, last: 1000 } },
@@ -107,9 +107,9 @@ describe('two pools', () => {
     const all = [...there, ...here];
     for (const [at, name] of all.entries())
       await (at % 2 ? worker : other).work(name, (task) => `${name} did ${task.text()}`);
-    const askers = await Promise.all([hubOf(one, 'asker'), hubOf(three, 'asker@eu-west')]);
-    for (const asker of askers) {
-      const results = await Promise.all(all.map((to) => asker.request({ to, payload: 'it' })));
+    const requesters = await Promise.all([hubOf(one, 'asker'), hubOf(three, 'asker@eu-west')]);
+    for (const requester of requesters) {
+      const results = await Promise.all(all.map((to) => requester.request({ to, payload: 'it' })));
       expect(results.map((result) => result.text())).toEqual(all.map((name) => `${name} did it`));
     }
   });
@@ -117,10 +117,10 @@ describe('two pools', () => {
   test('a rule change migrates queued tasks in order, and running tasks complete exactly once', async () => {
     const cluster = await twoPools();
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
-    const asker = await hubOf(one, 'asker');
+    const requester = await hubOf(one, 'asker');
     const names = ['queue', 'mover', 'busy'];
     const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
-    await asker.publishBatch(ids.map((id) => ({ to: 'queue', id })));
+    await requester.publishBatch(ids.map((id) => ({ to: 'queue', id })));
 
     let release = (): void => {};
     const held = new Promise<void>((resolve) => (release = resolve));
@@ -135,10 +135,10 @@ describe('two pools', () => {
       },
       { concurrency: 4 },
     );
-    const working = ids.slice(0, 4).map((id) => asker.request({ to: 'busy', id }));
+    const working = ids.slice(0, 4).map((id) => requester.request({ to: 'busy', id }));
     await until(() => started.length === 4);
 
-    await place(cluster, ...names.map((agents) => ({ pool: 'eu-west', agents })));
+    await applyRules(cluster, ...names.map((agents) => ({ pool: 'eu-west', agents })));
     expect(await poolsOf(cluster, names)).toEqual(names.map(() => 'eu-west'));
     const queued = async (broker: TestBroker): Promise<number> => {
       const { mailboxes } = await broker.call(Admin.method.listMailboxes, { prefix: 'queue' });
@@ -149,12 +149,12 @@ describe('two pools', () => {
     const seen: string[] = [];
     await (await hubOf(three)).work('queue', ({ id }) => void seen.push(id), { concurrency: 1 });
     // The new shard recognizes republished ids as duplicates.
-    await asker.publishBatch(ids.slice(0, 100).map((id) => ({ to: 'queue', id })));
+    await requester.publishBatch(ids.slice(0, 100).map((id) => ({ to: 'queue', id })));
     await until(() => seen.length >= 300);
     expect(seen).toEqual(ids);
 
     // The worker keeps its leases, and receives new tasks from the mailbox's new shard.
-    const more = asker.request({ to: 'busy', id: 'more' });
+    const more = requester.request({ to: 'busy', id: 'more' });
     const known = await one.call(Broker.method.getTask, { mailbox: 'busy', taskId: '0' });
     expect(known.task).toMatchObject({ mailbox: 'busy', executor: 'hand' });
     release();
@@ -164,9 +164,9 @@ describe('two pools', () => {
     );
     expect([...started].sort()).toEqual([...ids.slice(0, 4), 'more'].sort());
 
-    await place(cluster);
+    await applyRules(cluster);
     expect(await poolsOf(cluster, names)).toEqual(names.map(() => 'default'));
-    expect((await asker.request({ to: 'busy', id: 'back' })).text()).toBe('done back');
+    expect((await requester.request({ to: 'busy', id: 'back' })).text()).toBe('done back');
   });
 
   test('every task runs exactly once while the rules change repeatedly under load', async () => {
@@ -178,18 +178,18 @@ describe('two pools', () => {
       const hub = await hubOf([one, two, three][at % 3]!);
       await hub.work(name, ({ id }) => void seen.push(id), { concurrency: 10 });
     }
-    const asker = await hubOf(two, 'asker');
+    const requester = await hubOf(two, 'asker');
     const sent: string[] = [];
     let changing = true;
     const publishing = (async () => {
       for (let round = 0; changing; round++) {
         const tasks = names.map((to) => ({ to, id: `${to}/${round}` }));
-        await asker.publishBatch(tasks);
+        await requester.publishBatch(tasks);
         sent.push(...tasks.map(({ id }) => id));
       }
     })();
     for (let change = 0; change < 4; change++) {
-      await place(cluster, ...(change % 2 ? [] : [{ pool: 'eu-west', agents: 'worker-*' }]));
+      await applyRules(cluster, ...(change % 2 ? [] : [{ pool: 'eu-west', agents: 'worker-*' }]));
       const before = seen.length;
       await until(() => seen.length > before + 200);
     }
@@ -214,11 +214,17 @@ describe('two pools', () => {
   test('rules with an outdated version, an unknown pool or an invalid region are refused', async () => {
     const cluster = await twoPools();
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
-    await place(cluster, { pool: 'eu-west', region: 'eu-west' });
+    await applyRules(cluster, { pool: 'eu-west', region: 'eu-west' });
     const late = writeRules({ version: 0, defaultPool: 'default', rules: [] });
     await expect(two.call(Admin.method.setPlacement, late)).rejects.toThrow(/changed meanwhile/);
-    const mars = writeRules({ version: 1, defaultPool: 'default', rules: [{ pool: 'mars', agents: '*' }] });
-    await expect(one.call(Admin.method.setPlacement, mars)).rejects.toThrow(/no pool mars.*default, eu-west/);
+    const unknownPool = writeRules({
+      version: 1,
+      defaultPool: 'default',
+      rules: [{ pool: 'mars', agents: '*' }],
+    });
+    await expect(one.call(Admin.method.setPlacement, unknownPool)).rejects.toThrow(
+      /no pool mars.*default, eu-west/,
+    );
     const broken = writeRules({
       version: 1,
       defaultPool: 'default',
@@ -262,11 +268,11 @@ describe('two pools', () => {
   test('workers, watchers and GetTask cover all partitions of a partitioned capability', async () => {
     const cluster = await twoPools();
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
-    const asker = await hubOf(one, 'asker');
+    const requester = await hubOf(one, 'asker');
     const ids = Array.from({ length: 60 }, (_, index) => `${index}`);
-    await asker.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
-    await place(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
-    await asker.publishBatch(ids.slice(0, 30).map((id) => ({ to: 'type:ocr', id })));
+    await requester.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
+    await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+    await requester.publishBatch(ids.slice(0, 30).map((id) => ({ to: 'type:ocr', id })));
     await until(async () => {
       const { mailboxes } = await two.call(Admin.method.listMailboxes, { prefix: 'type:ocr' });
       return new Set(mailboxes.map(({ shard }) => shard)).size > 1;
@@ -278,25 +284,25 @@ describe('two pools', () => {
     const worker = await hubOf(two);
     await worker.work('type:ocr', ({ id }) => void seen.push(id), { concurrency: 8 });
     await until(() => seen.length >= 60);
-    await place(cluster, { pool: 'eu-west', taskTypes: 'ocr', spread: 2 });
+    await applyRules(cluster, { pool: 'eu-west', taskTypes: 'ocr', spread: 2 });
     const ended = new Set<string>();
     await (
       await hubOf(three)
     ).watch('type:ocr', ({ id, state }) => void (state === 'succeeded' && ended.add(id)));
-    const results = ids.map((id) => asker.request({ to: 'type:ocr', id: `again ${id}` }));
+    const results = ids.map((id) => requester.request({ to: 'type:ocr', id: `again ${id}` }));
     await Promise.all(results);
     await until(() => ended.size === ids.length);
-    const heard: string[] = [];
+    const received: string[] = [];
     await (
       await hubOf(three)
     ).work('type:slow', async (_task, context) => {
       context.progress(50, 'thinking');
-      await until(() => heard.length > 0);
+      await until(() => received.length > 0);
     });
-    await place(cluster, { pool: 'eu-west', taskTypes: '*', spread: 2 });
+    await applyRules(cluster, { pool: 'eu-west', taskTypes: '*', spread: 2 });
     const slow = { to: 'type:slow', id: 'slow' };
-    await asker.request(slow, { onProgress: ({ message }) => void heard.push(message) });
-    expect(heard).toEqual(['thinking']);
+    await requester.request(slow, { onProgress: ({ message }) => void received.push(message) });
+    expect(received).toEqual(['thinking']);
     expect([...seen].sort()).toEqual([...ids, ...ids.map((id) => `again ${id}`)].sort());
   });
 
@@ -313,10 +319,10 @@ describe('two pools', () => {
       );
       return code === 0 ? JSON.parse(stdout) : stderr;
     };
-    await place(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
-    const asker = await hubOf(one, 'asker');
+    await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+    const requester = await hubOf(one, 'asker');
     const ids = Array.from({ length: 20 }, (_, index) => `${index}`);
-    const send = () => asker.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
+    const send = () => requester.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
     await send();
     const { parts } = (await run('placement', 'check', 'type:ocr')) as { parts: { shard: number }[] };
     expect(new Set(parts.map(({ shard }) => shard)).size).toBe(4);
@@ -340,11 +346,11 @@ describe('two pools', () => {
 
   test('listings omit a pool without brokers, and warn about it', async () => {
     const cluster = await twoPools();
-    await place(cluster, { pool: 'eu-west', region: 'eu-west' });
+    await applyRules(cluster, { pool: 'eu-west', region: 'eu-west' });
     const [one] = cluster.brokers as [TestBroker];
-    const asker = await hubOf(one);
-    await asker.publish({ to: 'planner', id: 'here' });
-    await asker.publish({ to: 'planner@eu-west', id: 'there' });
+    const requester = await hubOf(one);
+    await requester.publish({ to: 'planner', id: 'here' });
+    await requester.publish({ to: 'planner@eu-west', id: 'there' });
     await cluster.brokers.pop()!.remove();
     await until(() => one.broker.cluster.members().length === 2);
     const run = (...args: string[]) =>

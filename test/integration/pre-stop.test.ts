@@ -39,10 +39,10 @@ async function broker(states: readonly string[], tls = false) {
 async function run(seconds: number, url: string, token = 'admin-token') {
   const env = { ...process.env, AGENTHUB_CLIENT_TOKEN: token };
   const child = spawn(process.execPath, [PROGRAM, String(seconds), url], { env });
-  let said = '';
-  child.stderr.on('data', (chunk: Buffer) => (said += chunk.toString()));
+  let output = '';
+  child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()));
   const [code] = (await once(child, 'close')) as [number];
-  return { code, said };
+  return { code, said: output };
 }
 
 describe('the preStop hook', () => {

@@ -27,8 +27,8 @@ const { start } = brokers();
 describe('the Python SDK', () => {
   test('the example agents use the event bus and the native session', async () => {
     const broker = await start();
-    const said = await python.run('examples/python/agent.py', `127.0.0.1:${broker.embedded.grpcPort}`);
-    expect(said).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
+    const output = await python.run('examples/python/agent.py', `127.0.0.1:${broker.embedded.grpcPort}`);
+    expect(output).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
   test('the examples in docs/python.md work', async () => {
@@ -81,12 +81,12 @@ describe('the Python SDK', () => {
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
     const worker = python.run('test/support/worker.py', proxy.address);
-    const ask = (payload: string, onProgress = (): void => {}) =>
+    const request = (payload: string, onProgress = (): void => {}) =>
       hub.request({ to: 'patient', payload, backoffMs: 1 }, { onProgress });
 
-    expect((await ask('take your time', proxy.cut)).text()).toBe('take your time: done');
-    expect((await ask('fail once')).attempts).toBe(2);
-    await ask('publish', proxy.cut);
+    expect((await request('take your time', proxy.cut)).text()).toBe('take your time: done');
+    expect((await request('fail once')).attempts).toBe(2);
+    await request('publish', proxy.cut);
     const notes: string[] = [];
     for await (const { task } of hub.listTasks({ mailbox: 'notebook', includeTask: true }))
       notes.push(task!.text());
@@ -290,13 +290,13 @@ except Exception as error:
     proxy.cut();
     await hub.work({ capability: 'review' }, () => 'fine');
     expect([await next(), await next()]).toEqual(['running reviewer None', 'succeeded reviewer None']);
-    const asking = new AbortController();
-    const ask = async (): Promise<void> => {
-      while (!asking.signal.aborted) await hub.request({ capability: 'review', payload: 'another' });
+    const aborter = new AbortController();
+    const request = async (): Promise<void> => {
+      while (!aborter.signal.aborted) await hub.request({ capability: 'review', payload: 'another' });
     };
-    const asked = ask();
+    const asked = request();
     expect(await next()).toMatch(/^(queued|running|succeeded) /);
-    asking.abort();
+    aborter.abort();
     await asked;
     expect((await watching).stdout).toMatch(/\n\[\]\nINVALID_ARGUMENT\n$/);
     await hub.close();
@@ -487,16 +487,16 @@ hub.close()
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
-    const ask = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
+    const request = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
 
     // The broker refuses the first size, and would end the connection for the second.
     for (const bytes of [2_000, 200_000]) {
-      await expect(ask(`answer with ${bytes} bytes`)).rejects.toMatchObject({
+      await expect(request(`answer with ${bytes} bytes`)).rejects.toMatchObject({
         message: expect.stringContaining('limits.taskBytes'),
         result: { attempts: 1 },
       });
     }
-    expect((await ask('say too much')).text()).toMatch(/grpc\.maxMessageBytes .*; connections: 1$/);
+    expect((await request('say too much')).text()).toMatch(/grpc\.maxMessageBytes .*; connections: 1$/);
 
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
     await worker;
@@ -541,9 +541,9 @@ with Hub("${address}", tls=trusted) as hub:
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
-    const ask = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
-    expect((await ask('exit once')).attempts).toBe(2);
-    await ask('publish one message twice');
+    const request = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
+    expect((await request('exit once')).attempts).toBe(2);
+    await request('publish one message twice');
     const notes: string[] = [];
     for await (const { task } of hub.listTasks({ mailbox: 'notebook', includeTask: true }))
       notes.push(task!.text());
@@ -561,8 +561,8 @@ with Hub("${address}", tls=trusted) as hub:
     await former.publish({ id: 'order-17', to: 'tool', payload: 'array' });
     await former.close();
 
-    const said = await python.run('test/support/crew.py', address);
-    expect(said.trimEnd().split('\n').sort()).toEqual(
+    const output = await python.run('test/support/crew.py', address);
+    expect(output.trimEnd().split('\n').sort()).toEqual(
       [
         'busy 1 tool text/plain free',
         'array 1 tool application/json {"vector": [0.5, 1]}',
@@ -882,9 +882,9 @@ print("ended")
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     await hub.work('inner', async () => {
-      const isThere = async (): Promise<boolean> =>
+      const isAttached = async (): Promise<boolean> =>
         (await hub.call(Admin.method.listAgents, {})).agents.some(({ mailbox }) => mailbox === 'outer');
-      while (await isThere());
+      while (await isAttached());
       return 'done';
     });
     const worker = python.evaluate(`
@@ -1073,16 +1073,16 @@ hub = Hub("${address}", "thinker")
 hub.work("type:think", lambda task, job: "thought")
 hub.wait()
 `);
-    const ask = async (): Promise<void> => {
+    const request = async (): Promise<void> => {
       const hub = await connect({ address, agent: 'asker' });
       expect((await hub.request({ capability: 'think' })).text()).toBe('thought');
       await hub.close();
     };
-    await ask();
+    await request();
     await broker.call(Admin.method.drain, {});
     await until(async () => (await broker.call(Admin.method.drain, { status: true })).sessionsLeft === 0);
     await broker.call(Admin.method.drain, { cancel: true });
-    await ask();
+    await request();
     worker.child.kill('SIGKILL');
     await expect(worker).rejects.toMatchObject({ signal: 'SIGKILL' });
   });

@@ -62,11 +62,11 @@ describe('credential rotation under load', () => {
     const tokensFile = put('tokens', `${old} planner\n`);
     const broker = await start({ auth: { tokensFile }, metrics: { public: true } });
     let token = old;
-    const [asker, worker] = [
+    const [requester, worker] = [
       await hubOf(broker, 'asker', () => Promise.resolve(token)),
       await hubOf(broker, 'worker', () => Promise.resolve(token)),
     ];
-    const load = await steadyLoad(asker, worker);
+    const load = await steadyLoad(requester, worker);
     await awaitProgress(load);
     put('tokens', `${old} planner\n${fresh} planner\n`);
     await until(() => broker.embedded.broker.sessions.size === 2 && accepts(broker, fresh));

@@ -17,12 +17,12 @@ const hub = brokers();
 type TaskInit = MessageInitShape<typeof TaskSchema>;
 
 /** A short grace period, and immediate retries. */
-const HASTY: Settings = {
+const SHORT_TIMEOUTS: Settings = {
   session: { heartbeatMs: '50ms', timeoutMs: '60s', graceMs: '100ms' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '0' },
 };
 /** No session or task expires while a test runs. */
-const PATIENT: Settings = {
+const LONG_TIMEOUTS: Settings = {
   session: { graceMs: '60s' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '0' },
 };
@@ -77,7 +77,7 @@ describe('sessions', () => {
   });
 
   test('a resumed session keeps its leases and attachments', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
     const { lease } = await before.delivery();
@@ -96,7 +96,7 @@ describe('sessions', () => {
   });
 
   test('leases that a resumed session does not list are released without counting an attempt', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b', 'c'));
     const [, b] = await before.deliveries.take(3);
@@ -113,7 +113,7 @@ describe('sessions', () => {
   });
 
   test('a resumed session gets the window that it states, because a window update may have been lost', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const before = await worker(broker, 'worker', 1);
     await before.publish(tasks('worker', 'a', 'b'));
     const { lease } = await before.delivery();
@@ -125,7 +125,7 @@ describe('sessions', () => {
   });
 
   test('a resumed session receives the tasks that arrived while it was disconnected', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const before = await worker(broker, 'worker');
     await before.drop();
     await until(() => !broker.broker.sessions.get(before.sessionId)?.connected);
@@ -137,7 +137,7 @@ describe('sessions', () => {
   });
 
   test('the highest incarnation owns a session, and lower ones are closed or refused', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const first = await worker(broker, 'worker');
     const { sessionId } = first;
     const second = await Agent.connect(broker, { sessionId, incarnation: 3 });
@@ -152,7 +152,7 @@ describe('sessions', () => {
   });
 
   test('a session that resumes after its grace period loses the redelivered leases and keeps the rest', async () => {
-    const broker = await hub.start(HASTY);
+    const broker = await hub.start(SHORT_TIMEOUTS);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b'));
     const inFlight = (await before.deliveries.take(2)).map(({ lease }) => lease);
@@ -174,7 +174,7 @@ describe('sessions', () => {
   });
 
   test('a failure that is repeated after the grace period counts as one attempt', async () => {
-    const broker = await hub.start(HASTY);
+    const broker = await hub.start(SHORT_TIMEOUTS);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
     const { lease } = await before.delivery();
@@ -191,7 +191,7 @@ describe('sessions', () => {
   });
 
   test('a goodbye ends a session at once, and requeues its tasks without counting an attempt', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const leaving = await worker(broker, 'worker');
     await leaving.publish(tasks('worker', 'a'));
     await leaving.delivery();
@@ -204,7 +204,7 @@ describe('sessions', () => {
   });
 
   test('after two heartbeat mismatches the broker requests the lease list, and redelivers what the client never got', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a', 'b'));
     const [a, b] = await agent.deliveries.take(2);
@@ -225,7 +225,7 @@ describe('sessions', () => {
   });
 
   test('a stopping broker tells a session to reconnect, and accepts its settlements until the deadline', async () => {
-    const broker = await hub.start({ ...PATIENT, data: { log: 'file' }, stop: { deadlineMs: '5s' } });
+    const broker = await hub.start({ ...LONG_TIMEOUTS, data: { log: 'file' }, stop: { deadlineMs: '5s' } });
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a'));
     const { lease } = await agent.delivery();
@@ -256,7 +256,7 @@ describe('sessions', () => {
   });
 
   test('a session with long-running tasks does not delay a stop', async () => {
-    const broker = await hub.start({ ...PATIENT, stop: { deadlineMs: '1h' } });
+    const broker = await hub.start({ ...LONG_TIMEOUTS, stop: { deadlineMs: '1h' } });
     const busy = await worker(broker, 'busy');
     await busy.publish(tasks('busy', 'a'));
     await busy.delivery();
@@ -265,7 +265,7 @@ describe('sessions', () => {
   });
 
   test('after a broker restart a session keeps the leases that it lists, and the others are released', async () => {
-    const broker = await hub.start({ ...PATIENT, data: { log: 'file' }, stop: { deadlineMs: '0' } });
+    const broker = await hub.start({ ...LONG_TIMEOUTS, data: { log: 'file' }, stop: { deadlineMs: '0' } });
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b'));
     const [a] = await before.deliveries.take(2);
@@ -282,7 +282,7 @@ describe('sessions', () => {
   });
 
   test('a session keeps its leases even if the broker expired it and then restarted', async () => {
-    const broker = await hub.start({ ...HASTY, data: { log: 'file' } });
+    const broker = await hub.start({ ...SHORT_TIMEOUTS, data: { log: 'file' } });
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
     const { lease } = await before.delivery();
@@ -305,12 +305,16 @@ describe('sessions', () => {
 describe('tasks', () => {
   test('a completed task ends, and its result reaches the requester', async () => {
     const broker = await hub.start();
-    const asker = await worker(broker, 'reply:asker');
-    const doer = await worker(broker, 'worker');
-    await asker.publish([{ id: 'a', to: 'worker', type: 'sum', requester: 'asker', contextId: 'talk' }]);
-    const { lease } = await doer.delivery();
-    doer.complete(lease, { payload: Buffer.from('4'), contentType: 'text/plain', headers: { cost: '1' } });
-    const { result, lease: resultLease } = await asker.delivery();
+    const requester = await worker(broker, 'reply:asker');
+    const executor = await worker(broker, 'worker');
+    await requester.publish([{ id: 'a', to: 'worker', type: 'sum', requester: 'asker', contextId: 'talk' }]);
+    const { lease } = await executor.delivery();
+    executor.complete(lease, {
+      payload: Buffer.from('4'),
+      contentType: 'text/plain',
+      headers: { cost: '1' },
+    });
+    const { result, lease: resultLease } = await requester.delivery();
     expect(result).toMatchObject({
       taskId: 'a',
       to: 'worker',
@@ -324,8 +328,8 @@ describe('tasks', () => {
       contextId: 'talk',
     });
     expect(Buffer.from(result!.payload).toString()).toBe('4');
-    asker.complete(resultLease);
-    expect((await asker.settled()).refused).toEqual([]);
+    requester.complete(resultLease);
+    expect((await requester.settled()).refused).toEqual([]);
     expect(await state(broker, 'a', 'worker')).toBe(TaskState.SUCCEEDED);
   });
 
@@ -362,7 +366,7 @@ describe('tasks', () => {
   });
 
   test('a failed task is retried until its attempts are used up', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const agent = await worker(broker, 'worker');
     await agent.attach(2, 'reply:asker');
     await agent.publish([{ id: 'a', to: 'worker', requester: 'asker', maxAttempts: 3 }]);
@@ -392,14 +396,14 @@ describe('tasks', () => {
     agent.fail(first!.lease, { retryable: true, retryAfterMs: 1_000_000 });
     agent.fail(second!.lease, { retryable: true });
     await agent.settleAcks.take(2);
-    for (const [id, least, most] of [
+    for (const [id, min, max] of [
       ['by worker', 990_000, 1_000_000],
       ['by task', 10_000, 40_000],
     ] as const) {
       await until(async () => (await state(broker, id, 'worker')) === TaskState.DELAYED);
       const { notBeforeMs = 0n } = (await taskOf(broker, id, 'worker')) ?? {};
-      expect(Number(notBeforeMs) - Date.now()).toBeGreaterThan(least);
-      expect(Number(notBeforeMs) - Date.now()).toBeLessThanOrEqual(most);
+      expect(Number(notBeforeMs) - Date.now()).toBeGreaterThan(min);
+      expect(Number(notBeforeMs) - Date.now()).toBeLessThanOrEqual(max);
     }
   });
 
@@ -466,7 +470,7 @@ describe('tasks', () => {
   });
 
   test('a task can be completed only once', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a'));
     const { lease } = await agent.delivery();
@@ -480,7 +484,7 @@ describe('tasks', () => {
   });
 
   test('a worker that lost its lease can still complete the task, if no other worker has', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const slow = await worker(broker, 'worker', 1);
     await slow.publish([{ id: 'a', to: 'worker', maxRunMs: 60_000 }]);
     const { lease } = await slow.delivery();
@@ -497,7 +501,7 @@ describe('tasks', () => {
   });
 
   test('a task may run for as long as its lease is extended', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const agent = await worker(broker, 'worker');
     await agent.publish([
       { id: 'short', to: 'worker', maxRunMs: 1000 },
@@ -519,16 +523,16 @@ describe('tasks', () => {
 
   test("a task that a worker's type filter excludes waits for another worker", async () => {
     const broker = await hub.start();
-    const painter = await Agent.connect(broker);
-    await painter.attach(1, 'studio', { types: ['paint'] });
-    await painter.publish([
+    const paintWorker = await Agent.connect(broker);
+    await paintWorker.attach(1, 'studio', { types: ['paint'] });
+    await paintWorker.publish([
       { id: 'song', to: 'studio', type: 'sing' },
       { id: 'picture', to: 'studio', type: 'paint' },
     ]);
-    expect(await painter.ids(1)).toEqual(['picture']);
-    const singer = await Agent.connect(broker);
-    await singer.attach(1, 'studio', { types: ['sing'] });
-    expect(await singer.ids(1)).toEqual(['song']);
+    expect(await paintWorker.ids(1)).toEqual(['picture']);
+    const singWorker = await Agent.connect(broker);
+    await singWorker.attach(1, 'studio', { types: ['sing'] });
+    expect(await singWorker.ids(1)).toEqual(['song']);
   });
 
   test('filtered-out tasks do not block the tasks behind them, however many there are', async () => {
@@ -550,25 +554,25 @@ describe('tasks', () => {
 
   test('listeners get copies beside the workers; without workers, the first copy ends the task', async () => {
     const broker = await hub.start();
-    const doer = await worker(broker, 'worker');
-    const ear = await Agent.connect(broker);
-    await ear.attach(1, 'worker', { listener: true });
-    await doer.publish(tasks('worker', 'a'));
-    const { lease } = await doer.delivery();
-    const copy = await ear.delivery();
+    const executor = await worker(broker, 'worker');
+    const listener = await Agent.connect(broker);
+    await listener.attach(1, 'worker', { listener: true });
+    await executor.publish(tasks('worker', 'a'));
+    const { lease } = await executor.delivery();
+    const copy = await listener.delivery();
     expect({ id: copy.task?.id, lease: copy.lease }).toEqual({ id: 'a', lease: Buffer.alloc(0) });
-    doer.complete(lease);
-    await doer.settled();
-    doer.send({ detach: [{ attachment: 1 }] });
-    await doer.publish(tasks('worker', 'b'));
-    expect(await ear.ids(1)).toEqual(['b']);
+    executor.complete(lease);
+    await executor.settled();
+    executor.send({ detach: [{ attachment: 1 }] });
+    await executor.publish(tasks('worker', 'b'));
+    expect(await listener.ids(1)).toEqual(['b']);
     await until(async () => (await state(broker, 'b', 'worker')) === TaskState.DELIVERED);
   });
 });
 
 describe('publishing', () => {
   test('republishing an id to the same mailbox has no effect, before and after the task ends', async () => {
-    const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
+    const broker = await hub.start({ ...LONG_TIMEOUTS, data: { log: 'file' } });
     const agent = await worker(broker, 'worker');
     expect((await agent.publish(tasks('worker', 'a', 'a'))).refused).toEqual([]);
     expect((await agent.publish(tasks('worker', 'a'))).refused).toEqual([]);
@@ -614,11 +618,11 @@ describe('publishing', () => {
 
   test('a task past its deadline becomes a dead letter without delivery, and its requester is notified', async () => {
     const broker = await hub.start();
-    const asker = await worker(broker, 'reply:asker');
-    await asker.publish([
+    const requester = await worker(broker, 'reply:asker');
+    await requester.publish([
       { id: 'a', to: 'worker', requester: 'asker', deadlineMs: BigInt(Date.now() + 100) },
     ]);
-    const { result } = await asker.delivery();
+    const { result } = await requester.delivery();
     expect(result).toMatchObject({ taskId: 'a', outcome: Outcome.EXPIRED, attempts: 0 });
     expect(result?.error).toBe('the deadline passed while nobody was there to work on it');
     expect(await taskOf(broker, 'a', 'worker')).toMatchObject({
@@ -631,7 +635,7 @@ describe('publishing', () => {
   });
 
   test('a broadcast reaches every attached agent, and the ack has the number of recipients', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const agent = await Agent.connect(broker);
     expect((await agent.publish(tasks('*', 'nobody'))).recipients).toMatchObject([{ index: 0, count: 0 }]);
     const names = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
@@ -709,7 +713,7 @@ describe('cancellation', () => {
   test.each([1, 2, 3, 4, 5])(
     'a race between a cancel and a failure has exactly one winner (%i)',
     async () => {
-      const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
+      const broker = await hub.start({ ...LONG_TIMEOUTS, data: { log: 'file' } });
       const agent = await worker(broker, 'worker', 1);
       await agent.publish(tasks('worker', 'a'));
       const { lease } = await agent.delivery();
@@ -728,54 +732,54 @@ describe('cancellation', () => {
 
 describe('results', () => {
   test('a result goes to the replica of the agent that published the task', async () => {
-    const broker = await hub.start(PATIENT);
+    const broker = await hub.start(LONG_TIMEOUTS);
     const one = await worker(broker, 'reply:planner');
     const two = await worker(broker, 'reply:planner');
-    const doer = await worker(broker, 'worker');
-    const asks = (prefix: string) =>
+    const executor = await worker(broker, 'worker');
+    const tasksWithPrefix = (prefix: string) =>
       Array.from({ length: 20 }, (_, index) => ({
         id: `${prefix}${index}`,
         to: 'worker',
         requester: 'planner',
       }));
-    await one.publish(asks('one-'));
-    await two.publish(asks('two-'));
-    for (const { lease } of await doer.deliveries.take(40)) doer.complete(lease);
+    await one.publish(tasksWithPrefix('one-'));
+    await two.publish(tasksWithPrefix('two-'));
+    for (const { lease } of await executor.deliveries.take(40)) executor.complete(lease);
     const [first, second] = await Promise.all([one.ids(20), two.ids(20)]);
     expect(first.every((id) => id.startsWith('one-'))).toBe(true);
     expect(second.every((id) => id.startsWith('two-'))).toBe(true);
   });
 
   test('a result goes to another replica if the publishing one is gone', async () => {
-    const broker = await hub.start(HASTY);
+    const broker = await hub.start(SHORT_TIMEOUTS);
     const gone = await worker(broker, 'reply:planner');
-    const doer = await worker(broker, 'worker');
+    const executor = await worker(broker, 'worker');
     await gone.publish([{ id: 'a', to: 'worker', requester: 'planner' }]);
-    const { lease } = await doer.delivery();
+    const { lease } = await executor.delivery();
     await gone.drop();
     const other = await worker(broker, 'reply:planner');
-    doer.complete(lease);
+    executor.complete(lease);
     expect((await other.delivery()).result?.taskId).toBe('a');
   });
 
   test('the result of a unary publish goes to any replica, including a later one', async () => {
-    const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
+    const broker = await hub.start({ ...LONG_TIMEOUTS, data: { log: 'file' } });
     await broker.call(Broker.method.publish, { tasks: [{ id: 'a', to: 'worker', requester: 'planner' }] });
-    const doer = await worker(broker, 'worker');
-    const { lease } = await doer.delivery();
-    doer.complete(lease);
-    await doer.settled();
+    const executor = await worker(broker, 'worker');
+    const { lease } = await executor.delivery();
+    executor.complete(lease);
+    await executor.settled();
     await broker.restart();
     const planner = await worker(broker, 'reply:planner');
     expect((await planner.delivery()).result?.taskId).toBe('a');
   });
 
   test('a result is redelivered until it is acknowledged', async () => {
-    const broker = await hub.start(HASTY);
+    const broker = await hub.start(SHORT_TIMEOUTS);
     const first = await worker(broker, 'reply:planner');
-    const doer = await worker(broker, 'worker');
+    const executor = await worker(broker, 'worker');
     await first.publish([{ id: 'a', to: 'worker', requester: 'planner' }]);
-    doer.complete((await doer.delivery()).lease);
+    executor.complete((await executor.delivery()).lease);
     await first.delivery();
     await first.drop();
     const second = await worker(broker, 'reply:planner');
@@ -790,17 +794,17 @@ describe('results', () => {
 
 describe('progress', () => {
   test("progress goes to the publishing session or else to the agent's other sessions, and shows on the task", async () => {
-    const broker = await hub.start(HASTY);
-    const asker = await worker(broker, 'reply:planner');
+    const broker = await hub.start(SHORT_TIMEOUTS);
+    const requester = await worker(broker, 'reply:planner');
     const replica = await worker(broker, 'reply:planner');
-    const doer = await worker(broker, 'worker');
-    await asker.publish([{ id: 'a', to: 'worker', requester: 'planner' }]);
-    const { lease } = await doer.delivery();
+    const executor = await worker(broker, 'worker');
+    await requester.publish([{ id: 'a', to: 'worker', requester: 'planner' }]);
+    const { lease } = await executor.delivery();
     const report = (percent: number): void => {
-      doer.send({ progress: [{ lease, percent, message: `${percent} %`, payload: Buffer.of(percent) }] });
+      executor.send({ progress: [{ lease, percent, message: `${percent} %`, payload: Buffer.of(percent) }] });
     };
     report(10);
-    expect(await asker.progresses.next()).toMatchObject({
+    expect(await requester.progresses.next()).toMatchObject({
       taskId: 'a',
       to: 'worker',
       requester: 'planner',
@@ -809,8 +813,8 @@ describe('progress', () => {
       message: '10 %',
       payload: Buffer.of(10),
     });
-    await asker.drop();
-    await until(() => broker.broker.sessions.get(asker.sessionId) === undefined);
+    await requester.drop();
+    await until(() => broker.broker.sessions.get(requester.sessionId) === undefined);
     report(255);
     expect(await replica.progresses.next()).toMatchObject({ percent: 100, message: '255 %' });
     expect((await taskOf(broker, 'a', 'worker'))?.progress).toMatchObject({ percent: 100 });
@@ -820,9 +824,9 @@ describe('progress', () => {
 describe('retention', () => {
   test('an unclaimed task eventually becomes a dead letter', async () => {
     const broker = await hub.start({ retention: { taskMs: '1s' } });
-    const asker = await worker(broker, 'reply:asker');
-    await asker.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
-    expect((await asker.delivery()).result).toMatchObject({ taskId: 'a', outcome: Outcome.EXPIRED });
+    const requester = await worker(broker, 'reply:asker');
+    await requester.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
+    expect((await requester.delivery()).result).toMatchObject({ taskId: 'a', outcome: Outcome.EXPIRED });
     expect(await taskOf(broker, 'a', 'worker')).toMatchObject({
       state: TaskState.DEAD,
       deadReason: 'retention',

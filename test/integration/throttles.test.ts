@@ -22,13 +22,13 @@ test('the concurrency of a capability across all workers follows the reloaded th
   let done = 0;
   const open = Promise.withResolvers<void>();
   for (const agent of ['ann', 'bob']) {
-    const ask = async (): Promise<void> => {
+    const handler = async (): Promise<void> => {
       maxRunning = Math.max(maxRunning, ++running);
       await open.promise;
       running--;
       done++;
     };
-    await client.work({ capability: 'ask' }, ask, { agent });
+    await client.work({ capability: 'ask' }, handler, { agent });
   }
   const { outcomes } = await client.publishBatch(
     Array.from({ length: 20 }, () => ({ capability: 'ask', payload: '' })),

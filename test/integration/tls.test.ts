@@ -14,11 +14,11 @@ import { until } from '../support/inbox.ts';
 import { TestTerminal } from '../support/terminal.ts';
 
 const authority = new Authority();
-const stranger = new Authority('stranger');
+const untrusted = new Authority('stranger');
 const [server, renewed, agent] = [authority.issue(), authority.issue(), authority.issue('agent')];
 afterAll(() => {
   authority.remove();
-  stranger.remove();
+  untrusted.remove();
 });
 
 const { start } = brokers();
@@ -101,7 +101,7 @@ describe('client certificates', () => {
     const { broker } = await encrypted({ mutual: true });
     await expectWorking(await hubOf(broker, agent));
     await refused(broker);
-    await refused(broker, stranger.issue());
+    await refused(broker, untrusted.issue());
   });
 
   test('a client certificate is optional if it is only requested', async () => {
@@ -201,9 +201,9 @@ describe('certificate rotation', () => {
   test('after the client CA is replaced, old clients are rejected, even with a TLS session ticket', async () => {
     const { broker, secret } = await encrypted({ mutual: true });
     const { grpcPort } = broker.embedded;
-    const other = stranger.issue('other');
+    const other = untrusted.issue('other');
     const ticket = await sessionOf(grpcPort, agent);
-    secret.write(server, stranger.cert);
+    secret.write(server, untrusted.cert);
     await until(async () => (await reloads(broker, 'reloaded')) === 1);
     await refused(broker, agent);
     await expect(sessionOf(grpcPort, agent, ticket)).rejects.toThrow();
@@ -212,7 +212,7 @@ describe('certificate rotation', () => {
 
   test('replacing the client CA closes exactly the connections that are no longer trusted', async () => {
     const { broker, secret } = await encrypted({ mutual: true });
-    const both = `${authority.cert}${stranger.cert}`;
+    const both = `${authority.cert}${untrusted.cert}`;
     secret.write(server, both);
     await until(async () => (await reloads(broker, 'reloaded')) === 1);
     const lost: string[] = [];
@@ -223,8 +223,8 @@ describe('certificate rotation', () => {
       hubs.push(await connect({ address, tls, logger: false, onStateChange }));
     };
     await connected('former', agent);
-    await connected('other', stranger.issue('other'));
-    secret.write(server, stranger.cert);
+    await connected('other', untrusted.issue('other'));
+    secret.write(server, untrusted.cert);
     await until(() => lost.length > 0);
     await until(async () => (await reloads(broker, 'reloaded')) === 2);
     await expectWorking(hubs.at(-1)!);
@@ -280,9 +280,9 @@ test('a CLI worker reconnects with its renewed certificate', async () => {
   const at = ['--broker', `127.0.0.1:${broker.embedded.grpcPort}`, ...flagsFor(broker, agent)];
   const worked = terminal.run('work', 'echo', '--exec', 'cat', ...at);
   await until(() => terminal.stderr.text.includes('Working on echo'));
-  const other = stranger.issue('other');
+  const other = untrusted.issue('other');
   flagsFor(broker, other);
-  secret.write(server, stranger.cert);
+  secret.write(server, untrusted.cert);
   await until(async () => (await reloads(broker, 'reloaded')) === 1);
   const hub = await hubOf(broker, other);
   expect((await hub.request({ to: 'echo', payload: 'hello' })).text()).toBe('hello');
@@ -330,17 +330,17 @@ function sessionOf(port: number, client: Pair, session?: Buffer): Promise<Buffer
       ...client,
       ...(session === undefined ? {} : { session }),
     });
-    const look = (): void => {
+    const check = (): void => {
       if (ticket === undefined || socket.bytesRead === 0) return;
       socket.destroy();
       resolve(ticket);
     };
     socket.on('session', (given: Buffer) => {
       ticket = given;
-      look();
+      check();
     });
     // The server sends data only when it has accepted the client.
-    socket.on('data', look);
+    socket.on('data', check);
     socket.on('error', reject);
     socket.on('close', () => reject(new Error('the server has closed the connection')));
   });

@@ -72,10 +72,10 @@ describe('a request through two brokers', () => {
     await until(() => cluster.served.join() === '2,2');
     const owner = cluster.ownerOf('clerk')!;
     const other = cluster.brokers.find((broker) => broker !== owner)!;
-    const clerk = await hubOf(other, 'clerk');
-    await clerk.work('clerk', (task) => `${task.text()} is done`);
-    const asker = await hubOf(other, 'asker');
-    const result = await asker.request({ to: 'clerk', type: 'file', payload: 'it' });
+    const worker = await hubOf(other, 'clerk');
+    await worker.work('clerk', (task) => `${task.text()} is done`);
+    const requester = await hubOf(other, 'asker');
+    const result = await requester.request({ to: 'clerk', type: 'file', payload: 'it' });
     expect(result.text()).toBe('it is done');
 
     const spans = await receiver.whenSent(5);

@@ -10,7 +10,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin, connect } from '../../src/client/index.ts';
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { readCapacity } from '../../src/wire/documents/capacity.ts';
-import { Crew } from '../support/crew.ts';
+import { AgentGroup } from '../support/crew.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
@@ -20,7 +20,7 @@ import { ServeProcess } from '../support/serve.ts';
 import { TOKENS } from '../support/namespace-isolation.ts';
 
 const SHARDS = 8;
-const PATIENCE = 180_000;
+const TIMEOUT_MS = 180_000;
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-workers-'));
 const started: ServeProcess[] = [];
@@ -111,7 +111,7 @@ describe('two broker processes in one pod', () => {
     );
     await pod.ready();
     own = [1, 2].map((index) => `127.0.0.1:${port + index}`);
-  }, PATIENCE);
+  }, TIMEOUT_MS);
 
   test(
     'the processes report as one broker over HTTP, and share the shards as two members',
@@ -128,7 +128,7 @@ describe('two broker processes in one pod', () => {
       expect(heads).toHaveLength(1);
       expect(JSON.parse(await body(pod, '/placement'))).toMatchObject({ pools: [{ brokers: 2 }] });
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
@@ -137,7 +137,7 @@ describe('two broker processes in one pod', () => {
       for (let index = 0; index < 4; index++) await open(pod.grpc, `turn-${index}`);
       expect(await samples(pod, 'agenthub_sessions_connected')).toEqual({ 1: 2, 2: 2 });
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
@@ -155,7 +155,7 @@ describe('two broker processes in one pod', () => {
         mailboxes.map((mailbox) => `${mailbox}: a trip`),
       );
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
@@ -172,7 +172,7 @@ describe('two broker processes in one pod', () => {
       });
       expect(pod.stderr).not.toContain('unheard');
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
@@ -180,8 +180,8 @@ describe('two broker processes in one pod', () => {
     async () => {
       const ledger = new Ledger(() => false);
       const random = new SeededRandom(7);
-      const crews = await Promise.all(
-        [1, 2, 3].map((index) => Crew.start(`crew-${index}`, pod.grpc, 'type:shared', ledger, random)),
+      const agentGroups = await Promise.all(
+        [1, 2, 3].map((index) => AgentGroup.start(`crew-${index}`, pod.grpc, 'type:shared', ledger, random)),
       );
       await until(() => ledger.acknowledged > 500);
       const [victim, other] = workersOf(pod);
@@ -189,34 +189,34 @@ describe('two broker processes in one pod', () => {
       await eventually(async () => (await samples(pod, 'agenthub_worker_restarts_total'))['0'] === 1);
       await eventually(async () => (await call(pod, '/readyz')).ok);
       await eventually(async () => (await shares(pod)).join() === '4,4');
-      await until(() => crews.every(({ connected }) => connected));
+      await until(() => agentGroups.every(({ connected }) => connected));
       const before = ledger.acknowledged;
       await until(() => ledger.acknowledged > before + 500 || ledger.faults.length > 0);
-      await Promise.all(crews.map((crew) => crew.stopPublishing()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.stopPublishing()));
       await until(() => ledger.missing().length === 0 || ledger.faults.length > 0);
       expect(ledger.faults).toEqual([]);
       expect(ledger.ended).toBe(ledger.acknowledged);
-      await Promise.all(crews.map((crew) => crew.close()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.close()));
       const now = workersOf(pod);
       expect(now).toHaveLength(2);
       expect(now).toContain(other);
       expect(now).not.toContain(victim);
       expect(pod.stderr).toContain('a worker was killed by SIGKILL; restarting it');
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
     'all processes drain together, and serve again when the drain is cancelled',
     async () => {
-      const heir = await serve('pair').ready();
+      const successor = await serve('pair').ready();
       const admin = await open(own[0]!, 'admin');
       await admin.call(Admin.method.drain, {});
       const drain = async (): Promise<unknown> => JSON.parse(await body(pod, '/drain')) as unknown;
       await eventually(async () => (await shares(pod)).join() === '0,0');
       expect((await call(pod, '/readyz')).status).toBe(503);
       expect((await capacity(pod)).draining).toBe(true);
-      await eventually(async () => (await capacity(heir)).shards.length === SHARDS);
+      await eventually(async () => (await capacity(successor)).shards.length === SHARDS);
       await Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 })));
       await eventually(async () => ((await drain()) as { state: string }).state === 'drained');
       expect(await drain()).toEqual({ state: 'drained', shards: 0, sessions: 0, activeTasks: 0 });
@@ -226,9 +226,9 @@ describe('two broker processes in one pod', () => {
       });
       await eventually(async () => (await shares(pod)).every((share) => share > 0));
       expect((await call(pod, '/readyz')).status).toBe(200);
-      await heir.end('SIGTERM');
+      await successor.end('SIGTERM');
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 
   test(
@@ -239,7 +239,7 @@ describe('two broker processes in one pod', () => {
       expect(stderr.match(/the worker has stopped/g)).toHaveLength(2);
       expect(stderr).toContain('all workers have stopped');
     },
-    PATIENCE,
+    TIMEOUT_MS,
   );
 });
 
@@ -261,7 +261,7 @@ test(
       const own = [1, 2].map((index) => `127.0.0.1:${port + index}`);
 
       const as = (token: string, address: string, agent: string) => open(address, agent, token);
-      const asker = await as(TOKENS.ACME, own[0]!, 'asker');
+      const requester = await as(TOKENS.ACME, own[0]!, 'asker');
       for (const token of [TOKENS.GLOBEX, TOKENS.ACME]) {
         for (const address of own) {
           const planner = await as(token, address, `planner-at-${address}`);
@@ -269,12 +269,12 @@ test(
         }
       }
       for (let turn = 0; turn < 8; turn++) {
-        const { payload } = await asker.request({ to: 'planner', type: 'plan', payload: 'a trip' });
+        const { payload } = await requester.request({ to: 'planner', type: 'plan', payload: 'a trip' });
         expect(payload.toString()).toBe(TOKENS.ACME);
       }
 
       const late = 'token-that-comes-later';
-      const letIn = (): Promise<boolean[]> =>
+      const accepted = (): Promise<boolean[]> =>
         Promise.all(
           own.map((address) =>
             open(address, 'late', late).then(
@@ -283,14 +283,14 @@ test(
             ),
           ),
         );
-      expect(await letIn()).toEqual([false, false]);
+      expect(await accepted()).toEqual([false, false]);
       replacedFile(dir, 'tokens', `${TOKENS.lines}\n${late} late namespace=acme`);
-      await eventually(async () => (await letIn()).every(Boolean));
+      await eventually(async () => (await accepted()).every(Boolean));
 
       expect((await capacity(pod)).natsUser).toBe(natsPublicKey(old));
       replacedFile(dir, 'nkey', `${fresh}\n`);
       await eventually(async () => (await capacity(pod)).natsUser === natsPublicKey(fresh));
-      const { payload } = await asker.request({ to: 'planner', type: 'plan', payload: 'another one' });
+      const { payload } = await requester.request({ to: 'planner', type: 'plan', payload: 'another one' });
       expect(payload.toString()).toBe(TOKENS.ACME);
     } finally {
       await Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 })));
@@ -298,7 +298,7 @@ test(
       await guarded.remove();
     }
   },
-  PATIENCE,
+  TIMEOUT_MS,
 );
 
 test(
@@ -309,7 +309,7 @@ test(
     await pod.end('SIGKILL');
     await until(() => workers.every((pid) => !existsSync(`/proc/${pid}`)));
   },
-  PATIENCE,
+  TIMEOUT_MS,
 );
 
 test.each(['of the second worker', 'of HTTP'])(
@@ -327,5 +327,5 @@ test.each(['of the second worker', 'of HTTP'])(
     expect(stdout).toBe('');
     other.close();
   },
-  PATIENCE,
+  TIMEOUT_MS,
 );

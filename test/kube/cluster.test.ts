@@ -47,10 +47,10 @@ test('agents inside and outside Kubernetes work through the Service, with the ge
 
 test('enforced network policies allow the traffic that brokers and NATS need, and no other', async () => {
   const broker = ['--namespace', 'agents', 'hub-default-0'];
-  const stranger = ['--namespace', OPERATOR, 'deployment/agenthub-operator'];
+  const outsider = ['--namespace', OPERATOR, 'deployment/agenthub-operator'];
   const forbidden = async (): Promise<boolean[]> => [
     await hub.reaches(broker, 'kubernetes.default', 443),
-    await hub.reaches(stranger, 'hub-nats.agents', 4222),
+    await hub.reaches(outsider, 'hub-nats.agents', 4222),
   ];
   expect(await forbidden()).toEqual([true, true]);
   await using _ = await hub.enforcePolicies();

@@ -123,14 +123,14 @@ test('agents connect through the Service only if they trust the CA', async () =>
     ...['agenthub', 'task', 'publish', 'outside', 'hello', '--wait'],
   );
   expect(inPod).toContain('HELLO');
-  const strangers = [
+  const invalidTlsOptions = [
     undefined,
     { serverName: 'hub.agents.svc' },
     { ca: authority.cert, serverName: 'other' },
   ];
-  for (const tls of strangers) {
-    const stranger = connect({ address, token, agent: 'a', connectTimeoutMs: 5000, ...(tls ? { tls } : {}) });
-    await expect(stranger).rejects.toThrow();
+  for (const tls of invalidTlsOptions) {
+    const attempt = connect({ address, token, agent: 'a', connectTimeoutMs: 5000, ...(tls ? { tls } : {}) });
+    await expect(attempt).rejects.toThrow();
   }
 });
 

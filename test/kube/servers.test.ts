@@ -42,8 +42,8 @@ test('the documented commands migrate tasks from one NATS server to three', asyn
     await planner.publishBatch(Array.from({ length: TASKS }, (_, index) => ({ to: 'idle', id: `${index}` })));
   }
   const inFolder = `cd "$(mktemp -d)"; PATH=${process.cwd()}:$PATH; trap 'kill $(jobs -p)' EXIT`;
-  const said = await cluster.exec('bash', ['-euc', `${inFolder}\n${COMMANDS}`]);
-  expect(said).toMatch(/left +0/);
+  const output = await cluster.exec('bash', ['-euc', `${inFolder}\n${COMMANDS}`]);
+  expect(output).toMatch(/left +0/);
 
   const address = `127.0.0.1:${await cluster.forward('hub3', 50_051, 'agents')}`;
   const token = Buffer.from(await hub.field('secret/hub3-agent-token', '.data.token'), 'base64').toString();

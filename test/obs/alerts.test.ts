@@ -274,12 +274,12 @@ describe('the alert rules', () => {
   test.each(ALERTS.map(({ alert }) => alert))(
     '%s fires when its condition has held long enough, and not before',
     async (name) => {
-      const trial = CASES[name];
-      expect(trial).toBeDefined();
+      const alertCase = CASES[name];
+      expect(alertCase).toBeDefined();
       const file = join(folder, `${name}.test.yaml`);
       writeFileSync(
         file,
-        stringify({ rule_files: [RULES], evaluation_interval: '1m', tests: testsOf(name, trial!) }),
+        stringify({ rule_files: [RULES], evaluation_interval: '1m', tests: testsOf(name, alertCase!) }),
       );
       expect(await promtool('test', 'rules', file)).toContain('SUCCESS');
     },

@@ -166,10 +166,10 @@ describe.each(DASHBOARDS)('the dashboard $uid', (dashboard) => {
   });
 
   test('renders as an SVG image', async () => {
-    const pictures = await Promise.all(
+    const images = await Promise.all(
       panels.map(async (panel) => ({ panel, series: await seriesOf(dashboard, panel) })),
     );
-    const svg = drawDashboard(dashboard.title, pictures, [start, end]);
+    const svg = drawDashboard(dashboard.title, images, [start, end]);
     expect(svg.match(/<polyline/g)!.length).toBeGreaterThan(panels.length);
     if (DRAW === undefined) return;
     mkdirSync(DRAW, { recursive: true });

@@ -183,13 +183,13 @@ export class ScrapeTargets {
     await worker.work('stuck', () => new Promise(() => {}));
     await worker.publish({ to: 'stuck', type: 'stuck' });
     await worker.work('firehose', () => 'seen', { concurrency: 50 });
-    this.#listenAndNotRead('firehose');
-    const asker = await this.#connect(1, 'asker');
+    this.#attachStalledListener('firehose');
+    const requester = await this.#connect(1, 'asker');
     const flood = await connect({ address: this.#standalone!.grpc, agent: 'flood' });
     this.#hubs.push(flood);
     this.#work = Promise.all([
-      this.#publishMix(asker),
-      this.#consumeResults(asker),
+      this.#publishMix(requester),
+      this.#consumeResults(requester),
       this.#flood(flood),
       this.#operate(),
     ]);
@@ -204,7 +204,7 @@ export class ScrapeTargets {
         requester: 'asker',
       }));
       const firehose = Array.from({ length: 5 }, () => ({ to: 'firehose', payload: 'y'.repeat(20_000) }));
-      const nobody = Array.from({ length: turn < 3 ? 80 : 2 }, () => ({ to: 'nobody', payload: 'z' }));
+      const unserved = Array.from({ length: turn < 3 ? 80 : 2 }, () => ({ to: 'nobody', payload: 'z' }));
       const known = { to: 'type:steady', id: 'the same', payload: 'x' };
       const others = [
         known,
@@ -212,7 +212,7 @@ export class ScrapeTargets {
         { to: 'picky', payload: 'p' },
         { to: 'slow', requester: 'asker' },
       ];
-      await hub.publishBatch([...steady, ...firehose, ...nobody, ...others]).catch(() => {});
+      await hub.publishBatch([...steady, ...firehose, ...unserved, ...others]).catch(() => {});
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
   }
@@ -243,7 +243,7 @@ export class ScrapeTargets {
   }
 
   /** Opens a session that reads too slowly. */
-  #listenAndNotRead(mailbox: string): void {
+  #attachStalledListener(mailbox: string): void {
     for (const { grpc } of this.#ports) {
       const { client, call } = this.#open(`127.0.0.1:${grpc}`);
       this.#stuck.push(client);

@@ -252,10 +252,10 @@ describe('the operator, on a real API server', () => {
     expect(scale).toMatchObject({ spec: { replicas: 3 }, status: { replicas: 3 } });
     await eventually(() => operator.depth === 0);
     const before = writes();
-    const looked = proxy.seen.length;
+    const requestsBefore = proxy.seen.length;
     // The operator reconciles every five seconds, and on every change.
     await direct.patch(POD, at('hub-default-0'), { metadata: { annotations: { touched: 'yes' } } });
-    await eventually(() => proxy.seen.length > looked + 2, 30_000);
+    await eventually(() => proxy.seen.length > requestsBefore + 2, 30_000);
     expect(writes()).toBe(before);
   }, 120_000);
 
@@ -270,12 +270,12 @@ describe('the operator, on a real API server', () => {
     const clock = acceleratedClock(20);
     await startOperator(clock);
     await eventually(() => operator.leading && operator.depth === 0);
-    const before = { writes: writes(), asked: workloads.asked };
+    const before = { writes: writes(), asked: workloads.capacityCalls };
     const end = clock.now() + 600_000;
     await eventually(() => clock.now() >= end, 60_000);
     expect(writes()).toBe(before.writes);
     // Several hundred polls of three brokers; a busy machine manages fewer.
-    expect(workloads.asked).toBeGreaterThan(before.asked + 100);
+    expect(workloads.capacityCalls).toBeGreaterThan(before.asked + 100);
   }, 180_000);
 
   test('scales up at once, and scales down one drained broker at a time', async () => {
@@ -387,8 +387,8 @@ describe('the operator, on a real API server', () => {
     expect((await condition('Degraded'))?.message).toContain(
       '.spec.template.spec.tolerationz: field not declared',
     );
-    const looked = proxy.seen.length;
-    await eventually(() => proxy.seen.length > looked + 10, 60_000);
+    const requestsBefore = proxy.seen.length;
+    await eventually(() => proxy.seen.length > requestsBefore + 10, 60_000);
     expect(await uids()).toEqual(before);
     // The operator finds its pods whatever labels they get.
     const labels = { 'app.kubernetes.io/managed-by': 'somebody' };
@@ -555,10 +555,10 @@ describe('the operator, on a real API server', () => {
   test('backs off from a controller that keeps reverting a field, and names that controller', async () => {
     await make();
     await phase('Ready');
-    let quarrels = true;
+    let isConflicting = true;
     const theirs = { metadata: { labels: { 'app.kubernetes.io/part-of': 'theirs' } } };
     const other = (async () => {
-      while (quarrels) {
+      while (isConflicting) {
         const { metadata } = await direct.get(STATEFUL_SET, at('hub-default'));
         if (metadata.labels?.['app.kubernetes.io/part-of'] !== 'theirs')
           await direct.raw({
@@ -576,10 +576,10 @@ describe('the operator, on a real API server', () => {
       'labeller keeps reverting metadata.labels.app.kubernetes.io/part-of',
     );
     const before = writes();
-    const looked = proxy.seen.length;
-    await eventually(() => proxy.seen.length > looked + 10, 60_000);
+    const requestsBefore = proxy.seen.length;
+    await eventually(() => proxy.seen.length > requestsBefore + 10, 60_000);
     expect(writes()).toBeLessThanOrEqual(before + 2);
-    quarrels = false;
+    isConflicting = false;
     await other;
   }, 180_000);
 

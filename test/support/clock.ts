@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../../src/std/clock.ts';
 interface Pending {
   readonly at: number;
   /** Orders timers that are due at the same time. */
-  readonly turn: number;
+  readonly order: number;
   readonly run: () => void;
 }
 
@@ -18,9 +18,9 @@ const START = 1_000_000_000_000;
  */
 export class VirtualClock implements Clock {
   #now: number;
-  #turns = 0;
-  #soon: (() => void)[] = [];
-  #soonFrom = 0;
+  #timerCount = 0;
+  #deferred: (() => void)[] = [];
+  #deferredStart = 0;
   /** The next one to run is the last. */
   readonly #timers: Pending[] = [];
   readonly #random: (() => number) | undefined;
@@ -45,8 +45,8 @@ export class VirtualClock implements Clock {
   }
 
   after(ms: number, run: () => void): Timer {
-    const turn = this.#random?.() ?? this.#turns++;
-    const timer: Pending = { at: this.#now + Math.max(0, ms), turn, run };
+    const order = this.#random?.() ?? this.#timerCount++;
+    const timer: Pending = { at: this.#now + Math.max(0, ms), order, run };
     let low = 0;
     let high = this.#timers.length;
     while (low < high) {
@@ -64,12 +64,12 @@ export class VirtualClock implements Clock {
   }
 
   soon(run: () => void): void {
-    this.#soon.push(run);
+    this.#deferred.push(run);
   }
 
   /** Number of deferred calls and timers that have not run yet. */
   get pending(): number {
-    return this.#soon.length - this.#soonFrom + this.#timers.length;
+    return this.#deferred.length - this.#deferredStart + this.#timers.length;
   }
 
   /** When the next timer is due; `Infinity` if there is none. */
@@ -79,11 +79,11 @@ export class VirtualClock implements Clock {
 
   /** Runs one call that is due now. Returns whether there was one. */
   tick(): boolean {
-    const run = this.#soon[this.#soonFrom];
+    const run = this.#deferred[this.#deferredStart];
     if (run !== undefined) {
-      if (++this.#soonFrom === this.#soon.length) {
-        this.#soon = [];
-        this.#soonFrom = 0;
+      if (++this.#deferredStart === this.#deferred.length) {
+        this.#deferred = [];
+        this.#deferredStart = 0;
       }
       run();
       return true;
@@ -127,12 +127,12 @@ export class VirtualClock implements Clock {
 
   /** Drops everything that is pending, as when the process dies. */
   clear(): void {
-    this.#soon = [];
-    this.#soonFrom = 0;
+    this.#deferred = [];
+    this.#deferredStart = 0;
     this.#timers.length = 0;
   }
 }
 
 function isBefore(a: Pending, b: Pending): boolean {
-  return a.at < b.at || (a.at === b.at && a.turn < b.turn);
+  return a.at < b.at || (a.at === b.at && a.order < b.order);
 }

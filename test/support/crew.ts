@@ -13,7 +13,7 @@ const PRIORITIES: readonly Priority[] = ['low', 'high'];
  * Agents in one session that publish, work and receive results until they are stopped, and record everything in a
  * ledger. They survive any number of broker crashes.
  */
-export class Crew {
+export class AgentGroup {
   readonly name: string;
   private readonly hub: Hub;
   private readonly ledger: Ledger;
@@ -45,17 +45,17 @@ export class Crew {
     ledger: Ledger,
     random: SeededRandom,
     credentials: Pick<ConnectOptions, 'token' | 'tls'> = {},
-  ): Promise<Crew> {
+  ): Promise<AgentGroup> {
     const hub = await connect({
       address,
       agent: name,
       publishTimeoutMs: 600_000,
       ...credentials,
     });
-    const crew = new Crew(name, hub, shared, ledger, random);
-    await crew.attach();
-    crew.publisher = crew.publish();
-    return crew;
+    const agentGroup = new AgentGroup(name, hub, shared, ledger, random);
+    await agentGroup.attach();
+    agentGroup.publisher = agentGroup.publish();
+    return agentGroup;
   }
 
   get connected(): boolean {
@@ -93,7 +93,7 @@ export class Crew {
     if (text !== `do ${id}`) ledger.faults.push(`${id} carries ${text}`);
     const settle = (): void => {
       if (attempt === 1 && random.chance(0.05)) {
-        ledger.giveBack(id);
+        ledger.requeue(id);
         worker.fail(delivery, 'bad luck');
       } else worker.complete(delivery);
     };

@@ -36,7 +36,7 @@ interface FakePod {
   sessions: number;
   ready: boolean | undefined;
   /** When its pod was first reported as running; `Infinity`: never. */
-  toldAt: number;
+  runningSince: number;
 }
 
 /** What has happened to the brokers, for checks afterwards. */
@@ -63,7 +63,7 @@ export class FakeWorkloads implements BrokerClient {
   load = 0;
   agents = 0;
   /** Number of `/capacity` calls so far. */
-  asked = 0;
+  capacityCalls = 0;
   /** The user that brokers report to be logged in to NATS as. */
   natsUser: string | undefined;
   /** Names of pods that don't answer. */
@@ -95,7 +95,7 @@ export class FakeWorkloads implements BrokerClient {
     const pods = (await this.#kube.list(POD, options)).items as PodObject[];
     for (const pod of this.#byIp.values()) {
       if (pods.some(({ metadata }) => metadata.uid === pod.uid)) continue;
-      this.#gone(pod);
+      this.#podDeleted(pod);
     }
     for (const set of sets) {
       const own = pods.filter(({ metadata }) => metadata.ownerReferences?.[0]?.uid === set.metadata.uid);
@@ -115,12 +115,12 @@ export class FakeWorkloads implements BrokerClient {
     this.#share();
     for (const pod of this.#byIp.values()) {
       if (pod.draining && pod.sessions > 0) pod.sessions = Math.max(0, pod.sessions - 4);
-      await this.#tell(pod);
+      await this.#updateReadiness(pod);
     }
     const brokers = this.#brokers();
-    const away = brokers.filter(({ ready }) => ready !== true).length;
+    const unreadyCount = brokers.filter(({ ready }) => ready !== true).length;
     if (brokers.some(({ ready }) => ready === true))
-      this.history.mostAway = Math.max(this.history.mostAway, away);
+      this.history.mostAway = Math.max(this.history.mostAway, unreadyCount);
   }
 
   get shardsOf(): Readonly<Record<string, number>> {
@@ -128,7 +128,7 @@ export class FakeWorkloads implements BrokerClient {
   }
 
   capacity(address: PodAddress): Promise<Capacity> {
-    this.asked++;
+    this.capacityCalls++;
     return this.#answer(address, ({ uid, name, draining, pool }) => {
       const serving = Math.max(1, this.#brokers().length);
       return {
@@ -240,12 +240,12 @@ export class FakeWorkloads implements BrokerClient {
     this.#assignments.set(pool, assign(before, members, { shards: this.#shards }));
   }
 
-  #gone(pod: FakePod): void {
+  #podDeleted(pod: FakePod): void {
     const others = this.#brokers().some(
       ({ uid, draining, works, pool }) => pool === pod.pool && uid !== pod.uid && !draining && works,
     );
     const left = this.#owned(pod.uid).length + pod.sessions;
-    if (pod.kind === 'broker' && pod.toldAt < Date.now() - SEEN_MS && others && left > 0)
+    if (pod.kind === 'broker' && pod.runningSince < Date.now() - SEEN_MS && others && left > 0)
       this.history.lossy.push(pod.name);
     this.#byIp.delete(this.#ipOf.get(pod.uid)!);
   }
@@ -275,10 +275,10 @@ export class FakeWorkloads implements BrokerClient {
         volumes: template.spec.volumes.filter(({ configMap }) => configMap !== undefined),
       } as object,
     };
-    const made = await this.#kube.create(POD, pod);
+    const created = await this.#kube.create(POD, pod);
     const container = template.spec.containers[0]!;
     const ip = `${this.#network}.${Math.floor(++this.#addresses / 250)}.${(this.#addresses % 250) + 1}`;
-    const uid = made.metadata.uid!;
+    const uid = created.metadata.uid!;
     const kind = container.name === 'nats' ? 'nats' : 'broker';
     const works = !container.image.includes(BROKEN);
     this.#ipOf.set(uid, ip);
@@ -292,15 +292,15 @@ export class FakeWorkloads implements BrokerClient {
       draining: false,
       sessions: 10,
       ready: undefined,
-      toldAt: Infinity,
+      runningSince: Infinity,
     });
   }
 
-  async #tell(pod: FakePod): Promise<void> {
+  async #updateReadiness(pod: FakePod): Promise<void> {
     const ready = pod.works && !pod.draining;
     if (pod.ready === ready) return;
     pod.ready = ready;
-    if (pod.works) pod.toldAt = Math.min(pod.toldAt, Date.now());
+    if (pod.works) pod.runningSince = Math.min(pod.runningSince, Date.now());
     const state = pod.works
       ? { running: {} }
       : { waiting: { reason: 'ErrImagePull', message: `image ${pod.image} not found` } };

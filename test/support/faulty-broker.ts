@@ -17,7 +17,7 @@ import { errorOfRefusal } from '../../src/wire/native/status.ts';
 import { FakeBroker, FakeLink, leaseNo } from './fake-broker.ts';
 import { SeededRandom } from './random.ts';
 
-type Answer = MessageInitShape<typeof ServerFrameSchema>;
+type ServerFrameInit = MessageInitShape<typeof ServerFrameSchema>;
 
 interface Rejection {
   readonly code: number;
@@ -63,7 +63,7 @@ class FaultyLink extends FakeLink {
   broken = false;
   /** Whether the connection is open but drops all frames. */
   silent = false;
-  private readonly buffered: Answer[] = [];
+  private readonly buffered: ServerFrameInit[] = [];
 
   constructor(address: string, events: LinkEvents, broker: FaultyBroker) {
     super(address, events, (frame) => {
@@ -74,18 +74,18 @@ class FaultyLink extends FakeLink {
     this.latency = broker.random.chance(0.5) ? 1 : broker.random.below(300);
   }
 
-  get gone(): boolean {
+  get isClosed(): boolean {
     return this.destroyed || this.broken;
   }
 
   later(run: () => void): void {
     this.broker.clock.after(this.latency, () => {
-      if (!this.gone && !this.silent) run();
+      if (!this.isClosed && !this.silent) run();
     });
   }
 
   /** Sends all responses of one tick as one frame. */
-  answers(frame: Answer): void {
+  respond(frame: ServerFrameInit): void {
     this.buffered.push(frame);
     if (this.buffered.length > 1) return;
     this.broker.clock.soon(() => {
@@ -99,7 +99,7 @@ class FaultyLink extends FakeLink {
   }
 
   override break(error: HubError): void {
-    if (this.gone) return;
+    if (this.isClosed) return;
     this.broken = true;
     super.break(error);
   }
@@ -132,7 +132,7 @@ export class FaultyBroker extends FakeBroker {
   readonly random: SeededRandom;
   readonly faults: string[] = [];
   /** The probability of a fault, from 0 to 1. */
-  mood = 0;
+  faultProbability = 0;
   private readonly items: Item[] = [];
   private readonly sessions = new Map<string, Session>();
   private readonly known = new Map<string, Item>();
@@ -162,25 +162,25 @@ export class FaultyBroker extends FakeBroker {
   injectFault(): void {
     const { random } = this;
     const link = this.links.at(-1) as FaultyLink | undefined;
-    if (link === undefined || link.gone) return;
+    if (link === undefined || link.isClosed) return;
     const what = random.below(9);
     if (what < 2) link.break(new HubError('unavailable', 'cut'));
     else if (what === 2) {
       link.writable = false;
       this.clock.after(random.below(12_000), () => {
-        if (!link.gone) link.drain();
+        if (!link.isClosed) link.drain();
       });
     } else if (what === 3) {
       for (const { id } of this.sessions.values()) this.forget(id);
       link.break(new HubError('unavailable', 'the broker was restarted'));
     } else if (what === 4) link.break(new HubError('aborted', 'resumed by a later connection'));
-    else if (what === 5) link.answers({ listInFlight: true });
+    else if (what === 5) link.respond({ listInFlight: true });
     else if (what === 6) link.silent = true;
     else {
       const draining = random.chance(0.5);
       const address = random.chance(0.5) ? '' : `broker:${1 + random.below(3)}`;
       const deadlineMs = random.below(10_000);
-      link.answers({ goAway: { reason: 'a mood', address, deadlineMs, draining } });
+      link.respond({ goAway: { reason: 'a mood', address, deadlineMs, draining } });
       if (deadlineMs > 0)
         this.clock.after(deadlineMs, () => link.break(new HubError('unavailable', 'stopped')));
     }
@@ -236,25 +236,25 @@ export class FaultyBroker extends FakeBroker {
         return [];
       });
       const ack = { publishAck: [{ batch, durability: Durability.SYNCED, refused }] };
-      this.clock.after(this.shouldFail() ? this.random.below(40_000) : 0, () => link.answers(ack));
+      this.clock.after(this.shouldFail() ? this.random.below(40_000) : 0, () => link.respond(ack));
     }
     for (const { batch, settlements } of frame.settle) {
       const refused = settlements.flatMap((settlement, index) => {
         const no = this.settled(session, settlement);
         return no ? [{ ...no, index }] : [];
       });
-      link.answers({ settleAck: [{ batch, refused }] });
+      link.respond({ settleAck: [{ batch, refused }] });
     }
     for (const { lease, percent } of frame.progress) {
       const item = session.leases.get(keyOf(lease))?.item;
       if (item === undefined) continue;
       const { id: taskId, requester } = item.body;
-      link.answers({ progress: [{ taskId, to: item.mailbox, requester, percent }] });
+      link.respond({ progress: [{ taskId, to: item.mailbox, requester, percent }] });
     }
     for (const { call, taskId } of frame.cancel) {
       const refusal = this.refusal();
-      if (refusal) link.answers({ cancel: [{ call, refusal }] });
-      else link.answers({ cancel: [{ call, outcome: this.cancel(this.known.get(taskId)) }] });
+      if (refusal) link.respond({ cancel: [{ call, refusal }] });
+      else link.respond({ cancel: [{ call, outcome: this.cancel(this.known.get(taskId)) }] });
     }
     for (const { attachment, window } of frame.window) {
       const attach = session.attachments.get(attachment);
@@ -263,7 +263,7 @@ export class FaultyBroker extends FakeBroker {
     if (frame.heartbeat) {
       const { inFlight } = frame.heartbeat;
       session.mismatches = inFlight === session.leases.size ? 0 : session.mismatches + 1;
-      link.answers({ heartbeat: frame.heartbeat, listInFlight: session.mismatches >= 2 });
+      link.respond({ heartbeat: frame.heartbeat, listInFlight: session.mismatches >= 2 });
     }
     if (frame.inFlight) this.compare(session, frame.inFlight.leases, link);
     if (frame.goodbye) {
@@ -277,18 +277,18 @@ export class FaultyBroker extends FakeBroker {
   deliver(): void {
     const now = this.clock.now();
     for (const { id, link, welcomedAt } of this.sessions.values())
-      if (link.gone && welcomedAt + GRACE_MS < now) this.forget(id);
+      if (link.isClosed && welcomedAt + GRACE_MS < now) this.forget(id);
     for (const item of this.items) {
       if (item.lease !== undefined || item.outcome !== undefined || item.notBefore > now) continue;
-      const seats = [...this.sessions.values()].flatMap((session) =>
+      const bindings = [...this.sessions.values()].flatMap((session) =>
         [...session.attachments.values()]
           .filter(({ mailbox, listener }) => mailbox === item.mailbox && !listener)
           .filter(({ attachment, window }) => held(session, attachment) < (window || ADAPTIVE))
           .map(({ attachment }) => ({ session, attachment })),
       );
-      const seat = seats[this.random.below(seats.length)];
-      if (seat === undefined || seat.session.link.gone) continue;
-      const { attachment, session } = seat;
+      const binding = bindings[this.random.below(bindings.length)];
+      if (binding === undefined || binding.session.link.isClosed) continue;
+      const { attachment, session } = binding;
       const { link } = session;
       const lease = leaseNo(++this.leaseCount);
       item.lease = keyOf(lease);
@@ -307,9 +307,10 @@ export class FaultyBroker extends FakeBroker {
             },
           }
         : { task: body };
-      link.answers({ delivery: [{ attachment, lease, attempt, ...content }] });
-      for (const [number, { listener, mailbox: heard }] of session.attachments)
-        if (listener && heard === mailbox) link.answers({ delivery: [{ attachment: number, ...content }] });
+      link.respond({ delivery: [{ attachment, lease, attempt, ...content }] });
+      for (const [number, { listener, mailbox: attachedMailbox }] of session.attachments)
+        if (listener && attachedMailbox === mailbox)
+          link.respond({ delivery: [{ attachment: number, ...content }] });
     }
   }
 
@@ -318,7 +319,7 @@ export class FaultyBroker extends FakeBroker {
     return [...this.sessions.values()].reduce((sum, { leases }) => sum + leases.size, 0);
   }
 
-  knows(taskId: string): boolean {
+  hasTask(taskId: string): boolean {
     return this.known.has(taskId);
   }
 
@@ -327,7 +328,7 @@ export class FaultyBroker extends FakeBroker {
   }
 
   private shouldFail(): boolean {
-    return this.mood > 0 && this.random.chance(this.mood);
+    return this.faultProbability > 0 && this.random.chance(this.faultProbability);
   }
 
   private welcomed(hello: Hello, attaches: readonly Attach[], link: FaultyLink): void {
@@ -352,7 +353,7 @@ export class FaultyBroker extends FakeBroker {
       heartbeatMs: 3000,
       graceMs: GRACE_MS,
     };
-    link.answers({ welcome: { ...welcome, limits: this.limits } });
+    link.respond({ welcome: { ...welcome, limits: this.limits } });
     if (former) this.compare(session, hello.inFlight, link);
   }
 
@@ -368,7 +369,7 @@ export class FaultyBroker extends FakeBroker {
   }
 
   private abort(lease: Uint8Array, link: FaultyLink): void {
-    link.answers({ abort: [{ lease, reason: 'a mood' }] });
+    link.respond({ abort: [{ lease, reason: 'a mood' }] });
     // Buffered responses may still be sent.
     this.clock.soon(() =>
       link.later(() => {
@@ -382,7 +383,7 @@ export class FaultyBroker extends FakeBroker {
     const refusal = this.refusal();
     if (refusal) session.attachments.delete(attachment);
     else session.attachments.set(attachment, attach);
-    link.answers({ attached: [refusal ? { attachment, refusal } : { attachment }] });
+    link.respond({ attached: [refusal ? { attachment, refusal } : { attachment }] });
   }
 
   private accept(task: Task): void {
@@ -437,7 +438,7 @@ export class FaultyBroker extends FakeBroker {
     if (item.outcome !== undefined) return CancelOutcome.TOO_LATE;
     for (const { leases, link } of this.sessions.values()) {
       if (item.lease === undefined || !leases.delete(item.lease)) continue;
-      if (!link.gone) this.abort(Buffer.from(item.lease, 'latin1'), link);
+      if (!link.isClosed) this.abort(Buffer.from(item.lease, 'latin1'), link);
     }
     this.end(item, Outcome.CANCELLED);
     return CancelOutcome.CANCELLED;

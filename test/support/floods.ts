@@ -57,7 +57,7 @@ export async function flood(connection: RawConnection, make: Flood): Promise<voi
 }
 
 /** Starts `count` large messages, and completes none. Bytes that the broker doesn't read stay in this process. */
-export async function hoard(connection: RawConnection, count: number): Promise<void> {
+export async function sendPartialMessages(connection: RawConnection, count: number): Promise<void> {
   const chunk = Buffer.alloc(16_384);
   const first = grpcMessage(chunk.subarray(5), { length: 4 * 2 ** 20 });
   for (let call = 0; call < count && !connection.isClosed; call++) {

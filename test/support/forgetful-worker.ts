@@ -6,14 +6,14 @@ import { once } from 'node:events';
 import { connect } from '../../src/client/index.ts';
 
 const hub = await connect({ address: process.argv[2], agent: 'forgetful', logger: false });
-const asked = new EventTarget();
+const arrivals = new EventTarget();
 const worker = await hub.work('forgetful', async (_task, { signal }) => {
   const first = hub.request({ to: 'nobody' }, { signal });
   const second = hub.request({ to: 'nobody' }, { signal });
-  asked.dispatchEvent(new Event('both'));
+  arrivals.dispatchEvent(new Event('both'));
   return [(await first).text(), (await second).text()];
 });
-const both = once(asked, 'both');
+const both = once(arrivals, 'both');
 const { id, mailbox } = await hub.publish({ to: 'forgetful' });
 await both;
 await hub.cancel({ id, mailbox });

@@ -82,22 +82,22 @@ export class HeldLog implements Log {
 
 /** The operations of an owner record: their names, with their arguments that are numbers or strings. */
 export function operations(record: Uint8Array): string[] {
-  return read(record).said;
+  return read(record).lines;
 }
 
 /** The outbox messages of an owner record. */
-export function postings(record: Uint8Array): OutboxMessageFields[] {
-  return read(record).posted;
+export function outboxMessages(record: Uint8Array): OutboxMessageFields[] {
+  return read(record).messages;
 }
 
-function read(record: Uint8Array): { said: string[]; posted: OutboxMessageFields[] } {
-  const said: string[] = [];
-  const posted: OutboxMessageFields[] = [];
+function read(record: Uint8Array): { lines: string[]; messages: OutboxMessageFields[] } {
+  const lines: string[] = [];
+  const messages: OutboxMessageFields[] = [];
   const note =
     (name: string) =>
     (...details: readonly unknown[]): void => {
       const plain = details.filter((one) => typeof one === 'number' || typeof one === 'string');
-      said.push([name, ...plain].join(' '));
+      lines.push([name, ...plain].join(' '));
     };
   readOwner(record, new TextCache(16), {
     lease: note('lease'),
@@ -109,14 +109,14 @@ function read(record: Uint8Array): { said: string[]; posted: OutboxMessageFields
     repeat: note('repeat'),
     fanout: note('fanout'),
     copy: note('copy'),
-    post(posting) {
-      said.push(`post ${posting.destination} ${posting.number} ${posting.mailbox}`);
-      posted.push(posting);
+    post(outboxMessage) {
+      lines.push(`post ${outboxMessage.destination} ${outboxMessage.number} ${outboxMessage.mailbox}`);
+      messages.push(outboxMessage);
     },
     forwarded: note('forwarded'),
     expect: note('expect'),
     resolved: note('resolved'),
     checkpoint: note('checkpoint'),
   });
-  return { said, posted };
+  return { lines, messages };
 }

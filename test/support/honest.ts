@@ -3,7 +3,7 @@ import { connect } from '../../src/client/index.ts';
 import { until } from './inbox.ts';
 
 /** A requester and a worker that keep working in the background of a test. */
-export class HonestClients {
+export class BackgroundClients {
   private readonly requester: Hub;
   private readonly worker: Hub;
   private readonly published = new Set<string>();
@@ -11,9 +11,9 @@ export class HonestClients {
   private stopped = false;
   private publishing: Promise<void> = Promise.resolve();
 
-  static async start(address: string, token?: string): Promise<HonestClients> {
+  static async start(address: string, token?: string): Promise<BackgroundClients> {
     const options = { address, ...(token === undefined ? {} : { token }) };
-    const clients = new HonestClients(await connect(options), await connect(options));
+    const clients = new BackgroundClients(await connect(options), await connect(options));
     await clients.work();
     return clients;
   }

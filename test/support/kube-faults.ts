@@ -44,7 +44,7 @@ const REASONS: Readonly<Record<number, string>> = {
   500: 'InternalError',
   503: 'ServiceUnavailable',
 };
-const REMEMBERED = 8;
+const MAX_STALE_RESPONSES = 8;
 const NEWLINE = 0x0a;
 
 /** An HTTP proxy that injects faults into requests to an API server. */
@@ -60,7 +60,7 @@ export class KubeFaults {
   readonly #target: URL;
   readonly #agent = new https.Agent({ keepAlive: true, ca: CERTIFICATE });
   readonly #server;
-  readonly #answers = new Map<string, Buffer[]>();
+  readonly #responses = new Map<string, Buffer[]>();
   readonly #watches = new Set<ServerResponse>();
 
   static async start(target: string): Promise<KubeFaults> {
@@ -114,7 +114,7 @@ export class KubeFaults {
     if (fault?.kind === 'reset' && !fault.done) return cut(response);
     if (fault?.kind === 'delay') await new Promise((resolve) => setTimeout(resolve, fault.ms));
     if (fault?.kind === 'stale') {
-      const oldest = this.#answers.get(url.href)?.[0];
+      const oldest = this.#responses.get(url.href)?.[0];
       if (oldest !== undefined) {
         response.writeHead(200, { 'content-type': 'application/json' }).end(oldest);
         return;
@@ -126,57 +126,57 @@ export class KubeFaults {
       response.on('close', () => this.#watches.delete(response));
     }
     const { host: _, ...headers } = request.headers;
-    const onward = https.request(url, { method, headers, agent: this.#agent }, (answer) => {
+    const onward = https.request(url, { method, headers, agent: this.#agent }, (upstream) => {
       if (fault?.kind === 'reset') {
-        answer.resume();
-        answer.on('end', () => cut(response));
-      } else if (watch && answer.statusCode === 200) this.#relayWatch(answer, response, fault);
-      else this.#relay(url.href, method, answer, response);
+        upstream.resume();
+        upstream.on('end', () => cut(response));
+      } else if (watch && upstream.statusCode === 200) this.#relayWatch(upstream, response, fault);
+      else this.#relay(url.href, method, upstream, response);
     });
     onward.on('error', () => cut(response));
     response.on('close', () => onward.destroy());
     onward.end(Buffer.concat(body));
   }
 
-  #relay(href: string, method: string, answer: IncomingMessage, response: ServerResponse): void {
+  #relay(href: string, method: string, upstream: IncomingMessage, response: ServerResponse): void {
     const chunks: Buffer[] = [];
-    answer.on('data', (chunk: Buffer) => chunks.push(chunk));
-    answer.on('error', () => cut(response));
-    answer.on('end', () => {
+    upstream.on('data', (chunk: Buffer) => chunks.push(chunk));
+    upstream.on('error', () => cut(response));
+    upstream.on('end', () => {
       const body = Buffer.concat(chunks);
-      if (method === 'GET' && answer.statusCode === 200) {
-        const answers = this.#answers.get(href) ?? [];
-        answers.push(body);
-        if (answers.length > REMEMBERED) answers.shift();
-        this.#answers.set(href, answers);
+      if (method === 'GET' && upstream.statusCode === 200) {
+        const responses = this.#responses.get(href) ?? [];
+        responses.push(body);
+        if (responses.length > MAX_STALE_RESPONSES) responses.shift();
+        this.#responses.set(href, responses);
       }
-      const { 'transfer-encoding': _, ...headers } = answer.headers;
-      response.writeHead(answer.statusCode ?? 500, headers).end(body);
+      const { 'transfer-encoding': _, ...headers } = upstream.headers;
+      response.writeHead(upstream.statusCode ?? 500, headers).end(body);
     });
   }
 
-  #relayWatch(answer: IncomingMessage, response: ServerResponse, fault: Fault | undefined): void {
+  #relayWatch(upstream: IncomingMessage, response: ServerResponse, fault: Fault | undefined): void {
     response.writeHead(200, { 'content-type': 'application/json' });
     response.flushHeaders();
-    answer.on('error', () => cut(response));
-    answer.on('end', () => response.end());
+    upstream.on('error', () => cut(response));
+    upstream.on('end', () => response.end());
     const limit = fault !== undefined && 'after' in fault ? fault.after : Infinity;
     let lines = 0;
-    const strike = (): void => {
-      answer.destroy();
+    const inject = (): void => {
+      upstream.destroy();
       if (fault?.kind === 'cut') cut(response);
       if (fault?.kind === 'expire') {
         const status = { kind: 'Status', code: 410, reason: 'Expired', message: 'too old resource version' };
         response.end(`${JSON.stringify({ type: 'ERROR', object: status })}\n`);
       }
     };
-    if (limit === 0) return strike();
-    answer.on('data', (chunk: Buffer) => {
+    if (limit === 0) return inject();
+    upstream.on('data', (chunk: Buffer) => {
       let from = 0;
       for (let at = chunk.indexOf(NEWLINE); at !== -1; at = chunk.indexOf(NEWLINE, from)) {
         response.write(chunk.subarray(from, at + 1));
         from = at + 1;
-        if (++lines >= limit) return strike();
+        if (++lines >= limit) return inject();
       }
       response.write(chunk.subarray(from));
     });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TlsOptions } from '../../src/client/index.ts';
-import { Crew } from './crew.ts';
+import { AgentGroup } from './crew.ts';
 import { until } from './inbox.ts';
 import type { KubeCluster } from './kube.ts';
 import { NATS_IMAGE } from './kube/images.ts';
@@ -36,7 +36,7 @@ spec:
 `;
 
 const NAMESPACE = 'agents';
-const CREWS = 2;
+const AGENT_GROUPS = 2;
 /** Prefix of the mailboxes that all worker groups consume. */
 const SHARED = 'type:chaos';
 /** Number of tasks that must complete before and after the disruption under load. */
@@ -86,7 +86,7 @@ export class KubeHub {
   tls: TlsOptions | undefined;
   private readonly cluster: KubeCluster;
   private readonly random = new SeededRandom(Number(process.env['SEED'] ?? 7));
-  private crews = 0;
+  private agentGroups = 0;
 
   constructor(cluster: KubeCluster) {
     this.cluster = cluster;
@@ -126,15 +126,16 @@ export class KubeHub {
 
   /** Appends diagnostics of the cluster to an error message. */
   private async withDiagnostics(wrong: string): Promise<string> {
-    const told = await Promise.allSettled([
+    const diagnostics = await Promise.allSettled([
       this.kubectl('describe', 'brokerclusters'),
       this.kubectl('get', 'pods', '--output', 'wide'),
       this.kubectl('get', 'events', '--sort-by=.lastTimestamp'),
       this.cluster.kubectl('--namespace', OPERATOR, 'logs', 'deployment/agenthub-operator', '--tail=40'),
     ]);
-    return [wrong, ...told.map((one) => (one.status === 'fulfilled' ? one.value : String(one.reason)))].join(
-      '\n',
-    );
+    return [
+      wrong,
+      ...diagnostics.map((one) => (one.status === 'fulfilled' ? one.value : String(one.reason))),
+    ].join('\n');
   }
 
   /** Waits until the operator reports that the cluster is as specified, with this number of brokers. */
@@ -213,7 +214,7 @@ export class KubeHub {
   async enforcePolicies(): Promise<AsyncDisposable> {
     const items = async (kind: string): Promise<never[]> =>
       (JSON.parse(await this.kubectl('get', kind, '--output=json')) as { items: never[] }).items;
-    const tell = (table: string): Promise<string> =>
+    const applyNftables = (table: string): Promise<string> =>
       this.cluster.exec(
         'sh',
         [
@@ -222,10 +223,10 @@ export class KubeHub {
         ],
         { stdin: table },
       );
-    await tell(policyTable(await items('networkpolicies'), await items('pods')));
+    await applyNftables(policyTable(await items('networkpolicies'), await items('pods')));
     return {
       [Symbol.asyncDispose]: async () => {
-        await tell('delete table inet policies');
+        await applyNftables('delete table inet policies');
       },
     };
   }
@@ -242,12 +243,12 @@ export class KubeHub {
    * delivered afterwards. No task is delivered twice, unless its worker has failed, or there was a crash.
    */
   async underLoad(happens: () => Promise<void>, { crash } = { crash: false }): Promise<void> {
-    const ledger = new Ledger((lane) => !lane.startsWith(SHARED));
+    const ledger = new Ledger((orderingKey) => !orderingKey.startsWith(SHARED));
     // Tasks that are left from a failed test must not disturb this one.
-    const shared = `${SHARED}-${this.crews}`;
-    const crews = await Promise.all(
-      Array.from({ length: CREWS }, () =>
-        Crew.start(`crew-${++this.crews}`, this.address, shared, ledger, this.random, {
+    const shared = `${SHARED}-${this.agentGroups}`;
+    const agentGroups = await Promise.all(
+      Array.from({ length: AGENT_GROUPS }, () =>
+        AgentGroup.start(`crew-${++this.agentGroups}`, this.address, shared, ledger, this.random, {
           token: this.token,
           ...(this.tls === undefined ? {} : { tls: this.tls }),
         }),
@@ -261,13 +262,13 @@ export class KubeHub {
       await flows();
       await happens();
       await flows();
-      await Promise.all(crews.map((crew) => crew.stopPublishing()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.stopPublishing()));
       await until(() => ledger.missing().length === 0 || ledger.faults.length > 0);
       assert.deepEqual(ledger.faults, []);
       assert.equal(ledger.ended, ledger.acknowledged);
       if (!crash) assert.deepEqual(ledger.doubled, []);
     } finally {
-      await Promise.all(crews.map((crew) => crew.close()));
+      await Promise.all(agentGroups.map((agentGroup) => agentGroup.close()));
     }
   }
 }

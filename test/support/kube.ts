@@ -140,24 +140,24 @@ class KubeNode {
 
   /** Cuts the power: everything on the node is killed at once. */
   off(): Promise<string> {
-    return this.tell('off');
+    return this.sendCommand('off');
   }
 
   /** Restores the power. The node starts with the disk that it had. */
   on(): Promise<string> {
-    return this.tell('on');
+    return this.sendCommand('on');
   }
 
   /** Partitions the node from the network. Its processes keep running. */
   cut(): Promise<string> {
-    return this.tell('cut');
+    return this.sendCommand('cut');
   }
 
   heal(): Promise<string> {
-    return this.tell('heal');
+    return this.sendCommand('heal');
   }
 
-  private tell(verb: string): Promise<string> {
+  private sendCommand(verb: string): Promise<string> {
     return run([verb, this.cluster, `${this.n}`]);
   }
 }
@@ -180,15 +180,15 @@ function run(args: readonly string[], stdin = ''): Promise<string> {
 
 /** Resolves when the cluster reports that it is ready. Rejects with its output if it exits first. */
 function readiness(runner: ChildProcess, log: string): Promise<void> {
-  let said = '';
+  let output = '';
   return new Promise((resolve, reject) => {
-    const hear = (chunk: Buffer): void => {
-      said += chunk.toString();
-      if (said.includes('nodes are ready')) resolve();
+    const onOutput = (chunk: Buffer): void => {
+      output += chunk.toString();
+      if (output.includes('nodes are ready')) resolve();
     };
-    runner.stdout?.on('data', hear);
-    runner.stderr?.on('data', hear);
+    runner.stdout?.on('data', onOutput);
+    runner.stderr?.on('data', onOutput);
     runner.once('error', reject);
-    runner.once('exit', () => reject(new Error(`the cluster did not start: ${said}; see ${log}`)));
+    runner.once('exit', () => reject(new Error(`the cluster did not start: ${output}; see ${log}`)));
   });
 }

@@ -1,7 +1,7 @@
 /** The state of a task, as seen by its publisher and its worker. */
 interface Entry {
-  readonly lane: string;
-  readonly place: number;
+  readonly orderingKey: string;
+  readonly position: number;
   acknowledged: boolean;
   refused: boolean;
   deliveries: number;
@@ -38,23 +38,23 @@ export class Ledger {
    */
   readonly doubled: string[] = [];
   private readonly tasks = new Map<string, Entry>();
-  private readonly places = new Map<string, number>();
+  private readonly nextPositions = new Map<string, number>();
   private readonly newest = new Map<string, Entry>();
-  private readonly strict: (lane: string) => boolean;
+  private readonly strict: (orderingKey: string) => boolean;
 
   /** @param strict whether the publisher, the worker and the requester of an ordering key share a session. */
-  constructor(strict: (lane: string) => boolean = () => true) {
+  constructor(strict: (orderingKey: string) => boolean = () => true) {
     this.strict = strict;
   }
 
   /** A task is published. */
-  publish(lane: string, id: string): void {
-    const place = this.places.get(lane) ?? 0;
-    this.places.set(lane, place + 1);
+  publish(orderingKey: string, id: string): void {
+    const position = this.nextPositions.get(orderingKey) ?? 0;
+    this.nextPositions.set(orderingKey, position + 1);
     this.open++;
     this.tasks.set(id, {
-      lane,
-      place,
+      orderingKey,
+      position,
       acknowledged: false,
       refused: false,
       deliveries: 0,
@@ -86,24 +86,24 @@ export class Ledger {
     if (task === undefined) return;
     if (task.refused) this.faults.push(`${id} was refused, and is delivered`);
     if (task.deliveries++ > 0) this.redelivered++;
-    if (task.taken++ > 0) this.doubled.push(`${id} of ${task.lane}, delivery ${delivery}`);
+    if (task.taken++ > 0) this.doubled.push(`${id} of ${task.orderingKey}, delivery ${delivery}`);
     if (task.ended) this.late++;
     if (task.ended && Date.now() - task.endedAt > LATE_MS)
       this.faults.push(`${id} is delivered long after its end`);
-    if (!this.strict(task.lane)) return;
+    if (!this.strict(task.orderingKey)) return;
     if (task.ended) this.faults.push(`${id} is delivered after its end was acknowledged`);
     // A task that was in flight when the broker died counts as delivered, and may be redelivered at any later time.
     if (task.deliveries > 1 || delivery > 1) return;
-    const newest = this.newest.get(task.lane);
-    if (newest !== undefined && task.place < newest.place) {
+    const newest = this.newest.get(task.orderingKey);
+    if (newest !== undefined && task.position < newest.position) {
       this.faults.push(
-        `${id}, number ${task.place} of ${task.lane}, was overtaken by number ${newest.place}`,
+        `${id}, number ${task.position} of ${task.orderingKey}, was overtaken by number ${newest.position}`,
       );
-    } else this.newest.set(task.lane, task);
+    } else this.newest.set(task.orderingKey, task);
   }
 
   /** The worker has failed, so that the task may be delivered again. */
-  giveBack(id: string): void {
+  requeue(id: string): void {
     const task = this.find(id, 'given back');
     if (task !== undefined) task.taken--;
   }

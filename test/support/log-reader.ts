@@ -49,7 +49,7 @@ export class Recorder implements LogReader {
 
   /** Waits until `condition` holds. Throws the error that ended the reading, if that comes first. */
   async until(condition: () => boolean): Promise<void> {
-    if (!condition() && !this.#over) {
+    if (!condition() && !this.#isFinished) {
       await new Promise<void>((resolve) => {
         this.#waiting.push({ until: condition, resolve });
       });
@@ -66,7 +66,7 @@ export class Recorder implements LogReader {
     return this.until(() => (this.seen.at(-1)?.sequence ?? 0) >= sequence);
   }
 
-  get #over(): boolean {
+  get #isFinished(): boolean {
     return this.error !== undefined || this.#broken !== undefined;
   }
 
@@ -77,7 +77,7 @@ export class Recorder implements LogReader {
   }
 
   #check(): void {
-    const ready = this.#waiting.filter(({ until }) => this.#over || until());
+    const ready = this.#waiting.filter(({ until }) => this.#isFinished || until());
     this.#waiting = this.#waiting.filter((waiting) => !ready.includes(waiting));
     for (const { resolve } of ready) resolve();
   }

@@ -12,13 +12,13 @@ import { until } from './inbox.ts';
 export async function mainJob(near: TestBroker, far = near, options: ConnectOptions = {}): Promise<void> {
   const open = ({ embedded }: TestBroker, agent: string): Promise<Hub> =>
     connect({ address: `127.0.0.1:${embedded.grpcPort}`, agent, logger: false, ...options });
-  await using asker = await open(near, 'asker');
-  await using clerk = await open(far, 'clerk');
+  await using requester = await open(near, 'asker');
+  await using worker = await open(far, 'clerk');
   const reported = Promise.withResolvers<number>();
   const begun = Promise.withResolvers<void>();
   const aborted = Promise.withResolvers<void>();
   for (const mailbox of ['clerk', { capability: 'file' }]) {
-    await clerk.work(mailbox, async (task, { attempt, progress, signal }) => {
+    await worker.work(mailbox, async (task, { attempt, progress, signal }) => {
       if (task.type === 'long') {
         progress(50);
         await reported.promise;
@@ -33,39 +33,39 @@ export async function mainJob(near: TestBroker, far = near, options: ConnectOpti
     });
   }
 
-  const ask = async (task: TaskInput): Promise<string> => {
+  const request = async (task: TaskInput): Promise<string> => {
     const onProgress = ({ percent }: { readonly percent: number }): void => reported.resolve(percent);
-    return (await asker.request({ ...task, payload: 'it' }, { onProgress })).text();
+    return (await requester.request({ ...task, payload: 'it' }, { onProgress })).text();
   };
-  expect(await ask({ capability: 'file' })).toBe('it is done');
-  expect(await ask({ to: 'clerk', type: 'flaky', backoffMs: 1 })).toBe('it is done');
-  expect(await ask({ to: 'clerk', type: 'long' })).toBe('it is done');
+  expect(await request({ capability: 'file' })).toBe('it is done');
+  expect(await request({ to: 'clerk', type: 'flaky', backoffMs: 1 })).toBe('it is done');
+  expect(await request({ to: 'clerk', type: 'long' })).toBe('it is done');
   expect(await reported.promise).toBe(50);
 
-  const results = asker.results();
+  const results = requester.results();
   const outcomeOf = async (id: string): Promise<string> => {
     for (;;) {
       const { value } = (await results.next()) as { value: TaskResult };
       if (value.taskId === id) return value.outcome;
     }
   };
-  const batch = await asker.publishBatch([{ to: 'clerk' }, { capability: 'file' }]);
+  const batch = await requester.publishBatch([{ to: 'clerk' }, { capability: 'file' }]);
   for (const { id } of batch.outcomes) expect(await outcomeOf(id)).toBe('succeeded');
 
-  const endless = await asker.publish({ to: 'clerk', type: 'endless' });
+  const endless = await requester.publish({ to: 'clerk', type: 'endless' });
   await begun.promise;
-  expect(await asker.cancel(endless)).toBe('cancelled');
+  expect(await requester.cancel(endless)).toBe('cancelled');
   await aborted.promise;
   expect(await outcomeOf(endless.id)).toBe('cancelled');
 
   const names = { requesterAgentId: 'asker', responderAgentId: 'clerk' };
-  await asker.call(EventBus.method.publishTask, { task: { taskId: 'bus', taskType: 'file', ...names } });
+  await requester.call(EventBus.method.publishTask, { task: { taskId: 'bus', taskType: 'file', ...names } });
   expect(await outcomeOf('bus')).toBe('succeeded');
 
   // A cluster learns of new agents within half a second.
-  let broadcast = await asker.publish({ to: '*' });
+  let broadcast = await requester.publish({ to: '*' });
   await until(async () => {
-    if (broadcast.recipients === 0) broadcast = await asker.publish({ to: '*' });
+    if (broadcast.recipients === 0) broadcast = await requester.publish({ to: '*' });
     return broadcast.recipients === 1;
   });
   expect(await outcomeOf(broadcast.id)).toBe('succeeded');

@@ -35,11 +35,11 @@ export function as(token: string): Record<string, string> {
  * and that each sees only its own. `near` and `far` may be two brokers of one cluster.
  */
 export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker): Promise<void> {
-  const tenants = [ACME, GLOBEX, DEFAULT_TOKEN];
+  const namespaceTokens = [ACME, GLOBEX, DEFAULT_TOKEN];
   const payloadOf = (token: string): Uint8Array => Buffer.from(`secret of ${token}`);
   const textOf = (payload: Uint8Array | undefined): string => Buffer.from(payload ?? []).toString();
   const parties = await Promise.all(
-    tenants.map(async (token) => {
+    namespaceTokens.map(async (token) => {
       const planner = await Agent.connect(near, {}, token);
       const worker = await Agent.connect(far, {}, token);
       await planner.attach(1, 'reply:planner', { agent: 'planner' });
@@ -48,12 +48,12 @@ export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker)
       return { token, planner, worker };
     }),
   );
-  const everywhere = tenants.length;
+  const everywhere = namespaceTokens.length;
   await until(() => [near, far].every(({ broker }) => broker.phase === 'ready'));
 
   const watch = (token: string, after = '') =>
     near.call(Broker.method.watchTasks, { mailbox: 'worker', after }, as(token));
-  const watching = await Promise.all(tenants.map((token) => watch(token)));
+  const watching = await Promise.all(namespaceTokens.map((token) => watch(token)));
 
   // The same ids in the same mailboxes are no duplicates, because the namespaces differ.
   for (const { token, planner } of parties) {
@@ -108,7 +108,7 @@ export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker)
     ]);
   }
 
-  for (const [at, token] of tenants.entries()) {
+  for (const [at, token] of namespaceTokens.entries()) {
     const { events } = await watch(token, watching[at]!.next);
     expect(events.map(({ mailbox, requester, executor }) => [mailbox, requester, executor])).toEqual([
       ['worker', 'planner', ''],
@@ -124,20 +124,20 @@ export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker)
   // A broadcast reaches only the agents of its own namespace, and counts only them.
   await until(async () => {
     const ack = await parties[0]!.planner.publish([{ to: '*', id: `hear-${Math.random()}` }]);
-    const [told] = ack.recipients;
+    const [recipient] = ack.recipients;
     await parties[0]!.worker.deliveries.next(({ task }) => task?.to === '*');
-    return told?.count === 1;
+    return recipient?.count === 1;
   });
   for (const { worker } of parties.slice(1)) expect(worker.deliveries.pending).toEqual([]);
 
   // The same holds for the event bus.
-  const streams = tenants.map((token) =>
+  const streams = namespaceTokens.map((token) =>
     far.subscribe(EventBus.method.subscribeToTasks, { agentId: 'legacy' }, { metadata: as(token) }),
   );
   const legacy = (): number =>
     [...far.broker.sessions.values()].filter(({ client }) => client === 'eventbus tasks').length;
   await until(() => legacy() === everywhere);
-  for (const token of tenants) {
+  for (const token of namespaceTokens) {
     await near.call(
       EventBus.method.publishTask,
       {
@@ -154,7 +154,7 @@ export async function checkNamespaceIsolation(near: TestBroker, far: TestBroker)
   for (const [at, stream] of streams.entries()) {
     expect(await stream.next()).toMatchObject({
       taskId: 'old',
-      taskType: tenants[at],
+      taskType: namespaceTokens[at],
       requesterAgentId: 'asker',
     });
     expect(stream.pending).toEqual([]);

@@ -43,7 +43,7 @@ export class NatsServer {
   private readonly dir: string;
   private readonly head: string;
   private child: ChildProcess | undefined;
-  private said = '';
+  private output = '';
 
   static async start(options: NatsServerOptions = {}): Promise<NatsServer> {
     const server = new NatsServer(await freePort(), options);
@@ -92,7 +92,7 @@ export class NatsServer {
 
   /** Everything that the server has logged. */
   get log(): string {
-    return this.said;
+    return this.output;
   }
 
   /** The sizes of the files in which it keeps the messages of that stream, in bytes. */
@@ -108,13 +108,13 @@ export class NatsServer {
 
   /** Reloads the configuration, with `more` at its end, while the server runs. Rejects if the server refuses it. */
   async reload(more: string): Promise<void> {
-    const before = this.said.length;
+    const before = this.output.length;
     this.configure(more);
     this.child?.kill('SIGHUP');
-    while (!/Reloaded server configuration|Failed to reload/.test(this.said.slice(before))) {
+    while (!/Reloaded server configuration|Failed to reload/.test(this.output.slice(before))) {
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
-    const failed = /Failed to reload.*/.exec(this.said.slice(before));
+    const failed = /Failed to reload.*/.exec(this.output.slice(before));
     if (failed) throw new Error(failed[0]);
   }
 
@@ -131,13 +131,13 @@ export class NatsServer {
       { stdio: ['ignore', 'ignore', 'pipe'] },
     );
     this.child = child;
-    const before = this.said.length;
+    const before = this.output.length;
     await new Promise<void>((resolve, reject) => {
       child.stderr.on('data', (chunk: Buffer) => {
-        this.said += chunk.toString();
-        if (this.said.includes('Server is ready', before)) resolve();
+        this.output += chunk.toString();
+        if (this.output.includes('Server is ready', before)) resolve();
       });
-      child.once('exit', () => reject(new Error(`nats-server has ended: ${this.said.slice(before)}`)));
+      child.once('exit', () => reject(new Error(`nats-server has ended: ${this.output.slice(before)}`)));
     });
   }
 
@@ -163,7 +163,8 @@ export class NatsServer {
   /** Shuts the server down like a terminating pod: it closes its store at once, and its connections gradually. */
   async retire(): Promise<void> {
     this.child?.kill('SIGUSR2');
-    while (!this.said.includes('JetStream Shutdown')) await new Promise((resolve) => setTimeout(resolve, 20));
+    while (!this.output.includes('JetStream Shutdown'))
+      await new Promise((resolve) => setTimeout(resolve, 20));
   }
 
   /** Saves a copy of its store, for {@link loseSince}. The server must not be running. */

@@ -50,24 +50,24 @@ export class FakePeer implements Peers {
   /** It receives requests, but its responses are lost. */
   mute = false;
   /** The methods that were called on it, in order. */
-  readonly heard: string[] = [];
+  readonly calls: string[] = [];
   readonly cluster: Cluster;
-  private readonly answerers = new Map<string, RpcHandler>();
-  private readonly hood: FakeCluster;
+  private readonly handlers = new Map<string, RpcHandler>();
+  private readonly network: FakeCluster;
 
-  constructor(id: string, hood: FakeCluster) {
+  constructor(id: string, network: FakeCluster) {
     this.id = id;
-    this.hood = hood;
-    const live = (): FakePeer[] => [...hood.neighbours.values()].filter((one) => one.live);
+    this.network = network;
+    const live = (): FakePeer[] => [...network.neighbours.values()].filter((one) => one.live);
     this.cluster = {
       self: id,
       members: () => live().map((one) => memberOf(one.id)),
       isLive: (broker: string) => live().some((one) => one.id === broker),
       loadReport: () => undefined as LoadReport | undefined,
       reachableSince: () => -Infinity,
-      layout: () => ({ pools: hood.pools, rules: NO_RULES }),
+      layout: () => ({ pools: network.pools, rules: NO_RULES }),
       assigned: () => undefined,
-      claim: (shard: number) => hood.claims.get(shard),
+      claim: (shard: number) => network.claims.get(shard),
     } as unknown as Cluster;
   }
 
@@ -76,18 +76,18 @@ export class FakePeer implements Peers {
     return this.owners.get(shard);
   }
 
-  handle(question: string, answerer: RpcHandler): void {
-    this.answerers.set(question, answerer);
+  handle(method: string, handler: RpcHandler): void {
+    this.handlers.set(method, handler);
   }
 
   call(
     broker: string,
-    question: string,
+    method: string,
     request: Uint8Array,
     timeoutMs: number,
     done: (error: HubError | undefined, response: Buffer) => void,
   ): void {
-    const { clock, neighbours } = this.hood;
+    const { clock, neighbours } = this.network;
     let waits = true;
     const silence = clock.after(timeoutMs, () => {
       waits = false;
@@ -96,7 +96,7 @@ export class FakePeer implements Peers {
     clock.soon(() => {
       const neighbour = neighbours.get(broker);
       if (!neighbour?.live) return;
-      neighbour.heard.push(question);
+      neighbour.calls.push(method);
       const answer = (error: HubError | undefined, response: Uint8Array): void => {
         clock.soon(() => {
           if (!waits || !neighbour.live || neighbour.mute) return;
@@ -105,7 +105,7 @@ export class FakePeer implements Peers {
         });
       };
       try {
-        neighbour.answerers.get(question)!(Buffer.from(request), answer);
+        neighbour.handlers.get(method)!(Buffer.from(request), answer);
       } catch (error) {
         answer(toHubError(error), NOTHING);
       }

@@ -117,7 +117,7 @@ export class PoolsFixture {
   }
 
   /** Changes the placement rules, first for the gateway or first for the owners. */
-  place(rules: readonly PlacementRule[], gatewayFirst: boolean, between: () => void = () => {}): void {
+  applyRules(rules: readonly PlacementRule[], gatewayFirst: boolean, between: () => void = () => {}): void {
     const layout = { pools: POOLS, rules: { version: ++this.version, defaultPool: 'default', rules } };
     const changes = [
       () => this.gatewayMap.change(layout),

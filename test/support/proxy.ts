@@ -7,7 +7,7 @@ export interface Proxy {
   /** Breaks all connections. New ones can be made at once. */
   cut(): void;
   /** Breaks all connections, and refuses new ones until it is called with `false`. */
-  shut(isShut: boolean): void;
+  shut(isRefusing: boolean): void;
   /** Stalls the current connections without closing them, until it is called with `false`. */
   stall(stalled: boolean): void;
   close(): Promise<void>;
@@ -42,9 +42,9 @@ export async function startProxy(port: number): Promise<Proxy> {
   return {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     cut,
-    shut(isShut) {
-      refuses = isShut;
-      if (isShut) cut();
+    shut(isRefusing) {
+      refuses = isRefusing;
+      if (isRefusing) cut();
     },
     stall(stalled) {
       for (const [near, far] of pairs) {

@@ -76,7 +76,7 @@ export class RandomProgram {
     this.hub = broker.client({ clock: this.clock, agent: random.chance(0.8) ? 'planner' : '' });
     this.expect('open', this.hub.open());
     await broker.pass(1_000);
-    broker.mood = random.below(4) / 20;
+    broker.faultProbability = random.below(4) / 20;
     const steps = random.below(80);
     for (let step = 0; step < steps; step++) {
       this.act();
@@ -98,7 +98,7 @@ export class RandomProgram {
   /** Without faults, and with workers for all mailboxes, everything that was started must finish. */
   private async rest(): Promise<void> {
     const { broker, hub } = this;
-    broker.mood = 0;
+    broker.faultProbability = 0;
     if (this.isOver) return;
     await this.passing(30_000);
     for (const mailbox of MAILBOXES)
@@ -188,10 +188,10 @@ export class RandomProgram {
 
   private request(task: TaskInput): void {
     const { hub, random, broker } = this;
-    const giveUp = new AbortController();
-    if (random.chance(0.2)) broker.clock.after(random.below(10_000), () => giveUp.abort());
+    const aborter = new AbortController();
+    if (random.chance(0.2)) broker.clock.after(random.below(10_000), () => aborter.abort());
     const timeoutMs = random.chance(0.3) ? random.below(20_000) : undefined;
-    const result = hub.request(task, { signal: giveUp.signal, timeoutMs, onProgress: () => {} });
+    const result = hub.request(task, { signal: aborter.signal, timeoutMs, onProgress: () => {} });
     this.expect(
       'request',
       result.then(({ taskId }) => {
@@ -203,7 +203,8 @@ export class RandomProgram {
 
   private async accepted(published: Promise<TaskHandle>): Promise<void> {
     const { id } = await published;
-    if (!this.broker.knows(id)) this.faults.push('a task was acknowledged, and the broker does not have it');
+    if (!this.broker.hasTask(id))
+      this.faults.push('a task was acknowledged, and the broker does not have it');
   }
 
   private workBatch(mailbox: string): void {
@@ -307,7 +308,7 @@ const KEPT =
 function leaksIn(hub: Hub): string[] {
   const left: string[] = [];
   const seen = new Set<unknown>();
-  const look = (value: unknown, path: string): void => {
+  const visit = (value: unknown, path: string): void => {
     if (typeof value !== 'object' || value === null || seen.has(value) || ArrayBuffer.isView(value)) return;
     seen.add(value);
     const kept = KEPT.test(path);
@@ -315,12 +316,12 @@ function leaksIn(hub: Hub): string[] {
       const size = Array.isArray(value) ? value.length : value.size;
       if (size > 0 && !kept) return void left.push(`left in ${path}: ${size}`);
       if (path.endsWith('inboxes'))
-        for (const [agent, inbox] of value as Map<string, object>) look(inbox, `inbox ${agent}`);
+        for (const [agent, inbox] of value as Map<string, object>) visit(inbox, `inbox ${agent}`);
       return;
     }
     if (kept) return;
-    for (const [name, inner] of Object.entries(value)) look(inner, path === '' ? name : `${path}.${name}`);
+    for (const [name, inner] of Object.entries(value)) visit(inner, path === '' ? name : `${path}.${name}`);
   };
-  look(hub, '');
+  visit(hub, '');
   return left;
 }

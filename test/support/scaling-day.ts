@@ -5,7 +5,7 @@ import { assign, UNASSIGNED } from '../../src/core/placement/assignment.ts';
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 
 /** The load at one time of the day. */
-export interface Moment {
+export interface LoadSample {
   /** Minutes since midnight. */
   readonly minute: number;
   /** Tasks per second, in all shards together. */
@@ -15,7 +15,7 @@ export interface Moment {
 }
 
 /** A moment, and the autoscaler's decision at that time. */
-export interface Decided extends Moment {
+export interface ScaledSample extends LoadSample {
   readonly replicas: number;
   /** Tasks per second of the busiest broker. */
   readonly busiest: number;
@@ -29,7 +29,7 @@ const MINUTE_MS = 60_000;
 const DECISIONS_PER_MINUTE = 4;
 
 /** The load of an office day: a slow morning, a busy noon, a two-minute burst, a network outage, an evening batch. */
-export function officeDay(): Moment[] {
+export function officeDay(): LoadSample[] {
   return Array.from({ length: 24 * 60 * DECISIONS_PER_MINUTE }, (_, index) => {
     const minute = index / DECISIONS_PER_MINUTE;
     const hour = minute / 60;
@@ -45,10 +45,10 @@ export function officeDay(): Moment[] {
 
 /** What the autoscaler decides during the day, if a new broker serves by the next decision. */
 export function replay(
-  day: readonly Moment[],
+  day: readonly LoadSample[],
   spec: ScaleInput['spec'],
   pool: ScaleInput['pool'],
-): readonly Decided[] {
+): readonly ScaledSample[] {
   let current = pool.minReplicas;
   let history: ScalingStatus | undefined;
   let spread = UNASSIGNED;

@@ -8,7 +8,7 @@ interface Message {
 }
 
 /** The maximum delay of a duplicate, in milliseconds. */
-const AGAIN_MS = 100;
+const MAX_DUPLICATE_DELAY_MS = 100;
 
 /**
  * The network between brokers. A test can delay, drop, duplicate or block messages. Except for duplicates, they stay in
@@ -66,10 +66,10 @@ export class SimBus {
   send(from: SimBusEnd, message: Message): void {
     this.sent(from.broker, message.subject, message.bytes);
     for (const to of this.#ends.values()) {
-      if (!to.hears(message.subject)) continue;
-      if (!this.#random.chance(this.loss)) to.coming(from.broker, message, this.delayMs());
+      if (!to.isSubscribed(message.subject)) continue;
+      if (!this.#random.chance(this.loss)) to.enqueue(from.broker, message, this.delayMs());
       if (this.repeats > 0 && this.#random.chance(this.repeats))
-        to.again(from.broker, message, this.#random.float() * AGAIN_MS);
+        to.again(from.broker, message, this.#random.float() * MAX_DUPLICATE_DELAY_MS);
     }
   }
 
@@ -85,10 +85,10 @@ export class SimBusEnd implements Bus {
   readonly broker: string;
   readonly #bus: SimBus;
   readonly #clock: Clock;
-  readonly #subscriptions = new Set<{ subject: string; heard: (bytes: Buffer) => void }>();
+  readonly #subscriptions = new Set<{ subject: string; onMessage: (bytes: Buffer) => void }>();
   readonly #watchers: ((connected: boolean) => void)[] = [];
   /** Messages in flight to this end, by sender. */
-  readonly #coming = new Map<string, Message[]>();
+  readonly #inFlight = new Map<string, Message[]>();
   readonly #last = new Map<string, number>();
 
   constructor(bus: SimBus, broker: string, clock: Clock) {
@@ -101,8 +101,8 @@ export class SimBusEnd implements Bus {
     if (this.connected) this.#bus.send(this, { subject, bytes: Buffer.from(bytes) });
   }
 
-  subscribe(subject: string, heard: (bytes: Buffer) => void): BusSubscription {
-    const subscription = { subject, heard };
+  subscribe(subject: string, onMessage: (bytes: Buffer) => void): BusSubscription {
+    const subscription = { subject, onMessage: onMessage };
     this.#subscriptions.add(subscription);
     return { stop: () => void this.#subscriptions.delete(subscription) };
   }
@@ -115,44 +115,44 @@ export class SimBusEnd implements Bus {
   connect(connected: boolean): void {
     if (connected === this.connected) return;
     this.connected = connected;
-    this.#coming.clear();
+    this.#inFlight.clear();
     this.#clock.soon(() => {
       if (this.connected === connected) for (const watcher of this.#watchers) watcher(connected);
     });
   }
 
   /** @internal For the bus only. */
-  hears(subject: string): boolean {
+  isSubscribed(subject: string): boolean {
     for (const subscription of this.#subscriptions) if (subscription.subject === subject) return true;
     return false;
   }
 
   /** @internal For the bus only. */
-  coming(from: string, message: Message, delayMs: number): void {
+  enqueue(from: string, message: Message, delayMs: number): void {
     if (!this.connected || !this.#bus.open(from, this.broker)) return;
     const now = this.#clock.now();
     const at = Math.max(now + delayMs, this.#last.get(from) ?? 0);
     this.#last.set(from, at);
-    const queue = this.#coming.get(from) ?? [];
-    this.#coming.set(from, queue);
+    const queue = this.#inFlight.get(from) ?? [];
+    this.#inFlight.set(from, queue);
     queue.push(message);
     // Timers that are due at the same time run in any order, but the messages must stay in order.
     this.#clock.after(at - now, () => {
-      if (this.#coming.get(from) !== queue) return;
+      if (this.#inFlight.get(from) !== queue) return;
       const first = queue.shift();
-      if (first && this.#bus.open(from, this.broker)) this.#give(first);
+      if (first && this.#bus.open(from, this.broker)) this.#deliver(first);
     });
   }
 
   /** @internal For the bus only. */
   again(from: string, message: Message, afterMs: number): void {
-    this.#clock.after(afterMs, () => this.coming(from, message, this.#bus.delayMs()));
+    this.#clock.after(afterMs, () => this.enqueue(from, message, this.#bus.delayMs()));
   }
 
-  #give({ subject, bytes }: Message): void {
+  #deliver({ subject, bytes }: Message): void {
     for (const subscription of [...this.#subscriptions]) {
       if (subscription.subject === subject && this.#subscriptions.has(subscription)) {
-        subscription.heard(Buffer.from(bytes));
+        subscription.onMessage(Buffer.from(bytes));
       }
     }
   }

@@ -95,10 +95,10 @@ export class SimMember implements ClusterListener {
   left = false;
   error: HubError | undefined;
   /** Its notifications, in order. */
-  readonly told: string[] = [];
+  readonly notifications: string[] = [];
   /** Handlers for these notifications, if a test sets any. */
   react: Partial<ClusterListener> = {};
-  vitals = IDLE;
+  loadReport = IDLE;
 
   constructor(world: SimCluster, id: string, options: Partial<MembershipOptions['member']>) {
     this.id = id;
@@ -113,7 +113,7 @@ export class SimMember implements ClusterListener {
       logger: silent,
       member: { id, address: `${id}:50051`, version: '1.0.0', level: 1, ...options },
       shards: world.shards,
-      loadReport: () => this.vitals,
+      loadReport: () => this.loadReport,
     });
     this.cluster.start(this, (error) => {
       this.error = error;
@@ -122,38 +122,38 @@ export class SimMember implements ClusterListener {
   }
 
   assignmentChanged(): void {
-    this.told.push('assignment');
+    this.notifications.push('assignment');
     this.react.assignmentChanged?.();
   }
 
   layoutChanged(): void {
-    this.told.push('layout');
+    this.notifications.push('layout');
     this.react.layoutChanged?.();
   }
 
   claimChanged(shard: number): void {
-    this.told.push(`claim ${shard}`);
+    this.notifications.push(`claim ${shard}`);
     this.react.claimChanged?.(shard);
   }
 
   membersChanged(): void {
-    this.told.push('members');
+    this.notifications.push('members');
     this.react.membersChanged?.();
   }
 
   handoverRequested(shard: number, by: string): void {
-    this.told.push(`wanted ${shard} by ${by}`);
+    this.notifications.push(`wanted ${shard} by ${by}`);
     this.react.handoverRequested?.(shard, by);
   }
 
   levelExceeded(error: HubError): void {
-    this.told.push('outgrown');
+    this.notifications.push('outgrown');
     this.error = error;
     this.react.levelExceeded?.(error);
   }
 
   /** The ids of the brokers that it considers live. */
-  get sees(): string[] {
+  get visibleMembers(): string[] {
     return this.cluster.members().map(({ id }) => id);
   }
 

@@ -51,12 +51,12 @@ export class SimStorage implements Storage {
   readonly #files = new Map<string, SimFile>();
   /** Files whose removal or creation is not durable yet. */
   readonly #removing = new Map<string, SimFile>();
-  readonly #making = new Map<string, SimFile>();
+  readonly #creating = new Map<string, SimFile>();
   /** The content of a removed file, whose space the next new file reuses without clearing it. */
-  #remains: Buffer = Buffer.alloc(0);
+  #staleContent: Buffer = Buffer.alloc(0);
   readonly #failures: { operation: Operation; code: string }[] = [];
   /** Counts the processes that have used the disk. */
-  #life = 0;
+  #generation = 0;
 
   constructor(clock: Clock, random: SeededRandom, options: SimStorageOptions = {}) {
     this.#clock = clock;
@@ -72,18 +72,18 @@ export class SimStorage implements Storage {
 
   /** Simulates a crash of the process. Completed writes are kept, and writes in progress are torn. */
   kill(): void {
-    this.#life++;
+    this.#generation++;
     this.#failures.length = 0;
     for (const file of this.#files.values()) {
       for (const change of file.running) {
-        const part = this.#part(change, file.written);
+        const part = this.#tornPart(change, file.written);
         if (part !== undefined) this.#apply(file, part);
       }
       file.running.clear();
     }
-    for (const [name, file] of this.#making) if (this.#random.chance(0.5)) this.#files.set(name, file);
+    for (const [name, file] of this.#creating) if (this.#random.chance(0.5)) this.#files.set(name, file);
     this.#removing.clear();
-    this.#making.clear();
+    this.#creating.clear();
   }
 
   /** Simulates a power failure. Any part of what was not durable may survive. */
@@ -103,7 +103,7 @@ export class SimStorage implements Storage {
         const count = this.#random.below(changes.length + 1);
         for (const change of changes.slice(0, count)) this.#apply(file, change);
         const torn = changes[count];
-        const part = torn === undefined ? undefined : this.#part(torn, file.durable);
+        const part = torn === undefined ? undefined : this.#tornPart(torn, file.durable);
         if (part !== undefined) this.#apply(file, part);
       }
       file.synced = file.content;
@@ -169,14 +169,18 @@ export class SimStorage implements Storage {
     done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
   ): void {
     const file = new SimFile();
-    for (const change of [{ position: 0, bytes: this.#remains }, { position: 0, bytes: start }, { size }]) {
+    for (const change of [
+      { position: 0, bytes: this.#staleContent },
+      { position: 0, bytes: start },
+      { size },
+    ]) {
       this.#apply(file, change);
     }
     this.#settle(file, file.unsynced);
-    this.#remains = Buffer.alloc(0);
-    this.#making.set(name, file);
+    this.#staleContent = Buffer.alloc(0);
+    this.#creating.set(name, file);
     this.#run('create', (error) => {
-      this.#making.delete(name);
+      this.#creating.delete(name);
       const failed = error ?? (this.#used() + file.written > this.capacity ? failure('ENOSPC') : undefined);
       // Making the name durable comes last, and can fail when everything else is done.
       if (failed === undefined || this.#random.chance(0.5)) this.#files.set(name, file);
@@ -208,7 +212,7 @@ export class SimStorage implements Storage {
         const file = this.#removing.get(name);
         if (error !== undefined && file !== undefined) this.#files.set(name, file);
         // Not on a disk of limited capacity, where these bytes would count.
-        else if (file !== undefined && this.capacity === Infinity) this.#remains = file.content;
+        else if (file !== undefined && this.capacity === Infinity) this.#staleContent = file.content;
         this.#removing.delete(name);
       }
       done(error);
@@ -216,9 +220,9 @@ export class SimStorage implements Storage {
   }
 
   free(done: (bytes: number) => void): void {
-    const life = this.#life;
+    const generation = this.#generation;
     this.#clock.soon(() => {
-      if (life === this.#life) done(Math.max(0, this.capacity - this.#used()));
+      if (generation === this.#generation) done(Math.max(0, this.capacity - this.#used()));
     });
   }
 
@@ -230,15 +234,18 @@ export class SimStorage implements Storage {
     return {
       write: (chunks, position, done) => {
         const bytes = Buffer.concat(chunks);
-        const lack = this.#lack(file, position, bytes.length);
-        const change: Change = { position, bytes: lack > 0 ? bytes.subarray(0, bytes.length - lack) : bytes };
+        const missingBytes = this.#missingBytes(file, position, bytes.length);
+        const change: Change = {
+          position,
+          bytes: missingBytes > 0 ? bytes.subarray(0, bytes.length - missingBytes) : bytes,
+        };
         file.running.add(change);
         this.#run('write', (error) => {
           file.running.delete(change);
-          const part = error === undefined ? change : this.#part(change, file.written);
+          const part = error === undefined ? change : this.#tornPart(change, file.written);
           if (part !== undefined) this.#apply(file, part);
-          if (error === undefined && lack === 0 && durable) this.#settle(file, [change]);
-          done(error ?? (lack > 0 ? failure('ENOSPC') : undefined));
+          if (error === undefined && missingBytes === 0 && durable) this.#settle(file, [change]);
+          done(error ?? (missingBytes > 0 ? failure('ENOSPC') : undefined));
         });
       },
       sync: (done) => {
@@ -268,9 +275,9 @@ export class SimStorage implements Storage {
 
   /** Completes an operation after its latency, unless the process has died by then. */
   #run(operation: Operation | undefined, done: Done): void {
-    const life = this.#life;
+    const generation = this.#generation;
     const answer = (error: StorageError | undefined): void => {
-      if (life === this.#life) done(error);
+      if (generation === this.#generation) done(error);
     };
     if (operation === undefined) return this.#clock.soon(() => answer(undefined));
     this.counts.set(operation, (this.counts.get(operation) ?? 0) + 1);
@@ -303,12 +310,12 @@ export class SimStorage implements Storage {
    * A random prefix of a change, perhaps followed by garbage. Where it overwrites bytes, below `intactBytes`, there is
    * no garbage: each byte is the old or the new one, as disks guarantee within a sector.
    */
-  #part(change: Change, solid: number): Change | undefined {
+  #tornPart(change: Change, intactBytes: number): Change | undefined {
     if ('size' in change) return this.#random.chance(0.5) ? change : undefined;
     const { position, bytes } = change;
     const length = this.#random.below(bytes.length + 1);
     const part = Buffer.from(bytes.subarray(0, Math.min(bytes.length, length + SECTOR)));
-    if (this.#random.chance(0.5) || position + length < solid) {
+    if (this.#random.chance(0.5) || position + length < intactBytes) {
       return { position, bytes: part.subarray(0, length) };
     }
     for (let at = length; at < part.length; at++) part[at] = this.#random.below(256);
@@ -329,7 +336,7 @@ export class SimStorage implements Storage {
   }
 
   /** How many of `length` bytes at `position` do not fit on the disk. */
-  #lack(file: SimFile, position: number, length: number): number {
+  #missingBytes(file: SimFile, position: number, length: number): number {
     const grows = Math.max(0, position + length - file.written);
     return Math.min(length, Math.max(0, this.#used() + grows - this.capacity));
   }

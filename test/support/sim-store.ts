@@ -5,7 +5,7 @@ import { HubError } from '../../src/std/errors.ts';
 import type { SeededRandom } from './random.ts';
 
 /** The timeout of a call, in milliseconds. */
-const PATIENCE_MS = 2000;
+const TIMEOUT_MS = 2000;
 
 type Changed = (key: string, stored: StoredDocument | undefined) => void;
 
@@ -30,7 +30,7 @@ export class SimStore {
   readonly #random: SeededRandom;
   readonly #ends = new Set<SimStoreEnd>();
   /** The previous values of the keys. */
-  readonly #former = new Map<string, StoredDocument | undefined>();
+  readonly #previous = new Map<string, StoredDocument | undefined>();
   #revision = 0;
 
   constructor(clock: Clock, random: SeededRandom, delayMs: () => number = () => 0.5 + random.float()) {
@@ -52,7 +52,7 @@ export class SimStore {
     this.#revision++;
     this.writes++;
     const stored = value === undefined ? undefined : { value, revision: this.#revision };
-    this.#former.set(key, this.entries.get(key));
+    this.#previous.set(key, this.entries.get(key));
     if (stored) this.entries.set(key, stored);
     else this.entries.delete(key);
     for (const end of this.#ends) end.changed(key, stored);
@@ -75,20 +75,20 @@ export class SimStore {
   /** @internal For ends only. */
   call<T>(end: SimStoreEnd, clock: Clock, run: () => T, answer: (outcome: T | HubError) => void): void {
     if (!end.connected || this.#random.chance(this.lostCalls)) {
-      clock.after(PATIENCE_MS, () => answer(unanswered()));
+      clock.after(TIMEOUT_MS, () => answer(unanswered()));
       return;
     }
     this.#clock.after(this.delayMs(), () => {
       const outcome = run();
       const lost = !end.connected || this.#random.chance(this.lostAnswers);
-      clock.after(lost ? PATIENCE_MS : this.delayMs(), () => answer(lost ? unanswered() : outcome));
+      clock.after(lost ? TIMEOUT_MS : this.delayMs(), () => answer(lost ? unanswered() : outcome));
     });
   }
 
   /** @internal For ends only. */
   read(key: string): StoredDocument | undefined {
-    const stale = this.staleReads > 0 && this.#former.has(key) && this.#random.chance(this.staleReads);
-    return stale ? this.#former.get(key) : this.entries.get(key);
+    const stale = this.staleReads > 0 && this.#previous.has(key) && this.#random.chance(this.staleReads);
+    return stale ? this.#previous.get(key) : this.entries.get(key);
   }
 
   /** @internal For ends only. */
@@ -146,7 +146,7 @@ export class SimStoreEnd implements Store {
   watch(changed: Changed, ready: () => void): BusSubscription {
     const watch = new SimWatch(this.#store, this.#clock, changed, ready);
     this.#watches.add(watch);
-    if (this.connected) watch.giveAll();
+    if (this.connected) watch.deliverAll();
     return {
       stop: () => {
         watch.stop();
@@ -160,14 +160,14 @@ export class SimStoreEnd implements Store {
     if (connected === this.connected) return;
     this.connected = connected;
     for (const watch of this.#watches) {
-      if (connected) watch.giveAll();
+      if (connected) watch.deliverAll();
       else watch.drop();
     }
   }
 
   /** @internal For the store only. */
   changed(key: string, stored: StoredDocument | undefined): void {
-    if (this.connected) for (const watch of this.#watches) watch.plan(() => watch.give(key, stored));
+    if (this.connected) for (const watch of this.#watches) watch.plan(() => watch.deliver(key, stored));
   }
 
   #call<T>(run: () => T, answer: (outcome: T | HubError) => void): void {
@@ -179,9 +179,9 @@ class SimWatch {
   readonly #store: SimStore;
   readonly #clock: Clock;
   readonly #changed: Changed;
-  readonly #given = new Set<string>();
+  readonly #deliveredKeys = new Set<string>();
   #ready: (() => void) | undefined;
-  #coming: (() => void)[] = [];
+  #pending: (() => void)[] = [];
   #last = 0;
   #stopped = false;
 
@@ -192,30 +192,30 @@ class SimWatch {
     this.#changed = changed;
   }
 
-  plan(give: () => void): void {
-    const queue = this.#coming;
+  plan(deliver: () => void): void {
+    const queue = this.#pending;
     const now = this.#clock.now();
     this.#last = Math.max(this.#last, now + this.#store.watchDelayMs());
-    queue.push(give);
+    queue.push(deliver);
     // Timers that are due at the same time run in any order, but the changes must stay in order.
     this.#clock.after(this.#last - now, () => {
-      if (this.#coming === queue) queue.shift()?.();
+      if (this.#pending === queue) queue.shift()?.();
     });
   }
 
-  give(key: string, stored: StoredDocument | undefined): void {
+  deliver(key: string, stored: StoredDocument | undefined): void {
     if (this.#stopped) return;
-    if (stored) this.#given.add(key);
-    else this.#given.delete(key);
+    if (stored) this.#deliveredKeys.add(key);
+    else this.#deliveredKeys.delete(key);
     this.#changed(key, stored);
   }
 
-  giveAll(): void {
+  deliverAll(): void {
     const entries = [...this.#store.entries].sort(([, a], [, b]) => a.revision - b.revision);
-    for (const [key, stored] of entries) this.plan(() => this.give(key, stored));
+    for (const [key, stored] of entries) this.plan(() => this.deliver(key, stored));
     const present = new Set(entries.map(([key]) => key));
     this.plan(() => {
-      for (const key of [...this.#given]) if (!present.has(key)) this.give(key, undefined);
+      for (const key of [...this.#deliveredKeys]) if (!present.has(key)) this.deliver(key, undefined);
       const ready = this.#ready;
       this.#ready = undefined;
       ready?.();
@@ -223,7 +223,7 @@ class SimWatch {
   }
 
   drop(): void {
-    this.#coming = [];
+    this.#pending = [];
   }
 
   stop(): void {

@@ -12,7 +12,7 @@ function soakMs(text: string): number {
 }
 
 /** Whether to inject another fault after `faults` faults: until there are `minFaults`, and `SOAK_MS` have passed. */
-export function soak(least: number): (moment: number) => boolean {
+export function soak(minFaults: number): (faults: number) => boolean {
   const end = Date.now() + SOAK_MS;
-  return (moment) => moment < least || Date.now() < end;
+  return (faults) => faults < minFaults || Date.now() < end;
 }

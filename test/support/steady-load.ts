@@ -2,7 +2,7 @@ import { expect } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 
 const MAILBOXES = 4;
-const LANES = 8;
+const LOOPS = 8;
 
 /** A constant load of tasks, each of which has a result. */
 export interface SteadyLoad {
@@ -19,24 +19,24 @@ export async function steadyLoad(requester: Hub, worker: Hub): Promise<SteadyLoa
   }
   let stopped = false;
   let done = 0;
-  const run = async (lane: number): Promise<void> => {
+  const run = async (loop: number): Promise<void> => {
     for (let count = 0; !stopped; count++) {
-      const payload = `${lane}-${count}`;
-      const result = await requester.request({ to: `w${lane % MAILBOXES}`, payload });
+      const payload = `${loop}-${count}`;
+      const result = await requester.request({ to: `w${loop % MAILBOXES}`, payload });
       expect(result.text()).toBe(payload);
       done++;
     }
   };
-  const lanes = Promise.all(Array.from({ length: LANES }, (_, lane) => run(lane)));
+  const loops = Promise.all(Array.from({ length: LOOPS }, (_, loop) => run(loop)));
   // `stop` reports the error.
-  lanes.catch(() => {});
+  loops.catch(() => {});
   return {
     get done() {
       return done;
     },
     stop: async () => {
       stopped = true;
-      await lanes;
+      await loops;
       return done;
     },
   };

@@ -14,7 +14,7 @@ const SESSION = '00000000000000a1';
 const MAILBOX = 'type:ask';
 
 /** A session with workers for one capability, and the owner of its mailbox. */
-export class Workforce {
+export class WorkersFixture {
   /** The leases that the session holds, oldest first. */
   readonly leases: LeaseId[] = [];
   /** All delivered tasks, in order. */

@@ -29,13 +29,13 @@ export class AgentList {
   }
 
   /** Returns one page. */
-  async list(rpc: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
-    const responses = await callAll(this.rpc, rpc);
+  async list(scoped: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
+    const responses = await callAll(this.rpc, scoped);
     const pages = responses.map(({ response, error }) => {
       if (!response) throw error!;
       return { items: response.agents, nextPageToken: response.nextPageToken };
     });
-    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, rpc.request);
+    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, scoped.request);
     return create(ListAgentsResponseSchema, { agents, nextPageToken });
   }
 

@@ -75,9 +75,9 @@ export class Quotas {
     this.warnedAt = now;
     const byHost = Map.groupBy(broker.sessions.values(), ({ peer }) => peer.replace(/:\d+$/, ''));
     const hosts = [...byHost].map(([host, { length }]) => ({ host, sessions: length }));
-    const most = hosts.toSorted((a, b) => b.sessions - a.sessions).slice(0, 3);
+    const topHosts = hosts.toSorted((a, b) => b.sessions - a.sessions).slice(0, 3);
     logger.warn(
-      { limit: 'limits.sessions', most },
+      { limit: 'limits.sessions', most: topHosts },
       'session limit reached; these hosts have the most sessions',
     );
   }

@@ -306,6 +306,6 @@ function count(numbers: Map<string, number>, name: string, by: number): void {
 }
 
 /** Divides a window among several bindings. 0 (adaptive) stays 0. */
-function share(window: number, bindings: number): number {
-  return Math.ceil(window / bindings);
+function share(window: number, bindingCount: number): number {
+  return Math.ceil(window / bindingCount);
 }

@@ -17,7 +17,7 @@ export class SessionAuth {
   /** Whether the credentials were revoked. */
   private revoked = false;
   /** When the client was asked for new credentials; 0 if it was not. */
-  private askedAt = 0;
+  private reconnectRequestedAt = 0;
 
   /** @param graceMs how long a client has to reconnect after its credentials expire or are revoked, in milliseconds. */
   constructor(caller: Caller, graceMs: number) {
@@ -29,7 +29,7 @@ export class SessionAuth {
   /** Replaces the credentials. Call {@link reauthorize} to evaluate them. */
   renew(caller: Caller): void {
     this.caller = caller;
-    this.askedAt = 0;
+    this.reconnectRequestedAt = 0;
   }
 
   /** Evaluates the credentials under the current policy, with the current groups. */
@@ -60,14 +60,14 @@ export class SessionAuth {
   check(now: number, session: ReconnectableSession): void {
     const { source, expiresAt } = this.caller.principal;
     if (!this.revoked && now < expiresAt) {
-      this.askedAt = 0;
+      this.reconnectRequestedAt = 0;
       return;
     }
     const what = `${source === 'cert' ? 'certificate' : 'token'} ${this.revoked ? 'was revoked' : 'has expired'}`;
-    if (this.askedAt === 0) {
-      this.askedAt = now;
+    if (this.reconnectRequestedAt === 0) {
+      this.reconnectRequestedAt = now;
       session.goAway(`the ${what}; reconnect with a new one`, this.graceMs, false);
-    } else if (Math.abs(now - this.askedAt) >= this.graceMs) {
+    } else if (Math.abs(now - this.reconnectRequestedAt) >= this.graceMs) {
       session.close(new HubError('unauthenticated', `the ${what}; open a session with a new one`));
     }
   }

@@ -109,11 +109,11 @@ export class TaskLookup {
       return broker.cancel(mailbox, taskId, reason, done);
     }
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
-    const may = (view: TaskView): boolean =>
+    const isAllowed = (view: TaskView): boolean =>
       isRequestedBy(permissions, view) ||
       permissions.may({ verb: 'manage', resource: view.mailbox }) ||
       isKnownEnd(permissions, view);
-    this.find(request, caller, may, (error, response) => {
+    this.find(request, caller, isAllowed, (error, response) => {
       if (error) return done(error, undefined);
       const { task } = response;
       if (task) return broker.cancel(task.mailbox, taskId, reason, done);
@@ -169,14 +169,14 @@ export class TaskLookup {
     const { namespace } = caller.names;
     const notFound = create(GetTaskResponseSchema);
     if (caller.currentPermissions().limited) {
-      const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(matches);
+      const findIn = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(matches);
       const { taskId, mailbox: requestedMailbox } = request;
       // Search by id only; the payload and the result are fetched for the one task that matches.
       return this.sameId.callAll(
         { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: requestedMailbox }) },
         (error, responses) => {
           if (error) return done(error, undefined);
-          const task = responses.map(among).find((view) => view !== undefined);
+          const task = responses.map(findIn).find((view) => view !== undefined);
           if (!task) return done(undefined, notFound);
           const { mailbox, shard } = task;
           this.first.call(
@@ -185,7 +185,7 @@ export class TaskLookup {
             done,
           );
         },
-        (response) => among(response) !== undefined,
+        (response) => findIn(response) !== undefined,
       );
     }
     const found = ({ task }: GetTaskResponse): boolean => task !== undefined;
@@ -207,13 +207,13 @@ export class TaskLookup {
   ): void {
     const { broker, clock } = this;
     const owners = shards.map((shard) => broker.shards.owner(shard)!);
-    const search = (answer: (found: readonly Found[]) => void): void => {
+    const search = (onFound: (found: readonly Found[]) => void): void => {
       if (mailbox === '') {
         const matches = (name: string): boolean => isIn(namespace, name);
-        return searchTasks({ owners }, clock, { id: taskId, matches, limit }, answer);
+        return searchTasks({ owners }, clock, { id: taskId, matches, limit }, onFound);
       }
       const found = findInPartitions(owners, mailbox, taskId);
-      answer(found ? [found] : []);
+      onFound(found ? [found] : []);
     };
     search((found) => {
       if (found.length > 0) return done(undefined, found);

@@ -169,7 +169,7 @@ export class SettleById {
       if (reportStatus !== ReportStatus.unknown) return reportStatus;
     }
     const awaits = (one: DeliveryLocation | undefined): boolean =>
-      one?.answered === false && permissions.owns(one.mailbox);
+      one?.hasResult === false && permissions.owns(one.mailbox);
     const scopedId = { namespace: names.namespace, request: id };
     const locations = await promised<readonly (DeliveryLocation | undefined)[]>((done) =>
       this.locateRpc.callAll(scopedId, done, awaits),
@@ -185,8 +185,9 @@ export class SettleById {
     const outcome = outcomeOf(status);
     if (!target) return done(undefined, ReportStatus.unknown);
     // Repeating the same outcome is idempotent.
-    const again = target.state === 'ended' && target.outcome === outcome && outcome !== 0;
-    if (target.state === 'ended') return done(undefined, again ? ReportStatus.accepted : ReportStatus.late);
+    const isRepeat = target.state === 'ended' && target.outcome === outcome && outcome !== 0;
+    if (target.state === 'ended')
+      return done(undefined, isRepeat ? ReportStatus.accepted : ReportStatus.late);
     const { owner } = target;
     const { requester, ...task } = requesterOf(target)!;
     const durable = (): void => done(undefined, ReportStatus.accepted);
@@ -262,11 +263,11 @@ const statusCodec: Codec<ReportStatus> = {
 };
 /** The mailbox, preceded by a line feed if the task already has a result. Mailbox names can't contain line feeds. */
 const locationCodec: Codec<DeliveryLocation | undefined> = {
-  write: (one) => Buffer.from(one ? `${one.answered ? '\n' : ''}${one.mailbox}` : ''),
+  write: (one) => Buffer.from(one ? `${one.hasResult ? '\n' : ''}${one.mailbox}` : ''),
   read(written) {
     const decoded = written.toString();
-    const answered = decoded.startsWith('\n');
-    return decoded === '' ? undefined : { mailbox: answered ? decoded.slice(1) : decoded, answered };
+    const hasResult = decoded.startsWith('\n');
+    return decoded === '' ? undefined : { mailbox: hasResult ? decoded.slice(1) : decoded, hasResult };
   },
 };
 const bytesCodec: Codec<Buffer> = { write: (value) => value, read: (written) => written };

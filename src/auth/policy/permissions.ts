@@ -41,7 +41,7 @@ export interface AccessDecision {
 }
 
 /** Permissions that don't depend on rules. */
-type Blanket = 'everything' | 'all but administration' | undefined;
+type BlanketGrant = 'everything' | 'all but administration' | undefined;
 
 /**
  * The permissions of one principal.
@@ -56,7 +56,7 @@ export class Permissions {
   readonly limited: boolean;
   /** The only namespace in which these permissions apply. */
   private readonly namespace: string;
-  private readonly blanket: Blanket;
+  private readonly blanket: BlanketGrant;
   private readonly source: string;
   private readonly rules: readonly Rule[];
   private readonly agents = new Map<string, Rule | undefined>();
@@ -68,7 +68,7 @@ export class Permissions {
   private constructor(
     who: string,
     namespace: string,
-    blanket: Blanket,
+    blanket: BlanketGrant,
     source: string,
     rules: readonly Rule[],
   ) {

@@ -50,8 +50,8 @@ export function exportTask(state: ShardState, slot: number, generation: string):
   const isResult = tasks.kind[slot] === Kind.result;
   const flags = tasks.flags[slot]!;
   const name = mailboxes.name(tasks.mailbox[slot]!);
-  const death = deadLetters.get(slot);
-  const failure = readFailure(death?.error ?? '');
+  const deadLetter = deadLetters.get(slot);
+  const failure = readFailure(deadLetter?.error ?? '');
   return create(ImportedTaskSchema, {
     content: { case: isResult ? 'result' : 'task', value },
     mailbox: sourceMailbox(name),
@@ -61,11 +61,11 @@ export function exportTask(state: ShardState, slot: number, generation: string):
     acceptedAtMs: milliseconds(tasks.accepted[slot]!),
     notBeforeMs: milliseconds(tasks.notBefore[slot]!),
     deadlineMs: flags & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
-    deadReason: death?.reason ?? '',
+    deadReason: deadLetter?.reason ?? '',
     deadError: failure.error,
     deadExecutor: failure.executor,
     deadStack: failure.stack,
-    deadAtMs: milliseconds(death?.at ?? 0),
+    deadAtMs: milliseconds(deadLetter?.at ?? 0),
   });
 }
 
@@ -120,11 +120,11 @@ export class TaskImporter {
     head.originHigh = words.high;
     head.originLow = words.low;
     if (isCopy) head.flags |= Flag.once;
-    const death = deadLetterInfoOf(task);
+    const deadLetter = deadLetterInfoOf(task);
     if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
-    const entry = entryOf(task, kind, head, hash, death, body);
-    return { mailbox: death ? DEAD + mailbox : mailbox, type, entry };
+    const entry = entryOf(task, kind, head, hash, deadLetter, body);
+    return { mailbox: deadLetter ? DEAD + mailbox : mailbox, type, entry };
   }
 
   private result(task: ImportedTask, body: Uint8Array): ImportedEntry {
@@ -158,7 +158,7 @@ function entryOf(
   kind: number,
   head: EntryHead,
   hash: Uint32Array,
-  death: DeadLetterInfo | undefined,
+  deadLetter: DeadLetterInfo | undefined,
   body: Uint8Array,
 ): Buffer {
   const deadline = Number(task.deadlineMs);
@@ -172,7 +172,7 @@ function entryOf(
     accepted: Number(task.acceptedAtMs),
     notBefore: Number(task.notBeforeMs),
     deadline,
-    death,
+    deadLetter: deadLetter,
   };
   return movedEntry(moved, hash, encodeEntry(head, body));
 }

@@ -311,7 +311,7 @@ export function copySlot(state: ShardState, slot: number, record: OwnerRecordWri
       deadline: tasks.deadline[slot]!,
       flags: tasks.flags[slot]!,
       session: tasks.state[slot] === State.leased ? sessions.text(tasks.session[slot]!) : '',
-      death: deadLetters.get(slot),
+      deadLetter: deadLetters.get(slot),
     },
     batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!),
   );

@@ -108,7 +108,7 @@ export class Consumer implements Attachment {
    * A results attachment exists twice: at the agent's reply mailbox and at the session's reply queue. This is the other
    * one.
    */
-  twin: Consumer | undefined;
+  sibling: Consumer | undefined;
   /**
    * The tasks whose leases count in this window. Tracking them costs time per task, so it starts only when the session
    * removes an attachment that holds leases.
@@ -129,16 +129,16 @@ export class Consumer implements Attachment {
   private adaptive: AdaptiveWindow | boolean = false;
 
   /** `id` and `mailbox` are assigned by the owner, see `Owner.attach`. */
-  constructor(id: number, mailbox: number, spec: ConsumerSpec, twin?: Consumer) {
+  constructor(id: number, mailbox: number, spec: ConsumerSpec, sibling?: Consumer) {
     this.id = id;
     this.mailbox = mailbox;
     this.spec = spec;
     this.sink = spec.sink;
     this.listener = spec.listener;
     this.filtered = spec.types.size > 0;
-    this.primary = twin ?? this;
-    this.twin = twin;
-    if (twin) twin.twin = this;
+    this.primary = sibling ?? this;
+    this.sibling = sibling;
+    if (sibling) sibling.sibling = this;
     else this.resize(spec.window);
   }
 

@@ -121,7 +121,7 @@ export class CreditWindows {
   fill(consumer: Consumer): boolean {
     if (this.unassigned.size === 0 || consumer.listener) return true;
     this.fillFromMailbox(consumer);
-    if (consumer.twin) this.fillFromMailbox(consumer.twin);
+    if (consumer.sibling) this.fillFromMailbox(consumer.sibling);
     return consumer.free > 0;
   }
 

@@ -158,14 +158,14 @@ export class LeaseTable {
       this.bindHolder(slot, sink, lease);
       return true;
     }
-    const isBack = transition === PendingTransition.none && tasks.state[slot] === State.queued;
+    const isQueued = transition === PendingTransition.none && tasks.state[slot] === State.queued;
     const isLost = isRequeuePending
       ? tasks.state[slot] === State.leased && !this.reclaimedEarly.has(slot)
-      : isBack && (tasks.flags[slot]! & Flag.lost) !== 0;
+      : isQueued && (tasks.flags[slot]! & Flag.lost) !== 0;
     // The session was declared lost, and the task has not been delivered since.
     if (isLost && tasks.deliveries[slot] === lease.delivery) this.resumed.add(slot);
     // Otherwise the broker may have crashed between the delivery and writing the lease.
-    else if (!isBack || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
+    else if (!isQueued || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
     if (isRequeuePending) this.reclaimedEarly.add(slot);
     this.reclaim(slot, sink, lease, now);
     return true;
@@ -247,7 +247,7 @@ export class LeaseTable {
     this.windows.uncount(slot, consumer);
     consumer.settledOne(Math.max(0, now - this.uncommitted.deliveredAt[slot]!), now);
     this.free(consumer);
-    if (consumer.twin) this.free(consumer.twin);
+    if (consumer.sibling) this.free(consumer.sibling);
   }
 
   private free(consumer: Consumer): void {
@@ -369,8 +369,8 @@ export class LeaseTable {
 
   /** How many attempts have failed before the current one. */
   attempts(slot: number): number {
-    const isBack = this.resumed.has(slot) && this.isLeasePending(slot);
-    return isBack ? this.state.attemptsBeforeLoss(slot) : this.state.tasks.attempts[slot]!;
+    const isResumed = this.resumed.has(slot) && this.isLeasePending(slot);
+    return isResumed ? this.state.attemptsBeforeLoss(slot) : this.state.tasks.attempts[slot]!;
   }
 
   /** The number of the current delivery of the task. */

@@ -182,7 +182,7 @@ export class Migrator {
       accepted: tasks.accepted[slot]!,
       notBefore: tasks.notBefore[slot]!,
       deadline: tasks.deadline[slot]!,
-      death: deadLetters.get(slot),
+      deadLetter: deadLetters.get(slot),
     };
     const message = {
       destination: shard,

@@ -57,8 +57,8 @@ export class OutboxWriter {
   }
 
   /** Why the result of a `keep_result` task can't be kept; '' if it can, or need not be. */
-  keepError(slot: number, sendResult: ResultPayload | undefined): string {
-    const bytes = sendResult ? outputBytes(sendResult) : 0;
+  keepError(slot: number, output: ResultPayload | undefined): string {
+    const bytes = output ? outputBytes(output) : 0;
     if (bytes <= MAX_KEPT_BYTES) return '';
     const { tasks, batches } = this.options.state;
     if (!this.wantsResult(slot) || tasks.flags[slot]! & Flag.once) return '';
@@ -76,7 +76,7 @@ export class OutboxWriter {
     outcome: number,
     executor: string,
     error: string,
-    sendResult: ResultPayload | undefined,
+    output: ResultPayload | undefined,
     now: number,
     attempts: number,
   ): void {
@@ -94,7 +94,7 @@ export class OutboxWriter {
     const reply = address.written();
     const to = textCache.get(reply, 0, reply.length);
     const writer = this.begin(shardMap.shardOfBytes(reply, to), to, types.text(tasks.type[slot]!), now);
-    const ending = {
+    const resultOutcome = {
       to: addresseeOf(state, slot),
       outcome,
       executor,
@@ -102,10 +102,10 @@ export class OutboxWriter {
       attempts,
       finishedAtMs: now,
     };
-    writeResult(writer, record, fields, ending, sendResult);
+    writeResult(writer, record, fields, resultOutcome, output);
     journal.record.endPost();
     if (fields.keepResult && (outcome === Outcome.succeeded || outcome === Outcome.cancelled))
-      this.keep(slot, ending, sendResult);
+      this.keep(slot, resultOutcome, output);
   }
 
   /** Whether the requester wants a result. */
@@ -122,13 +122,13 @@ export class OutboxWriter {
    * Stores the result of the last scanned task in place of the task, so that the id stays known and leads to the
    * result. The task's `finish` must precede it in the same record.
    */
-  private keep(slot: number, ending: ResultOutcome, sendResult: ResultPayload | undefined): void {
+  private keep(slot: number, resultOutcome: ResultOutcome, output: ResultPayload | undefined): void {
     const { state, journal } = this.options;
     const { tasks, mailboxes, types, batches } = state;
     if (tasks.flags[slot]! & Flag.once) return;
     const record = batches.bytes(tasks.batch[slot]!);
-    const sendEncodedResult = new ByteWriter(256);
-    writeResult(sendEncodedResult, record, this.fields, ending, sendResult);
+    const encoded = new ByteWriter(256);
+    writeResult(encoded, record, this.fields, resultOutcome, output);
     journal.record.copy(
       {
         order: tasks.order[slot]!,
@@ -143,20 +143,20 @@ export class OutboxWriter {
         deadline: 0,
         flags: 0,
         session: '',
-        death: { ...KEPT, at: ending.finishedAtMs },
+        deadLetter: { ...KEPT, at: resultOutcome.finishedAtMs },
       },
       encodeEntry(
         entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!)),
-        sendEncodedResult.written(),
+        encoded.written(),
       ),
     );
   }
 
   /** Sends a serialized result to `agent#session`, or `agent`. */
-  sendEncodedResult(recipient: string, type: string, sendEncodedResult: Uint8Array, now: number): void {
+  sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number): void {
     const { shardMap, journal } = this.options;
     const reply = `reply:${recipient}`;
-    this.begin(shardMap.shardOf(reply), reply, type, now).bytes(sendEncodedResult);
+    this.begin(shardMap.shardOf(reply), reply, type, now).bytes(encoded);
     journal.record.endPost();
   }
 

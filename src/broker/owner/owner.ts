@@ -465,12 +465,12 @@ export class Owner implements StateListener {
   // Attachments and sessions
 
   /** Subscribes to a mailbox. Leases that the session already holds there count in the window of the attachment. */
-  attach(mailbox: string, spec: ConsumerSpec, twin?: Consumer): Consumer {
+  attach(mailbox: string, spec: ConsumerSpec, sibling?: Consumer): Consumer {
     this.now = this.options.clock.now();
     this.options.scheduler.attached(mailbox);
     const { subscriptions, state } = this;
     const name = this.options.textCache.intern(mailbox);
-    const consumer = new Consumer(subscriptions.nextId(), state.mailboxes.acquire(name), spec, twin);
+    const consumer = new Consumer(subscriptions.nextId(), state.mailboxes.acquire(name), spec, sibling);
     this.subscriptions.add(consumer);
     this.audience.update(consumer.mailbox);
     this.leaseTable.windows.attach(consumer);

@@ -43,12 +43,12 @@ export class PendingLeases {
   push(slot: number, order: number, delivery: number, session: string, at: number): void {
     if (this.count === this.sessions.length) this.resize(2 * this.count);
     const { rows } = this;
-    const positionOf = this.positionOf(this.count++);
-    this.sessions[positionOf] = session;
-    rows[COLUMNS * positionOf + SLOT] = slot;
-    rows[COLUMNS * positionOf + ORDER] = order;
-    rows[COLUMNS * positionOf + DELIVERY] = delivery;
-    rows[COLUMNS * positionOf + TIME] = at;
+    const position = this.positionOf(this.count++);
+    this.sessions[position] = session;
+    rows[COLUMNS * position + SLOT] = slot;
+    rows[COLUMNS * position + ORDER] = order;
+    rows[COLUMNS * position + DELIVERY] = delivery;
+    rows[COLUMNS * position + TIME] = at;
   }
 
   /** Removes up to `max` leases that were granted at or before `until`. The object passed to `visit` is reused. */
@@ -68,8 +68,8 @@ export class PendingLeases {
   slotsOf(session: string): number[] {
     const slots: number[] = [];
     for (let index = 0; index < this.count; index++) {
-      const positionOf = this.positionOf(index);
-      if (this.sessions[positionOf] === session) slots.push(this.rows[COLUMNS * positionOf + SLOT]!);
+      const position = this.positionOf(index);
+      if (this.sessions[position] === session) slots.push(this.rows[COLUMNS * position + SLOT]!);
     }
     return slots;
   }
@@ -97,10 +97,10 @@ export class PendingLeases {
     const sessions = new Array<string>(capacity).fill('');
     const rows = new Float64Array(COLUMNS * capacity);
     for (let index = 0; index < this.count; index++) {
-      const positionOf = this.positionOf(index);
-      sessions[index] = this.sessions[positionOf]!;
+      const position = this.positionOf(index);
+      sessions[index] = this.sessions[position]!;
       for (let column = 0; column < COLUMNS; column++)
-        rows[COLUMNS * index + column] = this.rows[COLUMNS * positionOf + column]!;
+        rows[COLUMNS * index + column] = this.rows[COLUMNS * position + column]!;
     }
     this.sessions = sessions;
     this.rows = rows;

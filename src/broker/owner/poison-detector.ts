@@ -74,10 +74,10 @@ export class PoisonDetector {
     const ms = now - probe.since;
     const previous = this.lifetimes.get(keyOf(probe.suspect));
     // Without a recorded lifetime, assume that a poison task crashes its worker early.
-    const isEvident = previous
+    const isConclusive = previous
       ? Math.abs(ms - previous.ms) <= this.graceMs
       : ms <= (PROBE_PERIODS + 1) * this.graceMs;
-    return isEvident ? probe.suspect : undefined;
+    return isConclusive ? probe.suspect : undefined;
   }
 
   /**

@@ -45,7 +45,7 @@ export interface StateListener {
   epochBegan(): void;
 }
 
-type TaskHistory = Pick<CopiedTask, 'attempts' | 'deliveries' | 'death'>;
+type TaskHistory = Pick<CopiedTask, 'attempts' | 'deliveries' | 'deadLetter'>;
 
 /** The listener during a replay. */
 export const NO_LISTENER: StateListener = {
@@ -257,11 +257,11 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   /** Restores the state of a copied or migrated task. */
-  private restore(slot: number, { attempts, deliveries, death }: TaskHistory): void {
+  private restore(slot: number, { attempts, deliveries, deadLetter }: TaskHistory): void {
     const { tasks } = this.state;
     tasks.attempts[slot] = attempts;
     tasks.deliveries[slot] = deliveries;
-    if (death) this.state.markDead(slot, death);
+    if (deadLetter) this.state.markDead(slot, deadLetter);
   }
 
   lease(session: string, order: number, tag: number, hint: number, resumes: boolean): void {
@@ -359,9 +359,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const { incoming, state } = this;
     this.openOwnerBatch();
     const offset = bytes.byteOffset - this.bytes.byteOffset;
-    const textCache = state.find(task.order, task.tag);
-    if (textCache !== NONE) {
-      state.relocate(textCache, this.batch, offset);
+    const existing = state.find(task.order, task.tag);
+    if (existing !== NONE) {
+      state.relocate(existing, this.batch, offset);
       return;
     }
     // The log has lost the record that the writer of the copy saw, and another task has or may get the same order. A
@@ -396,7 +396,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       state.sessions.release(session);
     }
     this.restore(slot, task);
-    if (task.death) this.listener.deadLettered(slot);
+    if (task.deadLetter) this.listener.deadLettered(slot);
     state.mailboxes.release(incoming.mailbox);
     state.types.release(incoming.type);
   }

@@ -154,15 +154,13 @@ export class Gate {
   wait(): number {
     if (this.running.size >= this.limits.running) return Infinity;
     const now = this.options.clock.elapsed();
-    return Math.max(0, ...this.rateLimiters.map((rateLimiters) => rateLimiters.wait(now)));
+    return Math.max(0, ...this.rateLimiters.map((limiter) => limiter.wait(now)));
   }
 
   /** Whether the gate has no state worth keeping. */
   isIdle(): boolean {
     const now = this.options.clock.elapsed();
-    return (
-      this.running.size === 0 && this.rateLimiters.every((rateLimiters) => rateLimiters.recent(now) === 0)
-    );
+    return this.running.size === 0 && this.rateLimiters.every((limiter) => limiter.recent(now) === 0);
   }
 
   /**
@@ -182,7 +180,7 @@ export class Gate {
 
   /** Counts the start of a task. */
   countStart(): void {
-    for (const rateLimiters of this.rateLimiters) rateLimiters.add(this.options.clock.elapsed());
+    for (const limiter of this.rateLimiters) limiter.add(this.options.clock.elapsed());
   }
 
   /** Counts a task that runs until {@link ended}. */

@@ -87,13 +87,13 @@ export class Transitions {
    * Completes the task. If a `keep_result` result is too large to keep, the task fails instead, so that the requester
    * learns of the problem now and not after a crash. The failure carries the payload.
    */
-  succeed(slot: number, executor: string, answer: ResultPayload | undefined, now: number): void {
+  succeed(slot: number, executor: string, output: ResultPayload | undefined, now: number): void {
     const { state, leaseTable, outbox } = this.options;
-    const why = outbox.keepError(slot, answer);
-    if (why !== '') return this.deadLetter(slot, 'rejected', why, now, { executor, payload: answer });
+    const why = outbox.keepError(slot, output);
+    if (why !== '') return this.deadLetter(slot, 'rejected', why, now, { executor, payload: output });
     if (state.tasks.kind[slot] === Kind.task)
       this.completed(this.typeOf(slot), now, state.tasks.accepted[slot], leaseTable.since(slot));
-    this.finish(slot, Outcome.succeeded, executor, '', answer, now);
+    this.finish(slot, Outcome.succeeded, executor, '', output, now);
   }
 
   /** Cancels a task, and notifies its requester and its holder. Returns false if the task has already ended. */
@@ -375,12 +375,12 @@ export class Transitions {
     outcome: number,
     executor: string,
     error: string,
-    answer: ResultPayload | undefined,
+    output: ResultPayload | undefined,
     now: number,
   ): void {
     const { state, leaseTable, journal, outbox, watchBuffer } = this.options;
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
-    outbox.sendResult(slot, outcome, executor, error, answer, now, leaseTable.attempts(slot) + 1);
+    outbox.sendResult(slot, outcome, executor, error, output, now, leaseTable.attempts(slot) + 1);
     journal.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);
     this.markPending(slot, PendingTransition.ending, now);

@@ -263,7 +263,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
   private reportSession(relayed: RelayedSession, shard: number, owner: RemoteOwner): void {
     const bindings = [...relayed.session.bindings()].filter((binding) => binding.shard === shard);
     const isUnrelated = bindings.length === 0 && !relayed.boundShards.has(shard);
-    if (isUnrelated && !relayed.leases.concerns(shard)) return relayed.leases.reconciled(shard);
+    if (isUnrelated && !relayed.leases.involves(shard)) return relayed.leases.reconciled(shard);
     owner.reconcile(relayed, shard, this.nextCall());
     for (const binding of bindings) owner.attach(relayed, binding);
   }

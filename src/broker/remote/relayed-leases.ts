@@ -72,7 +72,7 @@ export class RelayedLeases {
   }
 
   /** Whether leases have arrived in the shard, or the client has reported its leases there. */
-  concerns(shard: number): boolean {
+  involves(shard: number): boolean {
     return this.held.has(shard) || this.claimed.has(shard);
   }
 

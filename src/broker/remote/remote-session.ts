@@ -92,8 +92,8 @@ export class RemoteSession implements RegisteredSession {
 
   /** Call when the gateway has acknowledged `count` copies. */
   ackCopies(attachment: number, count: number): void {
-    const closed = (this.copies.get(attachment) ?? 0) - count;
-    if (closed > 0) this.copies.set(attachment, closed);
+    const remaining = (this.copies.get(attachment) ?? 0) - count;
+    if (remaining > 0) this.copies.set(attachment, remaining);
     else this.copies.delete(attachment);
     this.resume();
   }

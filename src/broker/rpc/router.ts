@@ -113,14 +113,14 @@ export class Router {
       shardIds: readonly number[],
       done: Done<ShardResponse<Response>>,
     ): void => new LocalCall(this, idempotent).run(request, shardIds, handler, done);
-    peers?.handle(method.name, (bytes, answer) => {
-      respondOnError(answer, () => {
+    peers?.handle(method.name, (bytes, respond) => {
+      respondOnError(respond, () => {
         const { shards: shardIds, body } = readShardMessage(bytes);
         local(method.request.read(body), shardIds, (error, result) => {
-          if (error) return answer(error, NO_BYTES);
+          if (error) return respond(error, NO_BYTES);
           const { covered, response } = result;
           const written = response === undefined ? NO_BYTES : method.response.write(response);
-          answer(undefined, writeShardMessage(covered, written));
+          respond(undefined, writeShardMessage(covered, written));
         });
       });
     });
@@ -170,11 +170,11 @@ export class Router {
         done(toHubError(error), undefined);
       }
     };
-    peers?.handle(method.name, (bytes, answer) => {
-      respondOnError(answer, () => {
+    peers?.handle(method.name, (bytes, respond) => {
+      respondOnError(respond, () => {
         local(method.request.read(bytes), (error, response) => {
-          if (error) answer(error, NO_BYTES);
-          else answer(undefined, method.response.write(response));
+          if (error) respond(error, NO_BYTES);
+          else respond(undefined, method.response.write(response));
         });
       });
     });
@@ -192,7 +192,7 @@ export class Router {
         const broadcast = new Broadcast(this, done);
         broadcast.begin(
           cluster.members().map(({ id }) => id),
-          (broker, result) => call(broker, request, timeoutMs, result),
+          (broker, onResponse) => call(broker, request, timeoutMs, onResponse),
         );
       },
     };
@@ -431,10 +431,10 @@ class Broadcast<Response> implements PendingCall {
     this.done = done;
   }
 
-  begin(brokers: readonly string[], ask: (broker: string, done: Done<Response>) => void): void {
+  begin(brokers: readonly string[], send: (broker: string, done: Done<Response>) => void): void {
     for (const broker of brokers) this.remaining.add(broker);
     for (const broker of brokers) {
-      ask(broker, (error, response) => {
+      send(broker, (error, response) => {
         if (!this.remaining.delete(broker)) return;
         this.responses.push({ broker, response, error });
         this.finishIfComplete();
@@ -459,11 +459,11 @@ class Broadcast<Response> implements PendingCall {
   }
 }
 
-function respondOnError(answer: (error: HubError, none: Uint8Array) => void, action: () => void): void {
+function respondOnError(respond: (error: HubError, none: Uint8Array) => void, action: () => void): void {
   try {
     action();
   } catch (error) {
-    answer(toHubError(error), NO_BYTES);
+    respond(toHubError(error), NO_BYTES);
   }
 }
 

@@ -38,14 +38,14 @@ export class DuplicateReporter {
   check(shard: number, entries: StoredEntries, done: (statuses: readonly DuplicateStatus[]) => void): void {
     if (!this.hasOwner(shard)) return done([]);
     let isPending = true;
-    const finish = (answer: readonly DuplicateStatus[]): void => {
+    const finish = (statuses: readonly DuplicateStatus[]): void => {
       if (!isPending) return;
       isPending = false;
       timeout.cancel();
-      done(answer);
+      done(statuses);
     };
     const timeout = this.router.options.clock.after(TIMEOUT_MS, () => finish([]));
-    this.rpc.call(shard, entries, (_error, answer) => finish(answer ?? []));
+    this.rpc.call(shard, entries, (_error, statuses) => finish(statuses ?? []));
   }
 
   private hasOwner(shard: number): boolean {

@@ -79,7 +79,7 @@ export function settleById(
 export interface DeliveryLocation {
   readonly mailbox: string;
   /** Whether its result has arrived. */
-  readonly answered: boolean;
+  readonly hasResult: boolean;
 }
 
 /**
@@ -94,11 +94,11 @@ export function findDelivery(
   const matches = (mailbox: string): boolean => isIn(namespace, mailbox);
   for (const { transitions } of owners) {
     const awaited = transitions.findPendingReply(id, matches);
-    if (awaited) return { mailbox: awaited.mailbox, answered: false };
+    if (awaited) return { mailbox: awaited.mailbox, hasResult: false };
   }
   for (const { transitions } of owners) {
-    const answered = transitions.findReplied(id, matches);
-    if (answered) return { mailbox: answered.mailbox, answered: true };
+    const replied = transitions.findReplied(id, matches);
+    if (replied) return { mailbox: replied.mailbox, hasResult: true };
   }
   return undefined;
 }

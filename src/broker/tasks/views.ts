@@ -220,11 +220,11 @@ export function viewTask(
 export function resultOf(found: Found): Result | undefined {
   const { state } = found.owner;
   if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
-  const death = state.deadLetters.get(found.slot);
-  if (death === undefined) return undefined;
+  const deadLetter = state.deadLetters.get(found.slot);
+  if (deadLetter === undefined) return undefined;
   const { id, type, requester, contextId } = fieldsOf(state, found.slot);
-  const { error, executor } = readFailure(death.error);
-  const isExpired = death.reason === 'deadline' || death.reason === 'retention';
+  const { error, executor } = readFailure(deadLetter.error);
+  const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
   return create(ResultSchema, {
     taskId: id,
     to: sourceMailbox(addresseeOf(state, found.slot)),
@@ -235,7 +235,7 @@ export function resultOf(found: Found): Result | undefined {
     error,
     executor,
     attempts: state.tasks.attempts[found.slot]!,
-    finishedAtMs: milliseconds(death.at),
+    finishedAtMs: milliseconds(deadLetter.at),
   });
 }
 
@@ -258,7 +258,7 @@ export function viewSlot(
   const fields = fieldsOf(owner.state, slot);
   const name = state.mailboxes.name(tasks.mailbox[slot]!);
   const isKept = state.isKept(slot);
-  const death = isKept ? undefined : state.deadLetters.get(slot);
+  const deadLetter = isKept ? undefined : state.deadLetters.get(slot);
   const holder = owner.leaseTable.holderOf(slot);
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
@@ -281,7 +281,7 @@ export function viewSlot(
     heldSinceMs: milliseconds(owner.leaseTable.since(slot)),
     payloadBytes: body.length,
     shard: owner.shard,
-    ...(death ? viewDeadLetter(death) : {}),
+    ...(deadLetter ? viewDeadLetter(deadLetter) : {}),
     ...(progress ? { progress } : {}),
     ...(tasks.kind[slot] === Kind.schedule ? { repeat: fields.repeat } : {}),
     ...(withContent && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),

@@ -36,15 +36,15 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   const untilMs = dueAt > now || throttledMs === Infinity ? dueAt : now + throttledMs;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   const type = types.text(tasks.type[slot]!);
-  const willing = workers.filter((worker) => acceptsType(worker, type));
+  const accepting = workers.filter((worker) => acceptsType(worker, type));
   return {
     cause: causeOf(owner, slot, now),
     mailbox,
     error,
     ahead: ready.has(slot) ? ready.ahead(slot, MAX_AHEAD) : 0,
     workers: workers.length,
-    willing: willing.length,
-    credit: willing.reduce((sum, { free }) => sum + free, 0),
+    willing: accepting.length,
+    credit: accepting.reduce((sum, { free }) => sum + free, 0),
     ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
   };
 }

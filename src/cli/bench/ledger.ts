@@ -125,8 +125,8 @@ export class Ledger {
     }
     const before = page[task]!;
     page[task] = before | mark;
-    const settled = this.end | REFUSED | UNDECIDED;
-    if (mark & settled && !(before & settled)) this.settled++;
+    const settledMask = this.end | REFUSED | UNDECIDED;
+    if (mark & settledMask && !(before & settledMask)) this.settled++;
     if (mark & this.end && !(before & mark)) this.ended++;
     return before;
   }

@@ -244,7 +244,7 @@ function tableIfAny<T>(output: Output, rows: readonly T[], columns: readonly Col
 
 /** The snapshot as JSON. `members` is the number of brokers that the statistics cover. */
 function snapshotView({ stats, mailboxes, shards, brokers }: Snapshot): object {
-  const { brokers: members, ...figures } = stats;
+  const { brokers: members, ...metrics } = stats;
   const durability = durabilityName(stats.durability);
-  return { ...messageView(figures), durability, members, brokers, shards, mailboxes };
+  return { ...messageView(metrics), durability, members, brokers, shards, mailboxes };
 }

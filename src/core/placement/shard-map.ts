@@ -84,12 +84,12 @@ export class ShardMap {
 
   /** Where the mailbox lives. */
   locate(mailbox: string): MailboxLocation {
-    const cache = this.cache.get(mailbox);
-    if (cache) return cache;
+    const cached = this.cache.get(mailbox);
+    if (cached) return cached;
     if (this.cache.size === MAX_CACHED) this.cache.clear();
-    const locate = this.find(mailbox);
-    this.cache.set(mailbox, locate);
-    return locate;
+    const location = this.find(mailbox);
+    this.cache.set(mailbox, location);
+    return location;
   }
 
   /** The number of shards in the pool that the shard belongs to. */

@@ -277,8 +277,8 @@ export class ReadyQueues {
     if (parked.groups.size + parked.unwanted.length === 0) this.parked.delete(mailbox);
   }
 
-  private push(heap: number[], slot: number, locations: number): void {
-    this.locations[slot] = locations;
+  private push(heap: number[], slot: number, location: number): void {
+    this.locations[slot] = location;
     this.state.tasks.prev[slot] = heap.length;
     heap.push(slot);
     this.siftUp(heap, heap.length - 1);

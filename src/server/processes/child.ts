@@ -79,10 +79,10 @@ async function stop(): Promise<void> {
   process.exit(0);
 }
 
-async function respond(id: number, question: ChildMethod, rules: PlacementRules | undefined): Promise<void> {
+async function respond(id: number, method: ChildMethod, rules: PlacementRules | undefined): Promise<void> {
   try {
     if (broker === undefined) throw new HubError('unavailable', 'this worker is not ready yet');
-    sendToPrimary({ kind: 'answer', id, value: await handlersOf(broker.opsTarget, rules)[question]() });
+    sendToPrimary({ kind: 'answer', id, value: await handlersOf(broker.opsTarget, rules)[method]() });
   } catch (error) {
     sendToPrimary({ kind: 'refusal', id, error: serializeError(toHubError(error)) });
   }

@@ -130,7 +130,7 @@ export class Supervisor {
    */
   request<Q extends ChildMethod>(
     index: number,
-    question: Q,
+    method: Q,
     rules?: PlacementRules,
   ): Promise<ChildResponses[Q]> {
     const child = this.children[index - 1];
@@ -138,34 +138,34 @@ export class Supervisor {
       return Promise.reject(new HubError('unavailable', `worker ${index} is not ready; try again`));
     }
     const id = ++this.lastRequestId;
-    const ms = question === 'place' ? CHANGE_TIMEOUT_MS : REQUEST_TIMEOUT_MS;
+    const ms = method === 'place' ? CHANGE_TIMEOUT_MS : REQUEST_TIMEOUT_MS;
     return new Promise((resolve, reject) => {
       const timer = this.options.clock.after(ms, () => {
         child.pending.delete(id);
         reject(new HubError('unavailable', `worker ${index} has not responded within ${ms / 1000} s`));
       });
       child.pending.set(id, { resolve, reject, timer });
-      child.process?.send({ kind: 'ask', id, question, rules });
+      child.process?.send({ kind: 'ask', id, question: method, rules });
     });
   }
 
   /** Calls a method on all ready children, and fails if one of the calls fails. */
   requestAll<Q extends ChildMethod>(
-    question: Q,
+    method: Q,
   ): Promise<(readonly [index: number, answer: ChildResponses[Q]])[]> {
     return Promise.all(
-      this.serving().map(async ({ index }) => [index, await this.request(index, question)] as const),
+      this.serving().map(async ({ index }) => [index, await this.request(index, method)] as const),
     );
   }
 
   /** Calls a method on all ready children, and leaves out the calls that fail. */
   async requestAvailable<Q extends ChildMethod>(
-    question: Q,
+    method: Q,
   ): Promise<(readonly [index: number, answer: ChildResponses[Q]])[]> {
-    const onMessage = await Promise.allSettled(
-      this.serving().map(async ({ index }) => [index, await this.request(index, question)] as const),
+    const outcomes = await Promise.allSettled(
+      this.serving().map(async ({ index }) => [index, await this.request(index, method)] as const),
     );
-    return onMessage.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
+    return outcomes.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
   }
 
   /** The index of a ready child. @throws HubError `unavailable` if there is none. */
@@ -287,8 +287,8 @@ export class Supervisor {
     child.process = undefined;
     child.state = 'gone';
     for (const id of [...child.pending.keys()]) {
-      const gone = new HubError('unavailable', `worker ${index} has exited; try again`);
-      this.settle(child, id, ({ reject }) => reject(gone));
+      const exited = new HubError('unavailable', `worker ${index} has exited; try again`);
+      this.settle(child, id, ({ reject }) => reject(exited));
     }
     const about = { worker: index, pid: process?.pid, ...(fault ? { error: fault.message } : {}) };
     switch (this.phase) {

@@ -103,12 +103,12 @@ export class TextCache {
   /** Doubles the number of slots, up to the maximum. */
   private grow(): void {
     const { texts, marks, hash } = this;
-    const maxSlots = Math.min(this.maxSlots, 2 * texts.length);
-    if (maxSlots === texts.length) return;
-    this.texts = new Array<string | undefined>(maxSlots);
-    this.hashes = new Uint32Array(maxSlots);
-    this.marks = new Uint8Array(maxSlots);
-    this.mask = maxSlots - 1;
+    const size = Math.min(this.maxSlots, 2 * texts.length);
+    if (size === texts.length) return;
+    this.texts = new Array<string | undefined>(size);
+    this.hashes = new Uint32Array(size);
+    this.marks = new Uint8Array(size);
+    this.mask = size - 1;
     this.occupied = 0;
     for (const [slot, text] of texts.entries()) {
       if (text === undefined) continue;

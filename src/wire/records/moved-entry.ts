@@ -16,7 +16,7 @@ export interface MovedTask {
   readonly notBefore: number;
   readonly deadline: number;
   /** Only for dead letters. */
-  readonly death: DeadLetterInfo | undefined;
+  readonly deadLetter: DeadLetterInfo | undefined;
 }
 
 /**
@@ -37,10 +37,10 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
   writer.f64(task.accepted);
   writer.f64(task.notBefore);
   writer.f64(task.deadline);
-  writer.u8(task.death ? DEAD_LETTER_REASONS.indexOf(task.death.reason) + 1 : 0);
-  if (task.death) {
-    writer.text(task.death.error);
-    writer.f64(task.death.at);
+  writer.u8(task.deadLetter ? DEAD_LETTER_REASONS.indexOf(task.deadLetter.reason) + 1 : 0);
+  if (task.deadLetter) {
+    writer.text(task.deadLetter.error);
+    writer.f64(task.deadLetter.at);
   }
   const inner = writer.length;
   writer.bytes(entry);
@@ -62,13 +62,13 @@ export function readMoved(record: Uint8Array, offset: number): { task: MovedTask
   const notBefore = reader.f64();
   const deadline = reader.f64();
   const reason = reader.u8();
-  const death =
+  const deadLetter =
     reason === 0
       ? undefined
       : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
   const priority = record[offset + 9]!;
   return {
-    task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, death },
+    task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, deadLetter },
     start: reader.at,
   };
 }

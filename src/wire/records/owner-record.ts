@@ -51,7 +51,7 @@ export interface CopiedTask {
   /** The session that holds the task, or ''. */
   readonly session: string;
   /** Only for dead letters. */
-  readonly death:
+  readonly deadLetter:
     { readonly reason: DeadLetterReason; readonly error: string; readonly at: number } | undefined;
 }
 
@@ -267,10 +267,10 @@ export class OwnerRecordWriter implements OwnerOperations {
     writer.f64(task.deadline);
     writer.u8(task.flags);
     writeSession(writer, task.session);
-    writer.u8(task.death ? DEAD_LETTER_REASONS.indexOf(task.death.reason) + 1 : 0);
-    if (task.death) {
-      writer.text(task.death.error);
-      writer.f64(task.death.at);
+    writer.u8(task.deadLetter ? DEAD_LETTER_REASONS.indexOf(task.deadLetter.reason) + 1 : 0);
+    if (task.deadLetter) {
+      writer.text(task.deadLetter.error);
+      writer.f64(task.deadLetter.at);
     }
     this.entry(entry);
   }
@@ -515,11 +515,11 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
           session: sessionOf(reader.u32(), reader.u32()),
         };
         const reason = reader.u8();
-        const death =
+        const deadLetter =
           reason === 0
             ? undefined
             : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
-        visitor.copy({ ...task, death }, entry());
+        visitor.copy({ ...task, deadLetter }, entry());
         break;
       }
       case Op.post:

@@ -3,11 +3,11 @@ import { setImmediate } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
-import { floods, hoard } from '../../support/floods.ts';
+import { floods, sendPartialMessages } from '../../support/floods.ts';
 import { frame, Frame, grpcMessage, PREFACE, RawConnection } from '../../support/http2.ts';
 
 /** Number of connections that attack at the same time. */
-const AT_A_TIME = 8;
+const CONCURRENCY = 8;
 /** A message that inflates to about a thousand times its size. */
 const BOMB = grpcMessage(gzipSync(Buffer.alloc(2 * 2 ** 20)), { compressed: true });
 
@@ -28,7 +28,7 @@ const ATTACKS = {
     await connection.write(PREFACE.subarray(0, 10));
     await connection.closed;
   },
-  hoard: (connection) => hoard(connection, 40),
+  hoard: (connection) => sendPartialMessages(connection, 40),
   bombs: repeated(async (connection, round) => {
     const stream = 2 * round + 1;
     await connection.call(stream, pathOf(Broker.method.publish), [['grpc-encoding', 'gzip']]);
@@ -50,7 +50,7 @@ export function attackLoad({ port, name }: { readonly port: number; readonly nam
       connection.destroy();
     }
   };
-  for (let one = 0; one < AT_A_TIME; one++) void again();
+  for (let one = 0; one < CONCURRENCY; one++) void again();
 }
 
 /** An attack that sends round after round until the connection closes. */

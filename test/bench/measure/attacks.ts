@@ -43,7 +43,7 @@ export async function attacks(rig: Rig): Promise<Report> {
   const results = new Map<string, AttackResult>();
   for (const [title, name] of Object.entries(ATTACKS)) {
     if (!title.includes(rig.match)) continue;
-    rig.tell(title);
+    rig.showProgress(title);
     const result = await rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
       rig.load(async (clients) => {
         const ping = async (first: number, warm: number): Promise<[number, number]> => {
@@ -67,9 +67,9 @@ export async function attacks(rig: Rig): Promise<Report> {
   }
   const slowdown = ({ alone, attacked }: AttackResult): number => attacked[1] / alone[1];
   const grownMiB = ({ grownBytes }: AttackResult): number => grownBytes / MIB;
-  const worst = (figure: (result: AttackResult) => number, digits: number, unit: string): string => {
-    const [title, result] = [...results].toSorted(([, a], [, b]) => figure(b) - figure(a))[0]!;
-    return `${figure(result).toFixed(digits)} ${unit} (${title})`;
+  const worst = (metric: (result: AttackResult) => number, digits: number, unit: string): string => {
+    const [title, result] = [...results].toSorted(([, a], [, b]) => metric(b) - metric(a))[0]!;
+    return `${metric(result).toFixed(digits)} ${unit} (${title})`;
   };
   return {
     text: `${TEXT}\nOne run per attack: ${pings.count} tasks, or as many as complete in ${pings.maxMs / 1000} s.`,

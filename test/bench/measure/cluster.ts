@@ -84,17 +84,17 @@ export async function cluster(rig: Rig): Promise<Report> {
   for (let turn = 1; turn <= turns; turn++) {
     for (const [name, run] of Object.entries(contenders)) {
       if (!name.includes(rig.match)) continue;
-      rig.tell(`turn ${turn} of ${turns}: ${name}`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${name}`);
       runs.set(name, [...(runs.get(name) ?? []), await run()]);
     }
     for (const level of ['replicated', 'synced'] as const) {
       if (!level.includes(rig.match)) continue;
-      rig.tell(`turn ${turn} of ${turns}: ${level}`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${level}`);
       safer[level].push(await rateAt(rig, span, level));
     }
   }
-  const of = (name: string, figure: Exclude<keyof Run, 'rest'>): number =>
-    median((runs.get(name) ?? []).map((run) => run[figure]));
+  const of = (name: string, metric: Exclude<keyof Run, 'rest'>): number =>
+    median((runs.get(name) ?? []).map((run) => run[metric]));
   const all = (name: string): number => of(name, 'brokersUs') + of(name, 'natsUs') + of(name, 'loadUs');
   const one = spreadName(1);
   const speedup = of(one, 'perSecond') / of(WORK_QUEUE, 'perSecond');
@@ -135,8 +135,8 @@ export async function cluster(rig: Rig): Promise<Report> {
         ],
         rows: [...runs.keys()].map((name) => [
           name,
-          ...(['perSecond', 'brokersUs', 'natsUs', 'loadUs', 'messages'] as const).map((figure) =>
-            short(of(name, figure)),
+          ...(['perSecond', 'brokersUs', 'natsUs', 'loadUs', 'messages'] as const).map((metric) =>
+            short(of(name, metric)),
           ),
         ]),
       },
@@ -154,8 +154,8 @@ export async function cluster(rig: Rig): Promise<Report> {
           const rest = medianIdleCost(runs.get(spreadName(count)) ?? []);
           return [
             `${count}`,
-            ...(['received', 'sent', 'brokersMs', 'natsMs'] as const).map((figure) =>
-              short(rest?.[figure] ?? NaN),
+            ...(['received', 'sent', 'brokersMs', 'natsMs'] as const).map((metric) =>
+              short(rest?.[metric] ?? NaN),
             ),
             short((rest?.rssBytes ?? NaN) / 2 ** 20),
           ];
@@ -167,9 +167,9 @@ export async function cluster(rig: Rig): Promise<Report> {
         title: 'CPU per task by number of brokers',
         x: 'brokers',
         y: 'µs',
-        series: (['brokersUs', 'natsUs'] as const).map((figure) => ({
-          name: figure === 'brokersUs' ? 'brokers' : 'NATS',
-          points: SPREAD.map((count) => [count, of(spreadName(count), figure)] as const),
+        series: (['brokersUs', 'natsUs'] as const).map((metric) => ({
+          name: metric === 'brokersUs' ? 'brokers' : 'NATS',
+          points: SPREAD.map((count) => [count, of(spreadName(count), metric)] as const),
         })),
       },
     ],
@@ -195,7 +195,7 @@ function spreadName(count: number): string {
 function medianIdleCost(runs: readonly Run[]): IdleCost | undefined {
   const all = runs.flatMap(({ rest }) => rest ?? []);
   if (all.length === 0) return undefined;
-  const middle = (figure: keyof IdleCost): number => median(all.map((rest) => rest[figure]));
+  const middle = (metric: keyof IdleCost): number => median(all.map((rest) => rest[metric]));
   return {
     received: middle('received'),
     sent: middle('sent'),

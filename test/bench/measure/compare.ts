@@ -171,14 +171,14 @@ export async function compare(rig: Rig): Promise<Report> {
   for (const level of LEVELS) {
     for (const contender of wanted(level)) {
       const { name } = contender;
-      const tell = (what: string): void =>
-        rig.tell(`${rows.length + missing.length + 1} of ${total}: ${level.name}: ${name}: ${what}`);
+      const showProgress = (what: string): void =>
+        rig.showProgress(`${rows.length + missing.length + 1} of ${total}: ${level.name}: ${name}: ${what}`);
       try {
-        rows.push(await measured(rig, level, contender, tell));
+        rows.push(await measured(rig, level, contender, showProgress));
       } catch (error) {
         const why = Error.isError(error) ? error.message.split('\n')[0]! : String(error);
         missing.push({ level: level.name, name, why });
-        tell(`left out: ${why}`);
+        showProgress(`left out: ${why}`);
       }
     }
   }
@@ -216,26 +216,26 @@ async function measured(
   rig: Rig,
   level: Level,
   { name, start, ours = false }: Contender,
-  tell: (what: string) => void,
+  showProgress: (what: string) => void,
 ): Promise<Row> {
   const [warmMs, measureMs, pacedMs] = rig.quick ? [300, 700, 700] : [1000, 3000, 2500];
   const common = { payloadBytes: PAYLOAD_BYTES, outstanding: OUTSTANDING, warmMs, measureMs };
-  return serving(rig, start, tell, async ({ daemons, spec, victim }) => {
+  return serving(rig, start, showProgress, async ({ daemons, spec, victim }) => {
     const before = usageOf(daemons);
     const load = new Child<CompareCalls>('compare/load/main.ts', [HEAP_OPTION]);
     try {
-      tell('saturated');
+      showProgress('saturated');
       const done = await withTimeout(load.call('saturate', { ...common, spec }), name);
       const after = usageOf(daemons);
       const perSecond = (done.tasks / done.ms) * 1000;
       const left = daemons.reduce((sum, daemon) => sum + daemon.disk(), 0);
       const paced = { ...common, spec, warmMs: warmMs / 2, measureMs: pacedMs };
-      tell(`at ${short(COMMON_RATE)} tasks/s`);
+      showProgress(`at ${short(COMMON_RATE)} tasks/s`);
       const calm = await withTimeout(
         load.call('paced', { ...paced, perSecond: COMMON_RATE, single: true }),
         name,
       );
-      tell('at half load');
+      showProgress('at half load');
       const half = { ...paced, perSecond: perSecond / 2, single: false };
       const busy = await withTimeout(load.call('paced', half), name);
       const killed = level.survives
@@ -244,7 +244,7 @@ async function measured(
             await victim(),
             () => load.call('endure', { ...common, spec, outstanding: 400 }),
             rig,
-            tell,
+            showProgress,
           )
         : undefined;
       return {
@@ -271,10 +271,10 @@ async function survived(
   victim: Daemon,
   endure: () => Promise<LedgerTotals>,
   rig: Rig,
-  tell: (what: string) => void,
+  showProgress: (what: string) => void,
 ): Promise<LedgerTotals & { readonly backMs: number }> {
-  tell('killed under load');
-  const ending = withTimeout(endure(), victim.options.name);
+  showProgress('killed under load');
+  const finished = withTimeout(endure(), victim.options.name);
   await sleep(rig.quick ? 500 : 1500);
   await victim.kill();
   const killedAt = performance.now();
@@ -286,18 +286,18 @@ async function survived(
   const backMs = performance.now() - killedAt;
   await sleep(rig.quick ? 300 : 1000);
   await load.call('stop', undefined);
-  return { ...(await ending), backMs };
+  return { ...(await finished), backMs };
 }
 
 /** Runs `use` with the servers of a contender, and removes them afterwards. */
 async function serving<T>(
   rig: Rig,
   start: Start,
-  tell: (what: string) => void,
+  showProgress: (what: string) => void,
   use: (running: Running) => Promise<T>,
 ): Promise<T> {
   const dir = mkdtempSync(join(rig.folder, 'compare-'));
-  tell('starting');
+  showProgress('starting');
   let running: Running | undefined;
   try {
     running = await start(dir);
@@ -310,7 +310,7 @@ async function serving<T>(
 
 function usageOf(daemons: Running['daemons']): { cpuUs: number; written: number } {
   const all = daemons.map((daemon) => daemon.usage());
-  const sum = (figure: 'cpuUs' | 'written'): number => all.reduce((total, one) => total + one[figure], 0);
+  const sum = (metric: 'cpuUs' | 'written'): number => all.reduce((total, one) => total + one[metric], 0);
   return { cpuUs: sum('cpuUs'), written: sum('written') };
 }
 
@@ -373,7 +373,7 @@ function chartOf(rows: readonly Row[], title: string, unit: string, value: (row:
 }
 
 /** The metrics to compare. `more`: higher is better. */
-const FIGURES: readonly {
+const METRICS: readonly {
   readonly name: string;
   readonly more: boolean;
   readonly show: (value: number) => string;
@@ -421,15 +421,15 @@ const FIGURES: readonly {
 function whereBehind(rows: readonly Row[]): string {
   const losses: string[] = [];
   for (const { name: level } of LEVELS.slice(1)) {
-    const [we, they] = [true, false].map((ours) =>
+    const [ourBest, theirBest] = [true, false].map((ours) =>
       rows.filter((row) => row.level === level && row.ours === ours),
     ) as [Row[], Row[]];
-    if (we.length === 0 || they.length === 0) continue;
-    for (const { name, more, show, of } of FIGURES) {
+    if (ourBest.length === 0 || theirBest.length === 0) continue;
+    for (const { name, more, show, of } of METRICS) {
       // A row without this figure can't be the best.
       const rank = (row: Row): number => (Number.isFinite(of(row)) ? (more ? of(row) : -of(row)) : -Infinity);
       const best = (all: readonly Row[]): Row => all.reduce((a, b) => (rank(b) > rank(a) ? b : a));
-      const [our, their] = [best(we), best(they)];
+      const [our, their] = [best(ourBest), best(theirBest)];
       const behind = more ? of(their) / of(our) : of(our) / Math.max(of(their), 1e-9);
       if (behind <= 1.05 || of(our) === of(their)) continue;
       const much = Number.isFinite(behind) && behind < 1000 ? ` (${behind.toFixed(1)} ×)` : '';
@@ -452,15 +452,15 @@ function absent(missing: readonly Missing[]): string {
 function resultsOf(rows: readonly Row[]): Result[] {
   return LEVELS.slice(1).flatMap(({ name: level }) => {
     const at = rows.filter((row) => row.level === level);
-    const most = (ours: boolean): number =>
+    const highest = (ours: boolean): number =>
       Math.max(...at.filter((row) => row.ours === ours).map(({ perSecond }) => perSecond));
-    const [we, they] = [most(true), most(false)];
-    if (!Number.isFinite(we) || !Number.isFinite(they)) return [];
+    const [ourBest, theirBest] = [highest(true), highest(false)];
+    if (!Number.isFinite(ourBest) || !Number.isFinite(theirBest)) return [];
     const lost = at.filter((row) => row.ours).reduce((sum, { killed }) => sum + (killed?.lost ?? 0), 0);
     return [
       {
         name: `Throughput relative to the fastest alternative: ${level}`,
-        value: `${(we / they).toFixed(1)} ×, ${lost} tasks lost`,
+        value: `${(ourBest / theirBest).toFixed(1)} ×, ${lost} tasks lost`,
       },
     ];
   });

@@ -25,15 +25,15 @@ export async function crowd(rig: Rig): Promise<Report> {
   const probe = { ...standardShape(agents(16, 'probe')), ...span, tasksPerSecond: TASKS_PER_SECOND };
   return rig.broker({}, ({ child, port, httpPort }) =>
     rig.load(async (load) => {
-      rig.tell('baseline');
+      rig.showProgress('baseline');
       const alone = await openLoad({ ...probe, port, first: 0 });
       const empty = await child.call('usage', { collect: true });
       const mailboxes = agents(count);
-      rig.tell(`attaching ${count} agents`);
+      rig.showProgress(`attaching ${count} agents`);
       let from = performance.now();
       await load.call('attachLoad', { port, sessions: 100, mailboxes, window: 1 });
       const attachMs = performance.now() - from;
-      rig.tell(`publishing ${count * 11} tasks`);
+      rig.showProgress(`publishing ${count * 11} tasks`);
       from = performance.now();
       await load.call('fillLoad', {
         ...standardShape(mailboxes, 'task'),
@@ -43,15 +43,15 @@ export async function crowd(rig: Rig): Promise<Report> {
       });
       const fillMs = performance.now() - from;
       const held = await child.call('held', undefined);
-      rig.tell('with all agents attached');
+      rig.showProgress('with all agents attached');
       await child.call('forgetPauses', undefined);
-      const crowded = await monitored(httpPort, () => openLoad({ ...probe, port, first: 1e9 }));
+      const underLoad = await monitored(httpPort, () => openLoad({ ...probe, port, first: 1e9 }));
       const { pauses, rssBytes } = await child.call('usage', { collect: false });
       const rows = [
         ['baseline', alone],
-        ['with agents and backlog', crowded],
+        ['with agents and backlog', underLoad],
       ] as const;
-      const { p99 } = crowded;
+      const { p99 } = underLoad;
       return {
         text: TEXT + timing(1, span),
         results: [
@@ -90,7 +90,7 @@ export async function crowd(rig: Rig): Promise<Report> {
           },
         ],
         charts: [],
-        raw: { alone, crowded, attachMs, fillMs, held, empty, pauses, rssBytes },
+        raw: { alone, crowded: underLoad, attachMs, fillMs, held, empty, pauses, rssBytes },
       };
     }),
   );
@@ -99,7 +99,7 @@ export async function crowd(rig: Rig): Promise<Report> {
 /** Runs `run` while polling the endpoints that Prometheus and the operator read. */
 async function monitored<T>(httpPort: number, run: () => Promise<T>): Promise<T> {
   let running = true;
-  const ask = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     for (let turn = 0; running; turn++) {
       const answer = await fetch(`http://127.0.0.1:${httpPort}/${turn % 2 === 0 ? 'metrics' : 'capacity'}`);
       if (!answer.ok) throw new Error(`${answer.url}: ${answer.status}`);
@@ -107,6 +107,6 @@ async function monitored<T>(httpPort: number, run: () => Promise<T>): Promise<T>
       await sleep(WATCHED_MS / 2);
     }
   };
-  const [output] = await Promise.all([run().finally(() => (running = false)), ask()]);
+  const [output] = await Promise.all([run().finally(() => (running = false)), poll()]);
   return output;
 }

@@ -30,18 +30,18 @@ export async function durable(rig: Rig): Promise<Report> {
   const halves: LatencyAtRate[] = [];
   const recoveries: number[] = [];
   for (let turn = 1; turn <= turns; turn++) {
-    const tell = (what: string): void => rig.tell(`turn ${turn} of ${turns}: ${what}`);
+    const showProgress = (what: string): void => rig.showProgress(`turn ${turn} of ${turns}: ${what}`);
     await withNats(async (nats) => {
       await broker(rig, nats, ({ port }) =>
         rig.load(async (load) => {
-          tell('one at a time');
+          showProgress('one at a time');
           pings.push(await load.call('pingLoad', { port, taskBytes: TASK_BYTES, warm: count, count }));
-          halves.push(await latencyAtHalfLoad(rig, port, span, tell));
-          tell(`queueing ${short(queued)} tasks`);
+          halves.push(await latencyAtHalfLoad(rig, port, span, showProgress));
+          showProgress(`queueing ${short(queued)} tasks`);
           await load.call('fillLoad', { ...standardShape([MAILBOX]), port, tasks: queued, first: 3e9 });
         }),
       );
-      tell('recovery');
+      showProgress('recovery');
       const began = performance.now();
       await broker(rig, nats, async ({ child }) => {
         while ((await child.call('owned', [MAILBOX])).length === 0) await new Promise(setImmediate);

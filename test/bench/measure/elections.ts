@@ -34,7 +34,7 @@ export async function elections(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 3;
   const kills: Kill[] = [];
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`kill ${turn} of ${turns}`);
+    rig.showProgress(`kill ${turn} of ${turns}`);
     const kill = await withThreeNats((servers) =>
       rig.brokers(
         () => ({ ...onReplicas(servers), 'cluster-sessions': 'stay' }),

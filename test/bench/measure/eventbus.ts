@@ -40,7 +40,7 @@ export async function eventbus(rig: Rig): Promise<Report> {
     return run;
   };
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`turn ${turn} of ${turns}: broker`);
+    rig.showProgress(`turn ${turn} of ${turns}: broker`);
     await rig.broker({}, ({ child, port }) =>
       rig.load(async (generator) => {
         const { done, run } = await measured(child, () => generator.call('busLoad', { ...load, port }));
@@ -48,16 +48,16 @@ export async function eventbus(rig: Rig): Promise<Report> {
         broker.push(run);
       }),
     );
-    rig.tell(`turn ${turn} of ${turns}: bare grpc-js`);
+    rig.showProgress(`turn ${turn} of ${turns}: bare grpc-js`);
     await rig.bare((peer) =>
       rig.load(async (generator) => {
         const port = await peer.call('start', { delivery: Buffer.alloc(8), ack: Buffer.alloc(8) });
         bare.push((await measured(peer, () => generator.call('bareCallLoad', { ...load, port }))).run);
       }),
     );
-    rig.tell(`turn ${turn} of ${turns}: Go clients`);
+    rig.showProgress(`turn ${turn} of ${turns}: Go clients`);
     go!.push(await rig.broker({}, fromGo));
-    rig.tell(`turn ${turn} of ${turns}: Go clients, JetStream`);
+    rig.showProgress(`turn ${turn} of ${turns}: Go clients, JetStream`);
     await withNats(async ({ url }) => {
       nats!.push(await rig.broker({ 'data-log': 'jetstream', 'nats-servers': url }, fromGo));
     });

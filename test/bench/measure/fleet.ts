@@ -78,7 +78,7 @@ async function events(
   const { port } = brokers[0]!;
   const stalls: Stalls = {};
   const during = async (event: string, happen: () => Promise<unknown>): Promise<void> => {
-    rig.tell(`${name}: ${event}`);
+    rig.showProgress(`${name}: ${event}`);
     await Promise.all(brokers.map(({ child }) => child.call('forgetPauses', undefined)));
     await sleep(SETTLE_MS);
     await happen();

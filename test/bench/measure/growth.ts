@@ -35,15 +35,15 @@ export async function growth(rig: Rig): Promise<Report> {
   const byBacklog = new Map<number, Point[]>(backlogs.map((count) => [count, []]));
   for (let turn = 1; turn <= turns; turn++) {
     for (const count of counts) {
-      rig.tell(`turn ${turn} of ${turns}: ${count} agents`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${count} agents`);
       byAgents.get(count)!.push(await point(rig, span, agents(count), 0));
     }
     for (const [count, points] of byWorkers) {
-      rig.tell(`turn ${turn} of ${turns}: ${count} workers`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${count} workers`);
       points.push(await point(rig, span, Array<string>(count).fill('type:summarize'), 0));
     }
     for (const count of backlogs) {
-      rig.tell(`turn ${turn} of ${turns}: backlog of ${count}`);
+      rig.showProgress(`turn ${turn} of ${turns}: backlog of ${count}`);
       byBacklog.get(count)!.push(await point(rig, span, agents(16), count));
     }
   }

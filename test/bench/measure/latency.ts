@@ -25,7 +25,7 @@ export async function latency(rig: Rig): Promise<Report> {
     samples.set(name, [...(samples.get(name) ?? []), values]);
   };
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`turn ${turn} of ${turns}: disk`);
+    rig.showProgress(`turn ${turn} of ${turns}: disk`);
     await rig.load(async (load) => {
       const folder = mkdtempSync(join(rig.folder, 'flush-'));
       const { blocking, pooled } = await load.call('flushLoad', { folder, bytes: RECORD_BYTES, count });
@@ -33,7 +33,7 @@ export async function latency(rig: Rig): Promise<Report> {
       note('write and fdatasync, blocking', blocking);
       note('write and fdatasync, thread pool', pooled);
     });
-    rig.tell(`turn ${turn} of ${turns}: bare grpc-js`);
+    rig.showProgress(`turn ${turn} of ${turns}: bare grpc-js`);
     await rig.bare((peer) =>
       rig.load(async (load) => {
         const port = await peer.call('start', {
@@ -44,7 +44,7 @@ export async function latency(rig: Rig): Promise<Report> {
       }),
     );
     for (const log of ['memory', 'file']) {
-      rig.tell(`turn ${turn} of ${turns}: ${log} log`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${log} log`);
       await rig.broker({ 'data-log': log }, ({ port }) =>
         rig.load(async (load) => {
           note(`${log} log`, await load.call('pingLoad', { port, taskBytes: TASK_BYTES, warm, count }));

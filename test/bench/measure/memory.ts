@@ -21,19 +21,19 @@ is less precise.
 export async function memory(rig: Rig): Promise<Report> {
   const many = rig.quick ? 20_000 : 100_000;
   const tasks = rig.quick ? 100_000 : 1_000_000;
-  rig.tell(`${many} agents`);
+  rig.showProgress(`${many} agents`);
   const agent = await grown(rig, many, (load, port) =>
     load('attachLoad', { port, sessions: 10, mailboxes: agents(many), window: 0 }),
   );
-  rig.tell(`${tasks} tasks in 16 mailboxes`);
+  rig.showProgress(`${tasks} tasks in 16 mailboxes`);
   const task = await grown(rig, tasks, (load, port) =>
     load('fillLoad', { ...standardShape(agents(16)), port, tasks, first: 0 }),
   );
-  rig.tell(`${many} tasks in one mailbox each`);
+  rig.showProgress(`${many} tasks in one mailbox each`);
   const apart = await grown(rig, many, (load, port) =>
     load('fillLoad', { ...standardShape(agents(many), 'task'), port, tasks: many, first: 0 }),
   );
-  rig.tell(`${many} tasks in 16 mailboxes`);
+  rig.showProgress(`${many} tasks in 16 mailboxes`);
   const together = await grown(rig, many, (load, port) =>
     load('fillLoad', { ...standardShape(agents(16), 'task'), port, tasks: many, first: 0 }),
   );
@@ -63,13 +63,13 @@ export async function memory(rig: Rig): Promise<Report> {
   };
 }
 
-type Ask = Parameters<Parameters<Rig['load']>[0]>[0]['call'];
+type LoadCall = Parameters<Parameters<Rig['load']>[0]>[0]['call'];
 
 /** The memory growth of a new broker per added item, in bytes. */
 function grown(
   rig: Rig,
   count: number,
-  add: (ask: Ask, port: number) => Promise<void>,
+  add: (call: LoadCall, port: number) => Promise<void>,
 ): Promise<{ live: number; rss: number }> {
   return rig.broker({}, ({ child, port }) =>
     rig.load(async (load) => {

@@ -57,19 +57,19 @@ async function measured(
 ): Promise<{ planned: number[]; unplanned: number[] }> {
   const [one, two, three] = brokers as [RunningBroker, RunningBroker, RunningBroker];
   const stream = await Trickle.start(three.port);
-  const asker = stream.hub;
+  const requester = stream.hub;
   const planned: number[] = [];
-  const { shard } = await asker.call(Broker.method.locate, { mailbox: MAILBOX });
+  const { shard } = await requester.call(Broker.method.locate, { mailbox: MAILBOX });
   for (let move = 0; move < times; move++) {
-    rig.tell(`planned move ${move + 1} of ${times}`);
+    rig.showProgress(`planned move ${move + 1} of ${times}`);
     const to = move % 2 === 0 ? one : two;
     stream.resetPauses();
-    await asker.call(Admin.method.moveShard, { shard, broker: `b${brokers.indexOf(to)}` });
+    await requester.call(Admin.method.moveShard, { shard, broker: `b${brokers.indexOf(to)}` });
     while ((await to.child.call('owned', [MAILBOX])).length === 0) await sleep(20);
     await sleep(200);
     planned.push(stream.longest);
   }
-  rig.tell('kill -9 of the owner');
+  rig.showProgress('kill -9 of the owner');
   const owner = (await one.child.call('owned', [MAILBOX])).length > 0 ? one : two;
   stream.resetPauses();
   owner.child.kill();

@@ -45,7 +45,7 @@ export async function native(rig: Rig): Promise<Report> {
   const runs = new Map<string, Run[]>();
   for (let turn = 1; turn <= turns; turn++) {
     for (const [name, contender] of Object.entries(CONTENDERS)) {
-      rig.tell(`turn ${turn} of ${turns}: ${name}`);
+      rig.showProgress(`turn ${turn} of ${turns}: ${name}`);
       runs.set(name, [...(runs.get(name) ?? []), await contender(rig, span)]);
     }
   }

@@ -36,32 +36,32 @@ export async function rate(rig: Rig): Promise<Report> {
   const saturated: number[] = [];
   const flushes: number[] = [];
   const bare: Latencies[] = [];
-  const withheld = new Map<number, number[]>(FRACTIONS.map((part) => [part, []]));
+  const cpuSteal = new Map<number, number[]>(FRACTIONS.map((part) => [part, []]));
   const delays = new Map<number, Latencies[]>(FRACTIONS.map((part) => [part, []]));
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`turn ${turn} of ${turns}: disk`);
+    rig.showProgress(`turn ${turn} of ${turns}: disk`);
     const folder = mkdtempSync(join(rig.folder, 'flush-'));
     const device = { folder, bytes: FLUSH_BYTES, count: rig.quick ? 500 : FLUSHES };
     flushes.push(...(await rig.load((load) => load.call('flushLoad', device))).pooled);
     rmSync(folder, { recursive: true });
     await rig.broker({}, ({ port }) =>
       rig.load(async (load) => {
-        rig.tell(`turn ${turn} of ${turns}: saturated`);
+        rig.showProgress(`turn ${turn} of ${turns}: saturated`);
         const done = await load.call('nativeLoad', { ...shape, port, outstanding: 128, warmMs, measureMs });
         const saturatedRate = (done.tasks / done.ms) * 1000;
         saturated.push(saturatedRate);
         for (const [index, part] of FRACTIONS.entries()) {
-          rig.tell(`turn ${turn} of ${turns}: ${part * 100} % of ${short(saturatedRate)} tasks/s`);
+          rig.showProgress(`turn ${turn} of ${turns}: ${part * 100} % of ${short(saturatedRate)} tasks/s`);
           const first = (index + 1) * 1e9;
           const tasksPerSecond = saturatedRate * part;
           const host = measureCpuSteal();
           const delivered = await openLoad({ ...shape, port, tasksPerSecond, warmMs, measureMs, first });
           delays.get(part)!.push(delivered);
-          withheld.get(part)!.push(host());
+          cpuSteal.get(part)!.push(host());
         }
       }),
     );
-    rig.tell(`turn ${turn} of ${turns}: bare grpc-js, at half the saturated rate`);
+    rig.showProgress(`turn ${turn} of ${turns}: bare grpc-js, at half the saturated rate`);
     const tasksPerSecond = saturated.at(-1)! / 2;
     await rig.bare(async (peer) => {
       const delivery = deliveryFrame({ ...shape, tasks: shape.batch, requester: '' });
@@ -95,7 +95,7 @@ export async function rate(rig: Rig): Promise<Report> {
             `${part * 100} %`,
             short(saturatedRate * part),
             ...row(delays.get(part)!),
-            `${(median(withheld.get(part)!) * 100).toFixed(1)} %`,
+            `${(median(cpuSteal.get(part)!) * 100).toFixed(1)} %`,
           ]),
         ],
       },

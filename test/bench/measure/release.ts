@@ -28,7 +28,7 @@ ratios within each turn.
 `;
 
 /** Tasks per second of both versions in one turn. */
-interface Turn {
+interface Round {
   readonly current: number;
   readonly release: number;
 }
@@ -44,20 +44,21 @@ export async function release(rig: Rig): Promise<Report> {
     JetStream: (version) =>
       withNats(({ url }) => throughput(rig, version, span, { 'data-log': 'jetstream', 'nats-servers': url })),
   };
-  const results = new Map<string, Turn[]>();
+  const results = new Map<string, Round[]>();
   for (let turn = 1; turn <= turns; turn++) {
     for (const [log, measure] of Object.entries(logs)) {
       if (!log.includes(rig.match)) continue;
       const rates = new Map<Version, number>();
       for (const version of turn % 2 === 1 ? [CURRENT, RELEASE] : [RELEASE, CURRENT]) {
-        rig.tell(`turn ${turn} of ${turns}: ${log}, ${version.name}`);
+        rig.showProgress(`turn ${turn} of ${turns}: ${log}, ${version.name}`);
         rates.set(version, await measure(version));
       }
       const pair = { current: rates.get(CURRENT)!, release: rates.get(RELEASE)! };
       results.set(log, [...(results.get(log) ?? []), pair]);
     }
   }
-  const ratios = (pairs: readonly Turn[]): number[] => pairs.map(({ current, release }) => current / release);
+  const ratios = (pairs: readonly Round[]): number[] =>
+    pairs.map(({ current, release }) => current / release);
   return {
     text: TEXT + timing(turns, span),
     results: [...results].map(([log, pairs]) => ({

@@ -66,7 +66,7 @@ export async function safety(rig: Rig): Promise<Report> {
       const order = turn % 2 === 1 ? contenders : contenders.toReversed();
       for (const [name, { flags, access }] of order) {
         if (!name.includes(rig.match)) continue;
-        rig.tell(`turn ${turn} of ${turns}: ${name}`);
+        rig.showProgress(`turn ${turn} of ${turns}: ${name}`);
         await rig.broker({ 'data-log': 'memory', ...flags }, ({ child, port }) =>
           rig.load(async (load) => {
             const shape = standardShape(agents(16));
@@ -91,9 +91,9 @@ export async function safety(rig: Rig): Promise<Report> {
     authority.remove();
     rmSync(folder, { recursive: true, force: true });
   }
-  const ratios = (name: string, figure: 'perSecond' | 'peerCpuUs'): number =>
+  const ratios = (name: string, metric: 'perSecond' | 'peerCpuUs'): number =>
     median(
-      (runs.get(name) ?? []).map((run, turn) => run[figure] / (runs.get(BASELINE)?.[turn]?.[figure] ?? NaN)),
+      (runs.get(name) ?? []).map((run, turn) => run[metric] / (runs.get(BASELINE)?.[turn]?.[metric] ?? NaN)),
     );
   const metrics = await metricsCost(rig);
   return {
@@ -123,7 +123,7 @@ export async function safety(rig: Rig): Promise<Report> {
 /** The share of a broker's busy time that counters and histograms take. */
 function metricsCost(rig: Rig): Promise<number> {
   const [warmMs, measureMs] = rig.quick ? [500, 1000] : [3000, 4000];
-  rig.tell('metrics');
+  rig.showProgress('metrics');
   return rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
     rig.load(async (load) => {
       const loaded = load.call('nativeLoad', {

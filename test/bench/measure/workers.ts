@@ -75,13 +75,13 @@ export async function workers(rig: Rig): Promise<Report> {
       for (const count of WORKERS) {
         const name = nameOf(scenario, count);
         if (!name.includes(rig.match)) continue;
-        rig.tell(`turn ${turn} of ${turns}: ${name}`);
+        rig.showProgress(`turn ${turn} of ${turns}: ${name}`);
         runs.set(name, [...(runs.get(name) ?? []), await measure(rig, span, SCENARIOS[scenario]!, count)]);
       }
     }
   }
-  const of = (scenario: string, count: number, figure: keyof Run): number =>
-    median((runs.get(nameOf(scenario, count)) ?? []).map((run) => run[figure]));
+  const of = (scenario: string, count: number, metric: keyof Run): number =>
+    median((runs.get(nameOf(scenario, count)) ?? []).map((run) => run[metric]));
   return {
     text: TEXT + timing(turns, span),
     results: Object.entries(SCENARIOS).map(([scenario, { title }]) => ({
@@ -102,8 +102,8 @@ export async function workers(rig: Rig): Promise<Report> {
       ],
       rows: WORKERS.map((count) => [
         `${count}`,
-        ...(['perSecond', 'podUs', 'natsUs', 'loadUs', 'busiest', 'cores'] as const).map((figure) =>
-          short(of(scenario, count, figure)),
+        ...(['perSecond', 'podUs', 'natsUs', 'loadUs', 'busiest', 'cores'] as const).map((metric) =>
+          short(of(scenario, count, metric)),
         ),
         short(of(scenario, count, 'rssBytes') / 2 ** 20),
       ]),
@@ -112,9 +112,9 @@ export async function workers(rig: Rig): Promise<Report> {
       title: `${title}: CPU per task`,
       x: 'processes',
       y: 'µs',
-      series: (['podUs', 'natsUs', 'loadUs'] as const).map((figure) => ({
-        name: { podUs: 'pod', natsUs: 'NATS', loadUs: 'clients' }[figure],
-        points: WORKERS.map((count) => [count, of(scenario, count, figure)] as const),
+      series: (['podUs', 'natsUs', 'loadUs'] as const).map((metric) => ({
+        name: { podUs: 'pod', natsUs: 'NATS', loadUs: 'clients' }[metric],
+        points: WORKERS.map((count) => [count, of(scenario, count, metric)] as const),
       })),
     })),
     raw: Object.fromEntries(runs),

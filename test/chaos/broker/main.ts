@@ -9,8 +9,8 @@ import { silent } from '../../../src/std/logger.ts';
 const config = configSchema(8 * 2 ** 30).parse(JSON.parse(process.argv[2] ?? '{}'));
 const { broker, grpcPort } = await startServer(config, silent);
 
-process.on('message', (asked) => {
-  if (asked === 'sessions') return process.send?.({ sessions: broker.sessions.size });
+process.on('message', (request) => {
+  if (request === 'sessions') return process.send?.({ sessions: broker.sessions.size });
   // Some garbage that the first collection finds is freed only by later ones.
   for (let time = 0; time < 3; time++) globalThis.gc?.();
   const { rss, heapUsed, external } = process.memoryUsage();

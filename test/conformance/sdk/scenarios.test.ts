@@ -507,12 +507,15 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     });
 
     test('a task is only visible in the namespace that it was published in', async () => {
-      const tenant = await driver.connect(own('tenant'), { address: addressOf(broker), namespace: 'acme' });
+      const namespaced = await driver.connect(own('tenant'), {
+        address: addressOf(broker),
+        namespace: 'acme',
+      });
       const task = { mailbox, id: 'private' };
-      await tenant.publish({ task });
-      expect(await tenant.getTask(task)).toMatchObject({ state: 'queued' });
+      await namespaced.publish({ task });
+      expect(await namespaced.getTask(task)).toMatchObject({ state: 'queued' });
       expect(await requester.getTask(task)).toBeNull();
-      await tenant.close({});
+      await namespaced.close({});
     });
 
     test('address and token come from the environment, and Kubernetes service links are ignored', async () => {

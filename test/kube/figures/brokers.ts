@@ -19,7 +19,7 @@ const BATCH = 1000;
 /** Measures how long adding, draining and removing a broker take, and how long agents wait meanwhile. */
 export async function brokers(): Promise<string[]> {
   const rows = ['| what | measured |', '| --- | --- |'];
-  const say = (what: string, seconds: readonly number[]): void => {
+  const report = (what: string, seconds: readonly number[]): void => {
     rows.push(`| ${what} | ${seconds.map((one) => one.toFixed(1)).join(', ')} s |`);
     console.error(rows.at(-1));
   };
@@ -27,18 +27,18 @@ export async function brokers(): Promise<string[]> {
   try {
     const hub = new KubeHub(cluster);
     await hub.prepare();
-    say('helm install until the operator is ready', [await took(() => install(cluster))]);
+    report('helm install until the operator is ready', [await took(() => install(cluster))]);
     const ready = await took(async () => {
       await hub.apply(HUB);
       await hub.wait('bc/hub', '--for=condition=Available');
       await hub.settled(3);
     });
-    say('one object until three brokers and NATS are ready', [ready]);
+    report('one object until three brokers and NATS are ready', [ready]);
     await hub.open();
 
     const { downs, ups, pauses } = await moves(hub);
-    say('3 → 2 brokers, told until done, few agents', downs);
-    say('2 → 3 brokers, told until the new one serves its shards', ups);
+    report('3 → 2 brokers, told until done, few agents', downs);
+    report('2 → 3 brokers, told until the new one serves its shards', ups);
     rows.push(
       `| pause of a mailbox whose shard moves, of ${pauses.length} moves | p50 ${Math.round(quantile(pauses, 0.5))} ms, p99 ${Math.round(quantile(pauses, 0.99))} ms |`,
     );
@@ -65,9 +65,9 @@ export async function brokers(): Promise<string[]> {
         }),
       );
     }
-    say(`told until a broker is empty, with ${shape}`, emptied);
-    say(`told until 3 → 2 brokers are done, with ${shape}`, gone);
-    say(`2 → 3 brokers, with ${shape}`, back);
+    report(`told until a broker is empty, with ${shape}`, emptied);
+    report(`told until 3 → 2 brokers are done, with ${shape}`, gone);
+    report(`2 → 3 brokers, with ${shape}`, back);
     await Promise.all(hubs.map((one) => one.close({ graceMs: 0 })));
 
     const uninstalled = await took(async () => {
@@ -75,12 +75,12 @@ export async function brokers(): Promise<string[]> {
       const mine = ['--selector', 'agenthub.io/cluster=hub', '--output', 'name'];
       await until(async () => (await hub.kubectl('get', 'all,configmaps,secrets,pvc', ...mine)) === '');
     });
-    say('delete of the object until nothing of it is left', [uninstalled]);
+    report('delete of the object until nothing of it is left', [uninstalled]);
     const removed = await took(async () => {
       await cluster.exec('helm', ['uninstall', 'agenthub', '--namespace', OPERATOR, '--wait']);
       await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', WAIT_TIMEOUT);
     });
-    say('helm uninstall and delete of the definition', [removed]);
+    report('helm uninstall and delete of the definition', [removed]);
   } finally {
     await cluster.down();
   }
@@ -111,10 +111,10 @@ interface Moves {
 /** Removes and adds brokers while every shard gets a steady flow of tasks. */
 async function moves(hub: KubeHub): Promise<Moves> {
   const { address, token } = hub;
-  const [asker, worker] = await Promise.all(
+  const [requester, worker] = await Promise.all(
     ['asker', 'worker'].map((agent) => connect({ address, token, agent, publishTimeoutMs: 60_000 })),
   );
-  const streams = mailboxes().map((mailbox) => new Stream(asker!, mailbox));
+  const streams = mailboxes().map((mailbox) => new Stream(requester!, mailbox));
   for (const stream of streams) {
     await worker!.work(stream.mailbox, ({ id }) => stream.completed(id), { concurrency: 64 });
   }
@@ -126,7 +126,7 @@ async function moves(hub: KubeHub): Promise<Moves> {
     }
   })();
   const ownerOf = async ({ mailbox }: Stream): Promise<string> =>
-    (await asker!.call(Broker.method.locate, { mailbox })).broker;
+    (await requester!.call(Broker.method.locate, { mailbox })).broker;
   const pauses: number[] = [];
   const change = async (count: number): Promise<number> => {
     const before = await Promise.all(streams.map(ownerOf));
@@ -148,7 +148,7 @@ async function moves(hub: KubeHub): Promise<Moves> {
   running = false;
   await publishing;
   await until(() => streams.every(({ open }) => open.size === 0));
-  await Promise.all([asker!.close({ graceMs: 0 }), worker!.close({ graceMs: 0 })]);
+  await Promise.all([requester!.close({ graceMs: 0 }), worker!.close({ graceMs: 0 })]);
   return { downs, ups, pauses };
 }
 

@@ -44,10 +44,10 @@ describe('the BrokerCluster CRD', () => {
   });
 
   test('gives every field a type', () => {
-    const vague = all.filter(
+    const untyped = all.filter(
       ([, schema]) => schema.type === undefined && schema['x-kubernetes-int-or-string'] !== true,
     );
-    expect(vague).toEqual([]);
+    expect(untyped).toEqual([]);
   });
 
   test('bounds every list of the spec, so that the cost of CEL rules is bounded', () => {
@@ -59,8 +59,10 @@ describe('the BrokerCluster CRD', () => {
   });
 
   test('has only patterns that RE2 accepts', () => {
-    const looking = all.filter(([, { pattern }]) => typeof pattern === 'string' && /\(\?[=!<]/.test(pattern));
-    expect(looking).toEqual([]);
+    const lookarounds = all.filter(
+      ([, { pattern }]) => typeof pattern === 'string' && /\(\?[=!<]/.test(pattern),
+    );
+    expect(lookarounds).toEqual([]);
   });
 
   test('gives every validation rule a helpful message', () => {

@@ -22,7 +22,7 @@ afterAll(() => {
   authority.remove();
 });
 
-function ask(ca: string): Promise<unknown> {
+function request(ca: string): Promise<unknown> {
   const { port } = broker.address() as AddressInfo;
   const tls = { ca, serverName: 'hub' };
   const address = { ip: '127.0.0.1', port, token: 'token', tls };
@@ -30,9 +30,9 @@ function ask(ca: string): Promise<unknown> {
 }
 
 test("a broker's certificate is verified against its CA, or against itself if the Secret has no CA", async () => {
-  await expect(ask(authority.cert)).resolves.toEqual(DRAINED);
-  await expect(ask(shown.cert)).resolves.toEqual(DRAINED);
-  await expect(ask(other.cert)).rejects.toMatchObject({ code: 'unavailable' });
+  await expect(request(authority.cert)).resolves.toEqual(DRAINED);
+  await expect(request(shown.cert)).resolves.toEqual(DRAINED);
+  await expect(request(other.cert)).rejects.toMatchObject({ code: 'unavailable' });
 });
 
 test('a call to an unresponsive broker fails with a timeout message', async () => {

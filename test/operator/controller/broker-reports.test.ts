@@ -12,12 +12,12 @@ test("a broker that serves its load but rejects the operator's token is marked a
     drainStatus: () => Promise.reject(refused),
   } as Partial<BrokerClient> as BrokerClient;
   const asked = [{ uid: 'uid-0', address: { ip: '10.0.0.1', port: 8080, token: 'new' } }];
-  const told = await new BrokerReportCache(pods, new VirtualClock()).poll(
+  const reports = await new BrokerReportCache(pods, new VirtualClock()).poll(
     'agents/hub',
     asked,
     new AbortController().signal,
   );
-  expect(told.get('uid-0')).toMatchObject({ rejectsToken: true, failure: refused.message });
+  expect(reports.get('uid-0')).toMatchObject({ rejectsToken: true, failure: refused.message });
 });
 
 test('a broker is polled again after the interval, even if the clock was set back, and evicted when it is deleted', async () => {
@@ -33,7 +33,7 @@ test('a broker is polled again after the interval, even if the clock was set bac
     drainStatus: () => Promise.resolve({ state: 'serving', sessions: 0, activeTasks: 0 }),
   } as Partial<BrokerClient> as BrokerClient;
   const answers = new BrokerReportCache(pods, clock);
-  const ask = async (...uids: string[]) => {
+  const poll = async (...uids: string[]) => {
     const address = { ip: '10.0.0.1', port: 8080, token: 'token' };
     const { signal } = new AbortController();
     return answers.poll(
@@ -42,19 +42,19 @@ test('a broker is polled again after the interval, even if the clock was set bac
       signal,
     );
   };
-  await ask('uid-0');
-  await ask('uid-0');
+  await poll('uid-0');
+  await poll('uid-0');
   expect(asked).toBe(1);
   clock.set(-3_600_000);
-  await ask('uid-0');
+  await poll('uid-0');
   expect(asked).toBe(2);
   clock.set(10_000);
   // An unresponsive broker keeps its last report.
-  expect((await ask('uid-0')).get('uid-0')).toMatchObject({
+  expect((await poll('uid-0')).get('uid-0')).toMatchObject({
     failure: 'no answer',
     capacity: { broker: 'a' },
   });
-  await ask('uid-1');
-  await ask('uid-0');
+  await poll('uid-1');
+  await poll('uid-0');
   expect(asked).toBe(5);
 });

@@ -17,11 +17,11 @@ async function acts(clock: VirtualClock, lease?: object): Promise<boolean> {
   const observer = { observe: () => Promise.reject(new Error('it looks')) };
   const caches = { failure: undefined, clusters: { get: () => HUB } };
   const parts = { caches, observer, namespaceOperators: new NamespaceOperators(kube, clock) } as object;
-  const looked = new Reconciler(parts as ReconcilerOptions).reconcile(
+  const reconciled = new Reconciler(parts as ReconcilerOptions).reconcile(
     'agents/hub',
     new AbortController().signal,
   );
-  return looked.then(
+  return reconciled.then(
     () => false,
     () => true,
   );

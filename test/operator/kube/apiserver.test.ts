@@ -130,18 +130,18 @@ describe('the client', () => {
   });
 
   test('names the missing permission, and reports an unknown token as unauthenticated', async () => {
-    const nobody = kubeClient(server.kubeconfig(TOKENS.nobody));
+    const unprivileged = kubeClient(server.kubeconfig(TOKENS.nobody));
     const refused = await failure(
-      nobody.raw({ method: 'POST', path: pathOf(POD, at('p'), 'eviction'), body: {} }),
+      unprivileged.raw({ method: 'POST', path: pathOf(POD, at('p'), 'eviction'), body: {} }),
     );
     expect([refused.code, refused.message]).toEqual([
       'permission',
       expect.stringMatching(/cannot create resource "pods\/eviction".*Role/),
     ]);
-    const listing = await failure(nobody.list(STATEFUL_SET));
+    const listing = await failure(unprivileged.list(STATEFUL_SET));
     expect(listing.message).toMatch(/not allowed to list statefulsets\.apps/);
-    const stranger = await failure(kubeClient(server.kubeconfig('wrong-token')).list(CONFIG_MAP));
-    expect(stranger.code).toBe('unauthenticated');
+    const unauthenticated = await failure(kubeClient(server.kubeconfig('wrong-token')).list(CONFIG_MAP));
+    expect(unauthenticated.code).toBe('unauthenticated');
   });
 
   test("authenticates with the pod's service account, and picks up a rotated token within a minute", async () => {

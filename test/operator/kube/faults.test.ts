@@ -168,9 +168,9 @@ describe('an informer', () => {
     await until(() => watcher.shows(`suite=${suite}`));
     watcher.informer.stop();
     expect(watcher.wrong).toEqual([]);
-    const asked = proxy.seen.slice(from).map(({ watch }) => (watch ? 'watch' : 'list'));
+    const verbs = proxy.seen.slice(from).map(({ watch }) => (watch ? 'watch' : 'list'));
     // A server that has just started may refuse watches for a while.
-    expect(asked.join()).toMatch(/^(watch,)+list/);
+    expect(verbs.join()).toMatch(/^(watch,)+list/);
   }, 60_000);
 
   test('resumes a broken watch without relisting', async () => {

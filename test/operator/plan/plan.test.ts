@@ -829,9 +829,9 @@ describe('the managed NATS servers', () => {
     };
     const former = revisionOf(plan(snapshot()), 'hub-nats');
 
-    const asked = planWith([20, 20], [10, 10], [20, 10]);
-    expect(asked.enlarge).toEqual(['data-hub-nats-1']);
-    expect(revisionOf(asked, 'hub-nats')).toBe(former);
+    const requested = planWith([20, 20], [10, 10], [20, 10]);
+    expect(requested.enlarge).toEqual(['data-hub-nats-1']);
+    expect(revisionOf(requested, 'hub-nats')).toBe(former);
     const grown = planWith([20, 20], [20, 20], [20, 21]);
     expect(grown.enlarge).toEqual([]);
     expect(revisionOf(grown, 'hub-nats')).not.toBe(former);

@@ -91,7 +91,7 @@ export class SimulatedCluster {
   #changesAreRefused = false;
   #drainMs = DRAIN_MS;
   #load = 20;
-  #made = 0;
+  #idCounter = 0;
 
   constructor(seed: number) {
     this.#random = new SeededRandom(seed);
@@ -243,7 +243,7 @@ export class SimulatedCluster {
     return [
       ...planned.create.map(({ metadata: { name } }) =>
         step(`create ${name}`, () => {
-          this.#secrets = { ...this.#secrets, [name]: { keys: [], fingerprint: `${++this.#made}` } };
+          this.#secrets = { ...this.#secrets, [name]: { keys: [], fingerprint: `${++this.#idCounter}` } };
         }),
       ),
       ...planned.apply.map((object) => () => this.#apply(object)),
@@ -301,7 +301,7 @@ export class SimulatedCluster {
 
   #rotate(step: NonNullable<Plan['rotate']>): void {
     const requested = this.#annotations[ROTATE_NATS] ?? '';
-    this.#nats = rotated(this.#nats, step, requested, () => `KEY${++this.#made}`) ?? this.#nats;
+    this.#nats = rotated(this.#nats, step, requested, () => `KEY${++this.#idCounter}`) ?? this.#nats;
     this.#natsChangedAt = this.now;
   }
 
@@ -385,7 +385,7 @@ export class SimulatedCluster {
     const { template } = spec ?? {};
     return {
       name: `${metadata.name}-${ordinal}`,
-      uid: `uid-${++this.#made}`,
+      uid: `uid-${++this.#idCounter}`,
       set: metadata.name,
       pool: metadata.labels?.[LABEL.pool],
       ordinal,
@@ -428,13 +428,13 @@ export class SimulatedCluster {
   #observe(each: Pod): PodView {
     const { uid, ordinal, revision, configMaps, image, pool: group, startedAt, emptyAt } = each;
     const running = this.#runs(each);
-    const isDeaf = this.#rejectsToken(each);
-    if (!running || isDeaf || each.silentUntil > this.now) {
+    const rejectsToken = this.#rejectsToken(each);
+    if (!running || rejectsToken || each.silentUntil > this.now) {
       each.reports = {
         ...each.reports,
         drain: undefined,
         failure: 'no answer within 3 s',
-        rejectsToken: running && isDeaf,
+        rejectsToken: running && rejectsToken,
       };
     } else {
       const shards = this.#shardsOf(each).map(({ at, worker }) => ({
@@ -442,9 +442,9 @@ export class SimulatedCluster {
         worker,
       }));
       const state = emptyAt === undefined ? 'serving' : this.now < emptyAt ? 'draining' : 'drained';
-      const figures = { draining: emptyAt !== undefined, shards, natsUser: each.natsKey };
+      const report = { draining: emptyAt !== undefined, shards, natsUser: each.natsKey };
       const drain = { state, sessions: 0, activeTasks: 0 } as const;
-      each.reports = { ...brokerReports(uid, figures, drain), receivedAt: this.now };
+      each.reports = { ...brokerReports(uid, report, drain), receivedAt: this.now };
     }
     return pod(ordinal, {
       name: each.name,

@@ -19,7 +19,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
-import { place, placeProgram, writeImage } from './oci.ts';
+import { copyIntoLayer, placeProgram, writeImage } from './oci.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const BIN = join(ROOT, '.tools/bin');
@@ -69,7 +69,7 @@ function unpack(): void {
 function writePause(stage: string): Promise<boolean> {
   return unlessWritten('pause', [join(BIN, 'pause')], async (path) => {
     const layer = join(stage, 'pause');
-    place(layer, { '/pause': join(BIN, 'pause') });
+    copyIntoLayer(layer, { '/pause': join(BIN, 'pause') });
     await writeImage(path, 'localhost/pause:1', [layer], { Entrypoint: ['/pause'] });
   });
 }
@@ -106,11 +106,12 @@ function placeApplication(layer: string): void {
   build('tsconfig.build.json', dist);
   build('tsconfig.operator.json', dist);
   chmodSync(join(dist, 'cli/main.js'), 0o755);
-  for (const folder of productionModules()) place(layer, { [join('/app', relative(ROOT, folder))]: folder });
+  for (const folder of productionModules())
+    copyIntoLayer(layer, { [join('/app', relative(ROOT, folder))]: folder });
   // Two thirds of the files are never read, and every node would have to handle them.
   const unread = ['-name', '*.d.ts', '-o', '-name', '*.map', '-o', '-name', '*.md'];
   execFileSync('find', [join(layer, 'app/node_modules'), '-type', 'f', '(', ...unread, ')', '-delete']);
-  place(layer, { '/app/package.json': join(ROOT, 'package.json') });
+  copyIntoLayer(layer, { '/app/package.json': join(ROOT, 'package.json') });
   mkdirSync(join(layer, 'usr/local/bin'), { recursive: true });
   symlinkSync('/app/dist/cli/main.js', join(layer, 'usr/local/bin/agenthub'));
   mkdirSync(join(layer, 'var/lib/agenthub'), { recursive: true });
@@ -125,7 +126,7 @@ function base(layer: string): void {
   writeFileSync(join(layer, 'etc/passwd'), 'root:x:0:0::/:/bin/sh\nagenthub:x:65532:65532::/app:/bin/sh\n');
   writeFileSync(join(layer, 'etc/group'), 'root:x:0:\nagenthub:x:65532:\n');
   writeFileSync(join(layer, 'etc/nsswitch.conf'), 'hosts: files dns\n');
-  place(layer, { '/bin/busybox': '/bin/busybox' });
+  copyIntoLayer(layer, { '/bin/busybox': '/bin/busybox' });
   symlinkSync('busybox', join(layer, 'bin/sh'));
   symlinkSync('/bin/busybox', join(layer, 'usr/bin/env'));
 }
@@ -171,11 +172,11 @@ async function unlessWritten(
 ): Promise<boolean> {
   const path = archive(name);
   const record = `${path}.from`;
-  const facts = [...sources, import.meta.filename, join(import.meta.dirname, 'oci.ts')].map((source) => {
+  const fileStamps = [...sources, import.meta.filename, join(import.meta.dirname, 'oci.ts')].map((source) => {
     const { size, mtimeMs } = statSync(source);
     return `${source} ${size} ${mtimeMs}\n`;
   });
-  const from = facts.join('');
+  const from = fileStamps.join('');
   if (existsSync(path) && existsSync(record) && readFileSync(record, 'utf8') === from) return false;
   rmSync(record, { force: true });
   await write(path);

@@ -72,7 +72,7 @@ export async function writeImage(
  * Puts files and folders into a layer, by their paths in the image. Links are followed. The copies are hard links if
  * both are on the same disk, so don't change them.
  */
-export function place(layer: string, files: Readonly<Record<string, string>>): void {
+export function copyIntoLayer(layer: string, files: Readonly<Record<string, string>>): void {
   for (const [to, from] of Object.entries(files)) {
     const path = join(layer, to);
     mkdirSync(dirname(path), { recursive: true });
@@ -85,7 +85,10 @@ export function place(layer: string, files: Readonly<Record<string, string>>): v
 export function placeProgram(layer: string, to: string, from: string): void {
   // For a static program ldd fails, and lists none.
   const libraries = spawnSync('ldd', [from], { encoding: 'utf8' }).stdout.matchAll(/(\/\S+) \(0x/g);
-  place(layer, { [to]: from, ...Object.fromEntries([...libraries].map(([, path = '']) => [path, path])) });
+  copyIntoLayer(layer, {
+    [to]: from,
+    ...Object.fromEntries([...libraries].map(([, path = '']) => [path, path])),
+  });
 }
 
 async function layerOf(folder: string, blobs: string): Promise<Blob> {

@@ -69,7 +69,7 @@ export interface ClientEnvironment {
   /** Publishes by a unary call. */
   publish(tasks: readonly GeneratedTask[]): void;
   /** Looks a task up by a unary call. */
-  lookUp(story: TaskHistory): void;
+  lookUp(history: TaskHistory): void;
 }
 
 export interface Job {
@@ -504,7 +504,7 @@ export class SimClient implements ClientEnd {
     else if (kind < 0.9) this.resize();
     else if (kind < 0.93) this.reattach();
     else if (kind < 0.97) this.closed();
-    else if (kind < 0.98) this.leave();
+    else if (kind < 0.98) this.restartSession();
     else this.sleep();
   }
 
@@ -536,15 +536,15 @@ export class SimClient implements ClientEnd {
   }
 
   private lookUp(): void {
-    const story = this.world.pick();
-    if (story && !story.copy && story.fields.to !== '*') this.world.lookUp(story);
+    const history = this.world.pick();
+    if (history && !history.copy && history.fields.to !== '*') this.world.lookUp(history);
   }
 
   private cancel(): void {
-    const story = this.world.pick();
-    if (!story || story.copy || story.fields.to === '*') return;
+    const history = this.world.pick();
+    if (!history || history.copy || history.fields.to === '*') return;
     const call = ++this.numbers;
-    const { to, id } = story.fields;
+    const { to, id } = history.fields;
     const part = encodeFrame({
       cancel: [{ call: BigInt(call), mailbox: to, taskId: id, reason: 'changed my mind' }],
     });
@@ -585,7 +585,7 @@ export class SimClient implements ClientEnd {
   }
 
   /** Ends the session permanently, and begins a new one. */
-  private leave(): void {
+  private restartSession(): void {
     this.send(encodeFrame({ goodbye: true }), { kind: 'goodbye' });
     this.flush();
     for (const job of this.held.values()) job.timer?.cancel();

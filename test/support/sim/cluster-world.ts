@@ -163,8 +163,8 @@ export class ClusterWorld implements ClientEnvironment {
       trace: (line) => this.trace(line),
       cluster: {
         isVoid: (decision) => this.isVoid(decision),
-        mayDoubt: (gateway, shard, since) => this.mayDoubt(gateway, shard, since),
-        wasFaultFree: (since) => this.wasCalm(since),
+        mayPresumeLost: (gateway, shard, since) => this.mayPresumeLost(gateway, shard, since),
+        wasFaultFree: (since) => this.wasFaultFree(since),
         lagMs: LAG_MS,
         skewMs: plan.weights.clock > 0 ? 2 * SKEW_MS : 0,
       },
@@ -469,17 +469,17 @@ export class ClusterWorld implements ClientEnvironment {
   private cutFor(ms: number, ...ways: (readonly [string, string] | undefined)[]): void {
     const cuts = ways.filter((way) => way !== undefined);
     for (const breakConnection of cuts) this.cuts.add(breakConnection);
-    this.recut();
+    this.applyPartitions();
     for (const id of cuts.flat()) this.lastFaultAt.set(id, Infinity);
     this.ledger.forgetRecipients();
     this.clock.after(ms, () => {
       for (const breakConnection of cuts) this.cuts.delete(breakConnection);
-      this.recut();
+      this.applyPartitions();
       for (const id of cuts.flat()) this.faultEnded(id);
     });
   }
 
-  private recut(): void {
+  private applyPartitions(): void {
     this.bus.heal();
     for (const [from, to] of this.cuts) this.bus.cut(from, to, { back: false });
   }
@@ -643,9 +643,9 @@ export class ClusterWorld implements ClientEnvironment {
     const open = this.connections.filter((connection) => connection.open);
     const connection = open[random.below(open.length)];
     if (!connection) return;
-    const brokerLearns = random.chance(0.4) ? undefined : random.float() * 60;
+    const brokerNoticesMs = random.chance(0.4) ? undefined : random.float() * 60;
     this.trace(() => `*** the connection of ${connection.client} breaks`);
-    connection.break(random.float() * 60, brokerLearns);
+    connection.break(random.float() * 60, brokerNoticesMs);
   }
 
   private killClient(): void {
@@ -666,7 +666,7 @@ export class ClusterWorld implements ClientEnvironment {
         if (!history) continue;
         // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
-          if (owner.transitions.purge(slot, this.clock.now())) history.purgeAsked = true;
+          if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
         } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
       }
     }
@@ -762,10 +762,10 @@ export class ClusterWorld implements ClientEnvironment {
     const { peers } = (cluster as unknown as MembershipInternals).detector;
     for (const { claims } of peers.values()) {
       for (const [shard, epoch] of claims) {
-        const believed = cluster.claim(shard);
-        if (!believed || outranks(epoch, believed.epoch))
+        const knownClaim = cluster.claim(shard);
+        if (!knownClaim || outranks(epoch, knownClaim.epoch))
           throw new InvariantViolation(
-            `${id} knows of an owner of shard ${shard} later than ${believed?.broker}`,
+            `${id} knows of an owner of shard ${shard} later than ${knownClaim?.broker}`,
           );
       }
     }
@@ -787,7 +787,7 @@ export class ClusterWorld implements ClientEnvironment {
       if (tasks.kind[slot] !== Kind.task || tasks.state[slot] === State.dead) continue;
       const { id, to } = fieldsOf(state, slot);
       const schedule = id.includes('@') ? this.ledger.find(to, scheduleOf(id)) : undefined;
-      if (!schedule || schedule.cancelAsked || schedule.purgeAsked) continue;
+      if (!schedule || schedule.cancelRequested || schedule.purgeRequested) continue;
       if (this.ledger.find(to, id).redrives > 0 || (to.includes(':') && this.plan.weights.rules > 0))
         continue;
       const other = running.get(schedule);
@@ -826,7 +826,7 @@ export class ClusterWorld implements ClientEnvironment {
     throw new InvariantViolation(`shard ${shard} delivers without a serving owner`);
   }
 
-  private mayDoubt(gateway: string, shard: number, since: number): boolean {
+  private mayPresumeLost(gateway: string, shard: number, since: number): boolean {
     return [gateway, this.owners[shard]!.by, '*'].some(
       (id) => (this.lastFaultAt.get(id) ?? 0) + LAG_MS >= since,
     );
@@ -845,13 +845,13 @@ export class ClusterWorld implements ClientEnvironment {
     if (!this.isCurrent(owner) || !this.wasConnected(since)) return;
     const { shard, state, subscriptions } = owner;
     for (const mailbox of this.ledger.attachedAgents(since)) {
-      const isHere = this.nodes[0]!.broker.shardOf(mailbox) === shard;
-      if (isHere && !subscriptions.attachedTo(state.mailboxes.find(mailbox)))
+      const isInShard = this.nodes[0]!.broker.shardOf(mailbox) === shard;
+      if (isInShard && !subscriptions.attachedTo(state.mailboxes.find(mailbox)))
         this.failure ??= new InvariantViolation(`a broadcast in shard ${shard} misses ${mailbox}`);
     }
   }
 
-  private wasCalm(since: number): boolean {
+  private wasFaultFree(since: number): boolean {
     for (const at of this.lastFaultAt.values()) if (at >= since) return false;
     return this.movedAt < since;
   }
@@ -967,7 +967,7 @@ export class ClusterWorld implements ClientEnvironment {
     this.store.staleReads = 0;
     this.bus.repeats = 0;
     this.cuts.clear();
-    this.recut();
+    this.applyPartitions();
     for (const node of this.nodes) {
       this.wake(node);
       this.rejoin(node);
@@ -1006,7 +1006,7 @@ export class ClusterWorld implements ClientEnvironment {
       const { tasks } = owner.state;
       for (const slot of tasks.slots()) {
         if (tasks.kind[slot] !== Kind.schedule || tasks.accepted[slot]! < since) continue;
-        this.historyAt(owner, slot)!.cancelAsked = true;
+        this.historyAt(owner, slot)!.cancelRequested = true;
         owner.cancel(slot, 'peace', () => {});
       }
     }

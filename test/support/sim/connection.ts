@@ -61,8 +61,8 @@ export class SimConnection {
   private downAt = 0;
   private downBytes = 0;
   private full = false;
-  private clientKnows = false;
-  private brokerKnows = false;
+  private closedAtClient = false;
+  private closedAtBroker = false;
 
   constructor(client: string, end: ClientEnd, options: ConnectionOptions) {
     this.client = client;
@@ -78,18 +78,18 @@ export class SimConnection {
   }
 
   /** Whether the connection is broken and full, so that the broker can send nothing more. */
-  get clogged(): boolean {
+  get isBlocked(): boolean {
     return this.broken && this.full;
   }
 
   /** Whether the client has abandoned it. Frames that the client has sent may still arrive. */
   get abandoned(): boolean {
-    return this.clientKnows;
+    return this.closedAtClient;
   }
 
   /** Whether the broker considers it open. */
   get open(): boolean {
-    return this.brokerEnd !== undefined && !this.brokerKnows;
+    return this.brokerEnd !== undefined && !this.closedAtBroker;
   }
 
   /** The broker has accepted it, with this object as its end. */
@@ -101,31 +101,31 @@ export class SimConnection {
   // The client's side
 
   send(frame: ClientFrame): void {
-    if (!this.clientKnows) this.upward(() => this.arrive(frame));
+    if (!this.closedAtClient) this.upward(() => this.arrive(frame));
   }
 
   /** The client abandons the connection. The broker notices after all frames, or never if `quietly`. */
   abandon(quietly: boolean): void {
-    if (this.clientKnows) return;
-    this.clientKnows = true;
-    if (!quietly) this.upward(() => this.brokerLearns());
+    if (this.closedAtClient) return;
+    this.closedAtClient = true;
+    if (!quietly) this.upward(() => this.closeAtBroker());
   }
 
   // The broker's side
 
   write(bytes: Buffer): boolean {
-    if (this.brokerKnows) return true;
+    if (this.closedAtBroker) return true;
     // The events point into the frame, whose memory the broker reuses.
     const events = this.reader.read(Buffer.from(bytes));
     this.options.observer.sent(this, events);
     this.downBytes += bytes.length;
     this.downward(() => {
       this.downBytes -= bytes.length;
-      if (!this.clientKnows) this.clientEnd.receive(events);
+      if (!this.closedAtClient) this.clientEnd.receive(events);
       if (!this.full || this.downBytes > WINDOW_BYTES / 2) return;
       this.full = false;
       this.runAtBroker(() => {
-        if (!this.brokerKnows) this.brokerEnd?.drained();
+        if (!this.closedAtBroker) this.brokerEnd?.drained();
       });
     });
     this.full ||= this.downBytes > WINDOW_BYTES;
@@ -133,10 +133,10 @@ export class SimConnection {
   }
 
   end(error?: HubError): void {
-    if (this.brokerKnows) return;
-    this.brokerKnows = true;
+    if (this.closedAtBroker) return;
+    this.closedAtBroker = true;
     this.options.observer.ended(this);
-    this.downward(() => this.clientLearns());
+    this.downward(() => this.closeAtClient());
     if (error) this.brokerEnd?.closed();
     else this.options.processClock.soon(() => this.brokerEnd?.closed());
   }
@@ -148,21 +148,21 @@ export class SimConnection {
     if (this.broken) return;
     this.broken = true;
     const { clock, processClock } = this.options;
-    clock.after(clientAfterMs, () => this.clientLearns());
-    if (brokerAfterMs !== undefined) processClock.after(brokerAfterMs, () => this.brokerLearns());
+    clock.after(clientAfterMs, () => this.closeAtClient());
+    if (brokerAfterMs !== undefined) processClock.after(brokerAfterMs, () => this.closeAtBroker());
   }
 
   /** The broker has died. */
   orphan(clientAfterMs: number): void {
     this.broken = true;
-    this.brokerKnows = true;
-    this.options.clock.after(clientAfterMs, () => this.clientLearns());
+    this.closedAtBroker = true;
+    this.options.clock.after(clientAfterMs, () => this.closeAtClient());
   }
 
   private arrive(frame: ClientFrame): void {
     const { brokerEnd, options } = this;
     // Frames received before the broker ended the connection may still be handed to it.
-    if (!brokerEnd || (this.brokerKnows && options.random.chance(0.7))) return;
+    if (!brokerEnd || (this.closedAtBroker && options.random.chance(0.7))) return;
     options.observer.received(this, frame);
     try {
       brokerEnd.receive(frame.bytes);
@@ -171,16 +171,16 @@ export class SimConnection {
     }
   }
 
-  private brokerLearns(): void {
-    if (this.brokerKnows) return;
-    this.brokerKnows = true;
+  private closeAtBroker(): void {
+    if (this.closedAtBroker) return;
+    this.closedAtBroker = true;
     this.options.observer.ended(this);
     this.brokerEnd?.closed();
   }
 
-  private clientLearns(): void {
-    if (this.clientKnows) return;
-    this.clientKnows = true;
+  private closeAtClient(): void {
+    if (this.closedAtClient) return;
+    this.closedAtClient = true;
     this.clientEnd.closed();
   }
 

@@ -22,7 +22,7 @@ export interface ClusterModel {
   /** Whether the lease was granted by an owner that had already been replaced. */
   isVoid(grant: Grant): boolean;
   /** Whether a healthy holder at this broker may have been considered lost since then. */
-  mayDoubt(gateway: string, shard: number, since: number): boolean;
+  mayPresumeLost(gateway: string, shard: number, since: number): boolean;
   /** Whether there has been no fault anywhere since then. */
   wasFaultFree(since: number): boolean;
   /** The maximum delay between clients and owners, in milliseconds. */
@@ -37,7 +37,7 @@ export type LookupResult = { readonly state: TaskState; readonly result: Result 
 /** A single broker, whose clients reach the owner directly. */
 export const SINGLE_BROKER: ClusterModel = {
   isVoid: () => false,
-  mayDoubt: () => false,
+  mayPresumeLost: () => false,
   wasFaultFree: () => true,
   lagMs: 0,
   skewMs: 0,
@@ -103,9 +103,9 @@ export class TaskHistory {
   readonly workerResults = new Set<string>();
   completed = false;
   rejected = false;
-  cancelAsked = false;
+  cancelRequested = false;
   cancelled = false;
-  purgeAsked = false;
+  purgeRequested = false;
   /** Whether the rules for its mailbox have changed, so that a repeated publish may have created another task. */
   scattered: boolean;
   redrives = 0;
@@ -148,13 +148,13 @@ export class TaskHistory {
   /** Whether every attempt to publish it was refused for certain. */
   get refused(): boolean {
     // After a change of the rules, a full broker may not find a task that another one has accepted.
-    const unfound = this.scattered && this.acked;
-    return this.tries > 0 && this.refusals === this.tries && !unfound;
+    const mayBeUndetected = this.scattered && this.acked;
+    return this.tries > 0 && this.refusals === this.tries && !mayBeUndetected;
   }
 }
 
 /** A lease that a session holds. */
-interface Holding {
+interface HeldLease {
   readonly lease: string;
   readonly session: string;
   readonly mailbox: string;
@@ -207,7 +207,7 @@ export class Ledger implements Observer {
   private readonly sessions = new Map<string, SessionState>();
   private readonly hellos = new Map<SimConnection, readonly ClientOp[]>();
   /** The held leases, by the name of the task in the log. */
-  private readonly holdings = new Map<string, Holding>();
+  private readonly heldLeases = new Map<string, HeldLease>();
   /** Names of tasks and results that were completed. */
   private readonly done = new Set<string>();
   /** Attachments that have received something in the current frame. */
@@ -326,7 +326,7 @@ export class Ledger implements Observer {
     trace(() => `${connection.client} → ${connection.broker}: ${frame.ops.map(describe).join(', ')}`);
     // Counts even if the client never gets an answer.
     for (const op of frame.ops) {
-      if (op.kind === 'cancel') this.cancelled(op).cancelAsked = true;
+      if (op.kind === 'cancel') this.cancelled(op).cancelRequested = true;
       if (op.kind === 'publish') for (const nonce of op.nonces) this.receivedTask(nonce);
     }
     const first = this.hellos.get(connection);
@@ -390,16 +390,17 @@ export class Ledger implements Observer {
           changedAt: 0,
           since: this.now,
         });
-        for (const holding of listener ? [] : this.holdings.values()) {
-          if (holding.session === session && holding.attachment === 0 && holding.mailbox === mailbox)
-            holding.attachment = attachment;
+        for (const heldLease of listener ? [] : this.heldLeases.values()) {
+          if (heldLease.session === session && heldLease.attachment === 0 && heldLease.mailbox === mailbox)
+            heldLease.attachment = attachment;
         }
         return;
       }
       case 'detach':
         sessionOf.attachments.delete(op.attachment);
-        for (const holding of this.holdings.values()) {
-          if (holding.session === session && holding.attachment === op.attachment) holding.attachment = 0;
+        for (const heldLease of this.heldLeases.values()) {
+          if (heldLease.session === session && heldLease.attachment === op.attachment)
+            heldLease.attachment = 0;
         }
         return;
       case 'window':
@@ -424,16 +425,16 @@ export class Ledger implements Observer {
       }
       case 'inFlight': {
         const listed = new Set(op.leases);
-        for (const [name, { session: holder, lease, since }] of this.holdings) {
+        for (const [name, { session: holder, lease, since }] of this.heldLeases) {
           if (holder === session && since < sessionOf.listAskedAt && !listed.has(lease))
-            this.holdings.delete(name);
+            this.heldLeases.delete(name);
         }
         return;
       }
       case 'goodbye':
         sessionOf.attachments.clear();
-        for (const [name, holding] of this.holdings)
-          if (holding.session === session) this.holdings.delete(name);
+        for (const [name, heldLease] of this.heldLeases)
+          if (heldLease.session === session) this.heldLeases.delete(name);
         return;
       default:
     }
@@ -458,8 +459,8 @@ export class Ledger implements Observer {
     const history = this.named.get(name);
     if (history?.hasName(name) && verdict === 'completed') history.workerResults.add(text);
     if (history?.hasName(name) && verdict === 'rejected') history.rejected = true;
-    const holding = this.holdings.get(name);
-    if (holding && (holding.lease === lease || verdict === 'completed')) this.holdings.delete(name);
+    const heldLease = this.heldLeases.get(name);
+    if (heldLease && (heldLease.lease === lease || verdict === 'completed')) this.heldLeases.delete(name);
   }
 
   // Frames from brokers
@@ -579,12 +580,12 @@ export class Ledger implements Observer {
     sessionOf.incarnation = hello.incarnation;
     sessionOf.connection = connection;
     const listed = new Set(hello.inFlight);
-    for (const [name, holding] of this.holdings) {
-      if (holding.session !== welcome.sessionId) continue;
-      if (welcome.resumed && listed.has(holding.lease)) {
-        holding.connection = connection;
-        holding.listedAt = this.now;
-      } else this.holdings.delete(name);
+    for (const [name, heldLease] of this.heldLeases) {
+      if (heldLease.session !== welcome.sessionId) continue;
+      if (welcome.resumed && listed.has(heldLease.lease)) {
+        heldLease.connection = connection;
+        heldLease.listedAt = this.now;
+      } else this.heldLeases.delete(name);
     }
     for (const op of ops) this.apply(welcome.sessionId, sessionOf, op);
   }
@@ -592,7 +593,8 @@ export class Ledger implements Observer {
   /** A broker that is new to the session, or was restarted, does not know its attachments. */
   private clearAttachments(session: string, { attachments }: SessionState): void {
     attachments.clear();
-    for (const holding of this.holdings.values()) if (holding.session === session) holding.attachment = 0;
+    for (const heldLease of this.heldLeases.values())
+      if (heldLease.session === session) heldLease.attachment = 0;
   }
 
   private delivered(connection: SimConnection, delivered: Delivered): void {
@@ -621,16 +623,21 @@ export class Ledger implements Observer {
     }
     // The session has moved to another connection, or the lease came from a former owner.
     if (sessionOf.connection !== connection || this.voids.has(lease)) return;
-    const holding = this.holdings.get(name);
+    const heldLease = this.heldLeases.get(name);
     // The broker may have voided a lease that was just reported. And a task that has run for too long may go to another
     // worker before its holder, at another broker, is notified.
     const late = this.cluster.lagMs > 0 && (task?.maxRunMs ?? 0) > 0;
-    if (holding && !late && this.isSure(holding) && !this.mayDoubt(holding, delivered.shard)) {
+    if (
+      heldLease &&
+      !late &&
+      this.isHolderHealthy(heldLease) &&
+      !this.mayPresumeLost(heldLease, delivered.shard)
+    ) {
       throw new InvariantViolation(
-        `${name} is delivered to ${connection.session} while the healthy ${holding.session} holds it`,
+        `${name} is delivered to ${connection.session} while the healthy ${heldLease.session} holds it`,
       );
     }
-    this.holdings.set(name, {
+    this.heldLeases.set(name, {
       lease,
       session: connection.session,
       // Results in a reply queue count for no attachment once theirs is removed.
@@ -645,12 +652,12 @@ export class Ledger implements Observer {
   }
 
   /** Whether the broker has no reason to doubt the holder, and has no frame pending for it. */
-  private isSure({ connection, listedAt }: Holding): boolean {
+  private isHolderHealthy({ connection, listedAt }: HeldLease): boolean {
     return connection?.open === true && !connection.congested && this.now - listedAt > this.cluster.lagMs;
   }
 
-  private mayDoubt({ connection, since }: Holding, shard: number): boolean {
-    return this.cluster.mayDoubt(connection!.broker, shard, since);
+  private mayPresumeLost({ connection, since }: HeldLease, shard: number): boolean {
+    return this.cluster.mayPresumeLost(connection!.broker, shard, since);
   }
 
   /** Checks a lease that an owner has granted. */
@@ -761,8 +768,8 @@ export class Ledger implements Observer {
         : attached.window;
     if (window === 0) return;
     let held = 0;
-    for (const holding of this.holdings.values()) {
-      if (holding.session === session && holding.attachment === attachment && holding.connection?.open)
+    for (const heldLease of this.heldLeases.values()) {
+      if (heldLease.session === session && heldLease.attachment === attachment && heldLease.connection?.open)
         held++;
     }
     if (held > window)
@@ -773,23 +780,23 @@ export class Ledger implements Observer {
 
   private aborted(connection: SimConnection, lease: string): void {
     const name = leaseName(lease);
-    const holding = this.holdings.get(name);
+    const heldLease = this.heldLeases.get(name);
     const history = this.named.get(name);
     if (!this.issued.has(lease))
       throw new InvariantViolation(`an abort of a lease that nobody was given (${name})`);
-    if (holding?.session !== connection.session || this.sessionOf(connection).connection !== connection)
+    if (heldLease?.session !== connection.session || this.sessionOf(connection).connection !== connection)
       return;
-    this.holdings.delete(name);
+    this.heldLeases.delete(name);
     const reason =
-      !holding.connection?.open ||
-      this.now - holding.listedAt <= this.cluster.lagMs ||
-      this.mayDoubt(holding, shardOfLease(lease)) ||
+      !heldLease.connection?.open ||
+      this.now - heldLease.listedAt <= this.cluster.lagMs ||
+      this.mayPresumeLost(heldLease, shardOfLease(lease)) ||
       history?.name !== name ||
       history.scattered ||
-      history.cancelAsked ||
+      history.cancelRequested ||
       history.fields.maxRunMs > 0 ||
       history.workerResults.size > 0 ||
-      holding.lease !== lease;
+      heldLease.lease !== lease;
     if (!reason)
       throw new InvariantViolation(
         `the lease of ${name} was taken from ${connection.session} without a reason`,
@@ -829,10 +836,10 @@ export class Ledger implements Observer {
       this.count('cancelled');
       if (history.completed) throw new InvariantViolation(`${what} was completed, and then cancelled`);
       history.cancelled = true;
-      const holding = this.holdings.get(name);
-      if (holding && this.isSure(holding) && this.cluster.lagMs === 0) {
+      const heldLease = this.heldLeases.get(name);
+      if (heldLease && this.isHolderHealthy(heldLease) && this.cluster.lagMs === 0) {
         throw new InvariantViolation(
-          `${what} was cancelled, but its holder ${holding.session} was not notified`,
+          `${what} was cancelled, but its holder ${heldLease.session} was not notified`,
         );
       }
     } else if (outcome === CancelOutcome.TOO_LATE) {
@@ -844,7 +851,7 @@ export class Ledger implements Observer {
       // A suspended owner may respond before it learns that it was replaced.
       this.cluster.wasFaultFree(this.now - this.cluster.lagMs) &&
       !this.options.shortRetention &&
-      !history.purgeAsked
+      !history.purgeRequested
     ) {
       throw new InvariantViolation(`${what} was acknowledged, and is not known`);
     }
@@ -852,13 +859,13 @@ export class Ledger implements Observer {
 
   /** Whether anything has happened that can end the task, or make it a dead letter. */
   private mayHaveEnded(history: TaskHistory): boolean {
-    const { workerResults, cancelAsked, purgeAsked, fields } = history;
-    const asked = workerResults.size > 0 || cancelAsked || purgeAsked;
-    return asked || this.listened.has(fields.to) || this.mayBeDeadLettered(history);
+    const { workerResults, cancelRequested, purgeRequested, fields } = history;
+    const wasRequested = workerResults.size > 0 || cancelRequested || purgeRequested;
+    return wasRequested || this.listened.has(fields.to) || this.mayBeDeadLettered(history);
   }
 
   private mayBeForgotten(history: TaskHistory): boolean {
-    if (history.fields.repeat) return history.cancelAsked;
+    if (history.fields.repeat) return history.cancelRequested;
     return this.options.forgets === true && this.mayHaveEnded(history);
   }
 
@@ -900,7 +907,7 @@ export class Ledger implements Observer {
         throw new InvariantViolation(`${what} says ${outcome}, and its completion was accepted`);
       }
     } else if (outcome === Number(Outcome.cancelled)) {
-      if (!history.cancelAsked)
+      if (!history.cancelRequested)
         throw new InvariantViolation(`${what} says that it was cancelled, which nobody asked for`);
     } else if (!this.mayBeDeadLettered(history))
       throw new InvariantViolation(`${what} has outcome ${outcome} without a reason for dead-lettering`);
@@ -914,25 +921,25 @@ export class Ledger implements Observer {
     this.hellos.delete(connection);
     const sessionOf = this.sessions.get(connection.session);
     if (sessionOf?.connection === connection) sessionOf.lostAt = this.now;
-    for (const holding of this.holdings.values())
-      if (holding.connection === connection) holding.connection = undefined;
+    for (const heldLease of this.heldLeases.values())
+      if (heldLease.connection === connection) heldLease.connection = undefined;
   }
 
   /** Checks the result of looking up a task. */
   checkLookup(history: TaskHistory, lookup: LookupResult): void {
-    const { fields, acked, purgeAsked } = history;
+    const { fields, acked, purgeRequested } = history;
     const what = `${fields.to} ${fields.id} (${history.name})`;
     const state = lookup?.state;
     if (this.isKept(history)) {
       this.count('kept');
       const answer = lookup?.result && Buffer.from(lookup.result.payload).toString();
-      const isRight = history.cancelled
+      const isExpected = history.cancelled
         ? lookup?.result?.outcome === Number(Outcome.cancelled)
         : history.workerResults.has(answer ?? '');
-      if (!isRight) throw new InvariantViolation(`the kept result of ${what} is ${answer ?? 'gone'}`);
+      if (!isExpected) throw new InvariantViolation(`the kept result of ${what} is ${answer ?? 'gone'}`);
     }
     if (state === undefined) {
-      if (acked && !purgeAsked && !this.mayBeForgotten(history))
+      if (acked && !purgeRequested && !this.mayBeForgotten(history))
         throw new InvariantViolation(`${what} was acknowledged, and is not known`);
     } else if (history.refused) throw new InvariantViolation(`${what} was refused, and is there`);
     else if (!this.mayBe(history, state))
@@ -940,14 +947,16 @@ export class Ledger implements Observer {
   }
 
   /** Whether the task has certainly ended, and its kept result must still be available. */
-  private isKept({ fields, completed, cancelled, purgeAsked, scattered, copy }: TaskHistory): boolean {
+  private isKept({ fields, completed, cancelled, purgeRequested, scattered, copy }: TaskHistory): boolean {
     const wanted = fields.keepResult && fields.requester !== '' && !copy;
-    return wanted && (completed || cancelled) && !purgeAsked && !scattered && !this.options.shortRetention;
+    return (
+      wanted && (completed || cancelled) && !purgeRequested && !scattered && !this.options.shortRetention
+    );
   }
 
   /** Whether the task can be in this state, after what has happened. */
   private mayBe(history: TaskHistory, state: TaskState): boolean {
-    const { completed, cancelled, workerResults, cancelAsked, purgeAsked, copy, fields } = history;
+    const { completed, cancelled, workerResults, cancelRequested, purgeRequested, copy, fields } = history;
     if (history.scattered) return true;
     switch (state) {
       case TaskState.QUEUED:
@@ -960,7 +969,7 @@ export class Ledger implements Observer {
         return !cancelled && workerResults.size > 0;
       case TaskState.CANCELLED:
         // Purged tasks are reported as cancelled, too.
-        return !completed && (cancelAsked || purgeAsked || this.options.shortRetention);
+        return !completed && (cancelRequested || purgeRequested || this.options.shortRetention);
       case TaskState.EXPIRED:
       case TaskState.FAILED:
         return !completed && !cancelled && (copy || this.mayBeDeadLettered(history));
@@ -999,11 +1008,11 @@ export class Ledger implements Observer {
     this.checkLookup(history, lookup);
     const state = lookup?.state;
     if (state === undefined) {
-      if (history.name !== '' && !history.purgeAsked && !this.mayBeForgotten(history))
+      if (history.name !== '' && !history.purgeRequested && !this.mayBeForgotten(history))
         throw new InvariantViolation(`${what} was delivered, and is not known`);
       return;
     }
-    if (fields.requester === '' || this.options.shortRetention || history.purgeAsked) return;
+    if (fields.requester === '' || this.options.shortRetention || history.purgeRequested) return;
     // A broker may forget how a task ended, and a result may have been copied to a listener that is gone.
     const copied =
       this.listened.has(`reply:${fields.requester}`) ||
@@ -1038,7 +1047,7 @@ export class Ledger implements Observer {
   restarted(): void {
     this.fannedOut();
     for (const { attachments } of this.sessions.values()) attachments.clear();
-    for (const holding of this.holdings.values()) holding.attachment = 0;
+    for (const heldLease of this.heldLeases.values()) heldLease.attachment = 0;
     // Deliveries whose leases were not written yet are unknown to the next owner.
     this.ownerChanged();
     for (const { open } of this.histories.values()) open.clear();
@@ -1084,7 +1093,7 @@ export class Ledger implements Observer {
     this.done.clear();
     this.lostAt = this.now;
     for (const lease of this.issued) this.voids.add(lease);
-    for (const history of this.histories.values()) history.scattered = history.purgeAsked = true;
+    for (const history of this.histories.values()) history.scattered = history.purgeRequested = true;
   }
 
   /** Call when a dead letter is redriven. */
@@ -1101,13 +1110,13 @@ export class Ledger implements Observer {
    * notified that their leases have ended.
    */
   *trustedLeases(): Generator<string> {
-    for (const [name, { connection }] of this.holdings)
-      if (connection?.open && !connection.clogged) yield name;
+    for (const [name, { connection }] of this.heldLeases)
+      if (connection?.open && !connection.isBlocked) yield name;
   }
 
   /** Valid leases that sessions hold. */
   *held(): Generator<{ readonly lease: Lease; readonly session: string }> {
-    for (const { lease: text, session } of this.holdings.values()) {
+    for (const { lease: text, session } of this.heldLeases.values()) {
       if (this.voids.has(text)) continue;
       const lease = new Lease();
       lease.read(leaseBytes(text), 0, LEASE_BYTES);
@@ -1133,9 +1142,9 @@ export class Ledger implements Observer {
     return this.copyOf(history, mailbox);
   }
 
-  private runOf({ fields, purgeAsked }: TaskHistory, id: string): TaskHistory {
+  private runOf({ fields, purgeRequested }: TaskHistory, id: string): TaskHistory {
     const run = new TaskHistory({ ...fields, id, repeat: undefined }, false, this.scattered.has(fields.to));
-    run.purgeAsked = purgeAsked;
+    run.purgeRequested = purgeRequested;
     run.tries = 1;
     this.histories.set(keyOf(fields.to, id), run);
     return run;
@@ -1146,7 +1155,7 @@ export class Ledger implements Observer {
     let copy = this.histories.get(key);
     if (!copy) {
       copy = new TaskHistory({ ...history.fields, to: mailbox }, true, history.scattered);
-      copy.purgeAsked = history.purgeAsked;
+      copy.purgeRequested = history.purgeRequested;
       copy.receivedAt = history.receivedAt;
       copy.broadcast = history;
       this.histories.set(key, copy);

@@ -140,12 +140,12 @@ export class Node {
   }
 
   /** Kills the process. */
-  kill(clientsLearnMs: () => number): void {
+  kill(clientsNoticeMs: () => number): void {
     this.processClock.end();
     this.options.bus.leave(this.id);
     this.store.connect(false);
     this.options.log.forget(this.log);
-    for (const connection of this.connections) connection.orphan(clientsLearnMs());
+    for (const connection of this.connections) connection.orphan(clientsNoticeMs());
   }
 
   /** Breaks or restores its connection to NATS. */

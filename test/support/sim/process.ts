@@ -166,9 +166,9 @@ export class Process {
   }
 
   /** Kills the process. */
-  kill(clientsLearnMs: () => number): void {
+  kill(clientsNoticeMs: () => number): void {
     this.processClock.end();
-    for (const connection of this.connections) connection.orphan(clientsLearnMs());
+    for (const connection of this.connections) connection.orphan(clientsNoticeMs());
   }
 
   /** Stops gracefully, like `RunningServer.stop`. */

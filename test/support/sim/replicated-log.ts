@@ -232,7 +232,7 @@ export class ReplicatedLogEnd implements Log {
   readonly #pending = new Set<Pending>();
   #connected = true;
   #closed = false;
-  #turn = 0;
+  #shardCursor = 0;
 
   constructor(log: ReplicatedLog, options: EndOptions) {
     this.#log = log;
@@ -381,11 +381,11 @@ export class ReplicatedLogEnd implements Log {
     if (this.#log.leaderless) {
       return this.down(() => this.#settle(pending, outcomeUnknown('the stream has no leader'), 0));
     }
-    const verdict = this.#log.store(broker, shard, append);
-    if (verdict === 'full') this.down(() => this.#settle(pending, full(), 0));
-    else if (verdict === 'fenced') this.down(() => this.#confirm(pending));
+    const outcome = this.#log.store(broker, shard, append);
+    if (outcome === 'full') this.down(() => this.#settle(pending, full(), 0));
+    else if (outcome === 'fenced') this.down(() => this.#confirm(pending));
     // Replicas take a while to agree.
-    else clock.after(0, () => this.down(() => this.#settle(pending, undefined, verdict.sequence)));
+    else clock.after(0, () => this.down(() => this.#settle(pending, undefined, outcome.sequence)));
   }
 
   /** Handles a fenced append. If the last owner record is this very append, only its first acknowledgement was lost. */
@@ -429,9 +429,9 @@ export class ReplicatedLogEnd implements Log {
   #refresh(): void {
     this.options.processClock.after(REFRESH_MS, () => {
       if (this.#closed) return;
-      this.#turn = (this.#turn + 1) % this.shards;
-      const stream = this.#streams[this.#turn]!;
-      const shard = this.#turn;
+      this.#shardCursor = (this.#shardCursor + 1) % this.shards;
+      const stream = this.#streams[this.#shardCursor]!;
+      const shard = this.#shardCursor;
       this.up(() => {
         if (this.#log.leaderless) return;
         const { first, last, bytes } = this.#log.extent(shard);
@@ -467,8 +467,8 @@ class EndReader implements ReadHandle {
   #cursor: number | undefined;
   #inFlight = 0;
   #pushed = 0;
-  #got = 0;
-  #heardAt: number;
+  #receivedCount = 0;
+  #receivedAt: number;
 
   constructor(
     end: ReplicatedLogEnd,
@@ -486,7 +486,7 @@ class EndReader implements ReadHandle {
     this.#reader = reader;
     this.#ended = ended;
     this.next = Math.max(1, from);
-    this.#heardAt = end.options.clock.now();
+    this.#receivedAt = end.options.clock.now();
     this.#open();
     this.#watch();
   }
@@ -520,9 +520,9 @@ class EndReader implements ReadHandle {
       this.#end.down(() => {
         if (attempt !== this.#attempt || this.#stopped) return;
         this.#inFlight--;
-        if (number !== this.#got + 1) return this.renew();
-        this.#got = number;
-        this.#heardAt = this.#end.options.clock.now();
+        if (number !== this.#receivedCount + 1) return this.renew();
+        this.#receivedCount = number;
+        this.#receivedAt = this.#end.options.clock.now();
         for (const { sequence, kept } of piece) this.#receive(sequence, kept);
         this.pump();
       });
@@ -534,7 +534,7 @@ class EndReader implements ReadHandle {
     const attempt = ++this.#attempt;
     this.#cursor = undefined;
     this.#inFlight = 0;
-    this.#pushed = this.#got = 0;
+    this.#pushed = this.#receivedCount = 0;
     const retry = processClock.after(RETRY_MS + this.#end.options.delayMs(), () => {
       if (attempt === this.#attempt && this.#cursor === undefined) this.renew();
     });
@@ -548,9 +548,9 @@ class EndReader implements ReadHandle {
       this.#end.down(() => {
         if (attempt !== this.#attempt || this.#stopped) return;
         retry.cancel();
-        this.#heardAt = this.#end.options.clock.now();
+        this.#receivedAt = this.#end.options.clock.now();
         if (lost) return this.#fail(new HubError('corrupt', 'the stream has lost acknowledged records'));
-        if (this.#last && first > this.#last.sequence + 1) return this.#overtaken();
+        if (this.#last && first > this.#last.sequence + 1) return this.#failTruncated();
         this.#target = Math.min(this.#target ?? Infinity, last);
         if (!this.#last) this.next = Math.max(this.next, first, this.#stream.index.first);
         this.#settle();
@@ -562,7 +562,7 @@ class EndReader implements ReadHandle {
 
   #receive(sequence: number, { subject, bytes, stamp }: StoredRecord): void {
     if (this.#stopped) return;
-    if (this.#last && sequence > this.#last.sequence + 1) return this.#overtaken();
+    if (this.#last && sequence > this.#last.sequence + 1) return this.#failTruncated();
     const isNext = sequence >= this.next;
     if (isNext) this.next = sequence + 1;
     if (isNext && (this.#last || sequence >= this.#stream.index.first)) {
@@ -595,19 +595,19 @@ class EndReader implements ReadHandle {
       if (this.#cursor !== undefined && !this.#log.leaderless) {
         this.#end.down(() => {
           if (attempt !== this.#attempt || this.#stopped) return;
-          this.#heardAt = clock.now();
-          if (this.#got < pushed || (!this.caughtUp && this.#inFlight === 0)) this.renew();
+          this.#receivedAt = clock.now();
+          if (this.#receivedCount < pushed || (!this.caughtUp && this.#inFlight === 0)) this.renew();
         });
       }
-      if (clock.now() - this.#heardAt > SILENCE_MS) {
-        this.#heardAt = clock.now();
+      if (clock.now() - this.#receivedAt > SILENCE_MS) {
+        this.#receivedAt = clock.now();
         this.renew();
       }
       this.#watch();
     });
   }
 
-  #overtaken(): void {
+  #failTruncated(): void {
     this.#fail(new HubError('aborted', 'the stream was truncated past what was read'));
   }
 

@@ -12,7 +12,7 @@ export function snapshot(state: ShardState): string[] {
   const held = new Map<string, string>();
   for (const slot of tasks.slots()) {
     const leased = tasks.state[slot] === State.leased;
-    const death = deadLetters.get(slot);
+    const deadLetter = deadLetters.get(slot);
     const mailbox = mailboxes.name(tasks.mailbox[slot]!);
     const offset = tasks.offset[slot]!;
     const length = tasks.length[slot]!;
@@ -38,7 +38,7 @@ export function snapshot(state: ShardState): string[] {
         length,
         crc32(entry),
         dedup.slot(tasks.entry[slot]!) === slot,
-        death ? `${death.reason} ${death.at} ${death.error}` : '',
+        deadLetter ? `${deadLetter.reason} ${deadLetter.at} ${deadLetter.error}` : '',
       ].join(' '),
     );
     held.set(mailbox, '');

@@ -150,7 +150,7 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     const handler = handlers[this.random.below(handlers.length)];
     if (!handler) return;
     this.trace(`*** ${handler.id} is cancelled`);
-    this.ledger.history(handler.id).cancelAsked = true;
+    this.ledger.history(handler.id).cancelRequested = true;
     this.process.broker!.cancel(MAILBOX, handler.id, '', () => {});
   }
 }

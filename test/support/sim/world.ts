@@ -274,9 +274,9 @@ export class World implements ClientEnvironment, Tap {
     const open = this.connections.filter((connection) => connection.open);
     const connection = open[random.below(open.length)];
     if (!connection) return;
-    const brokerLearns = random.chance(0.4) ? undefined : random.float() * 60;
+    const brokerNoticesMs = random.chance(0.4) ? undefined : random.float() * 60;
     this.trace(() => `*** the connection of ${connection.client} breaks`);
-    connection.break(random.float() * 60, brokerLearns);
+    connection.break(random.float() * 60, brokerNoticesMs);
   }
 
   private killClient(): void {
@@ -321,7 +321,7 @@ export class World implements ClientEnvironment, Tap {
         const history = this.historyAt(owner, slot);
         if (!history) continue;
         if (random.chance(0.3)) {
-          if (owner.transitions.purge(slot, this.clock.now())) history.purgeAsked = true;
+          if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
         } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
       }
     }

@@ -84,10 +84,8 @@ test('a denial names the namespace, because principals in different namespaces c
   const enter = (action: string, namespace?: string): void =>
     accessControlOf({ adminTokens: [token] }, undefined, logger).authenticate(
       { ...shown, peer: 'here', action, namespace },
-      (_error, admission) => {
-        expect(() => admission?.require({ verb: 'be', resource: 'acme\u001fplanner' }, '')).toThrow(
-          /namespace/,
-        );
+      (_error, caller) => {
+        expect(() => caller?.require({ verb: 'be', resource: 'acme\u001fplanner' }, '')).toThrow(/namespace/);
       },
     );
   enter('x', 'globex');

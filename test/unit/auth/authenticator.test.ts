@@ -87,8 +87,8 @@ describe('authentication', () => {
     let outcome: string | undefined = 'nothing';
     accessControlOf(options).authenticate(
       { authorization, address, certificate, peer: '', action: 'drain' },
-      (error, admission) => {
-        outcome = error ? error.code : refusalOf(admission, 'drain');
+      (error, caller) => {
+        outcome = error ? error.code : refusalOf(caller, 'drain');
       },
     );
     expect(outcome).toBe(expected);
@@ -111,13 +111,13 @@ describe('authentication', () => {
   test('neither the authenticator nor its errors reveal a token', () => {
     const lock = authenticatorOf(BOTH);
     expect(JSON.stringify(lock)).not.toContain('token');
-    let said = '';
+    let message = '';
     const shown = { authorization: 'Bearer my-own-secret', address: REMOTE, certificate };
     lock.authenticate(shown, (...[error]) => {
-      said = String(error);
+      message = String(error);
     });
-    expect(said).toContain('not known');
-    expect(said).not.toContain('my-own-secret');
+    expect(message).toContain('not known');
+    expect(message).not.toContain('my-own-secret');
   });
 });
 

@@ -86,12 +86,12 @@ test('cached keys stay in use while the JWKS response stalls', async () => {
 });
 
 test('a token without a key id may be signed with any key of its issuer', async () => {
-  const [former, latter, stranger] = [await Signer.make(), await Signer.make(), await Signer.make()];
+  const [former, latter, unknownSigner] = [await Signer.make(), await Signer.make(), await Signer.make()];
   keys = keySet(former, latter);
   for (const signer of [former, latter])
     expect(await issuer.verify(await signer.sign('ann'))).toMatchObject({ name: 'jwt:ann' });
   await expect(issuer.verify(await latter.sign('ann', { expires: -1 }))).rejects.toThrow(/has expired/);
-  await expect(issuer.verify(await stranger.sign('ann'))).rejects.toThrow(/signature is invalid/);
+  await expect(issuer.verify(await unknownSigner.sign('ann'))).rejects.toThrow(/signature is invalid/);
 });
 
 async function verified(settings: Partial<IssuerOptions>, claims: Readonly<Record<string, unknown>>) {

@@ -150,15 +150,15 @@ describe('resuming a session', () => {
     world.clock.advance(100);
     const { lease } = former.deliveries[0]!;
     const { append } = world.log;
-    const withheld: (() => void)[] = [];
-    world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
+    const heldBack: (() => void)[] = [];
+    world.log.append = (...record) => void heldBack.push(() => append.apply(world.log, record));
     former.disconnect();
     world.clock.advance(2 * GRACE_MS);
-    expect(withheld).not.toEqual([]);
+    expect(heldBack).not.toEqual([]);
     const hello = { incarnation: 2, sessionId: former.welcome!.sessionId, inFlight: [lease] };
     const client = broker!.connect({ hello, attach });
     world.log.append = append;
-    for (const write of withheld) write();
+    for (const write of heldBack) write();
     world.clock.advance(1000);
     const failed = { case: 'failed', value: { error: 'no luck', retryable: true } } as const;
     client.send({ settle: [{ batch: 1n, settlements: [{ lease, verdict: failed }] }] });
@@ -201,8 +201,8 @@ describe('resuming a session', () => {
 
     const shard = owner.broker.shardOf('clerk');
     const { append } = world.log;
-    const withheld: (() => void)[] = [];
-    world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
+    const heldBack: (() => void)[] = [];
+    world.log.append = (...record) => void heldBack.push(() => append.apply(world.log, record));
     former.send({ settle: [{ batch: 1n, settlements: [{ lease: done }] }] });
     next.broker.cluster.move(shard, next.broker.id, () => {});
     world.until(() => owner.broker.shards.isLeaving(shard));
@@ -211,7 +211,7 @@ describe('resuming a session', () => {
     world.clock.advance(20);
     const client = owner.connect({ hello: { ...hello, incarnation: 3 }, attach });
     world.log.append = append;
-    for (const write of withheld) write();
+    for (const write of heldBack) write();
 
     world.until(() => next.broker.ownerOf('clerk') !== undefined);
     sendHeartbeats(world, client, held);
@@ -261,23 +261,23 @@ test('a relayed settlement that a fenced local owner did not commit is applied b
   const { world, owner, gateway, third, former, lease } = setUp();
   const shard = owner.broker.shardOf('clerk');
   const { append } = world.log;
-  const withheld: (() => void)[] = [];
+  const heldBack: (() => void)[] = [];
   world.log.append = (to, record, done) => {
     const write = (): void => append.call(world.log, to, record, done);
-    if (to === shard && record.subject === 'owner' && gateway.broker.ownerOf('clerk')) withheld.push(write);
+    if (to === shard && record.subject === 'owner' && gateway.broker.ownerOf('clerk')) heldBack.push(write);
     else write();
   };
   world.bus.cut(gateway.broker.id, owner.broker.id);
   former.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
   third.broker.cluster.move(shard, gateway.broker.id, () => {});
-  world.until(() => gateway.broker.ownerOf('clerk') !== undefined && withheld.length > 0);
+  world.until(() => gateway.broker.ownerOf('clerk') !== undefined && heldBack.length > 0);
   expect(former.settleAcks).toEqual([]);
   world.log.append = append;
   world.bus.isolate(gateway.broker.id);
   world.until(
     () => third.broker.ownerOf('clerk') !== undefined || owner.broker.ownerOf('clerk') !== undefined,
   );
-  for (const write of withheld) write();
+  for (const write of heldBack) write();
   world.bus.heal();
   world.until(() => former.settleAcks.length > 0);
   expect(former.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
@@ -332,15 +332,15 @@ test('a task that a worker releases during a hand-over is redelivered at once, w
 
   const shard = former.broker.shardOf('clerk');
   const { append } = world.log;
-  const withheld: (() => void)[] = [];
-  world.log.append = (...record) => void withheld.push(() => append.apply(world.log, record));
+  const heldBack: (() => void)[] = [];
+  world.log.append = (...record) => void heldBack.push(() => append.apply(world.log, record));
   worker.send({ settle: [{ batch: 1n, settlements: [{ lease: worker.deliveries[0]!.lease }] }] });
   next.broker.cluster.move(shard, next.broker.id, () => {});
   world.until(() => former.broker.shards.isLeaving(shard));
   worker.send({ goodbye: true });
   world.clock.advance(20);
   world.log.append = append;
-  for (const write of withheld) write();
+  for (const write of heldBack) write();
 
   world.until(() => next.broker.ownerOf('clerk') !== undefined);
   const other = next.connect({ hello: { incarnation: 1 }, attach });

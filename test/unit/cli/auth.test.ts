@@ -70,9 +70,9 @@ test.each<[string[], number, string]>([
   [['--as', 'token:ops', 'admin', 'listAgents'], 0, 'rule 2'],
   [['--as', 'token:ops', 'admin', 'drain'], 3, 'token:ops: 2'],
 ])('auth check names the deciding rule for %j', async (args, code, why) => {
-  const said = await agenthub('check', '--policy', policy, ...args);
-  expect(said.stdout).toContain(why);
-  expect(said.code).toBe(code);
+  const output = await agenthub('check', '--policy', policy, ...args);
+  expect(output.stdout).toContain(why);
+  expect(output.code).toBe(code);
 });
 
 test.each<[string[], string]>([

@@ -90,11 +90,11 @@ describe('a timeline', () => {
   });
 
   test('the timeline is drawn as one SVG with two charts', () => {
-    const picture = drawAll(timeline.charts());
-    expect(picture.match(/<svg /g)).toHaveLength(3);
-    expect(picture.match(/<polyline/g)).toHaveLength(4);
+    const svg = drawAll(timeline.charts());
+    expect(svg.match(/<svg /g)).toHaveLength(3);
+    expect(svg.match(/<polyline/g)).toHaveLength(4);
     for (const part of ['Throughput (tasks/s)', 'Latency from the due time (ms)', 'p99'])
-      expect(picture).toContain(part);
+      expect(svg).toContain(part);
   });
 
   test('a timeline of several days can be drawn', () => {

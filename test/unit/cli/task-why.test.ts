@@ -7,8 +7,8 @@ import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../src/wire/gen
 test.each([
   [99_999, '99,999'],
   [100_000, '100,000 or more'],
-])('%p tasks ahead are shown as %s, because the broker caps the count', (ahead, said) => {
+])('%p tasks ahead are shown as %s, because the broker caps the count', (ahead, expected) => {
   const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner' }));
   const wait = create(TaskWaitSchema, { cause: WaitCause.TURN, mailbox: 'planner', ahead });
-  expect(explainTask(info, wait, 0)).toContain(`tasks ahead of it: ${said}`);
+  expect(explainTask(info, wait, 0)).toContain(`tasks ahead of it: ${expected}`);
 });

@@ -128,8 +128,8 @@ test.each<readonly string[]>([
     // With NODE_TLS_REJECT_UNAUTHORIZED=0, which does not help.
     'SELF_SIGNED_CERT_IN_CHAIN',
     'unable to verify the first certificate; if the root CA is installed locally, try running Node.js with --use-system-ca',
-  ].map((said) => [
-    `No connection established. Last error: Error: ${said}. Resolution note: `,
+  ].map((details) => [
+    `No connection established. Last error: Error: ${details}. Resolution note: `,
     'its certificate is signed by an untrusted CA; pass that CA with --ca-file, or tls.ca in the SDK',
   ]),
   [
@@ -141,9 +141,9 @@ test.each<readonly string[]>([
     'the connection timed out; the broker may be stopped or overloaded',
   ],
   ['it went away', 'it went away; is a broker running at that address? `agenthub serve` starts one'],
-])('a connection error is explained in plain words: %s', (said = '', meant) => {
-  const error = unreachable('hub:1', new HubError('unavailable', said));
-  expect(error).toMatchObject({ code: 'unavailable', message: `no broker at hub:1: ${meant}` });
+])('a connection error is explained in plain words: %s', (details = '', expected) => {
+  const error = unreachable('hub:1', new HubError('unavailable', details));
+  expect(error).toMatchObject({ code: 'unavailable', message: `no broker at hub:1: ${expected}` });
 });
 
 test('connect explains an unusable certificate or key', async () => {

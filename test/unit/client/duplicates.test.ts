@@ -87,7 +87,7 @@ describe('a request for an id that another session may have published', () => {
   });
   const running = (percent: number) => ({ task: { state: TaskState.RUNNING, progress: report(percent) } });
 
-  async function asked(options: RequestOptions, ack: object = { duplicates: [0] }) {
+  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }) {
     const { broker, hub } = await connected();
     broker.link.answer = running(0);
     const result = hub.request(kept, options);
@@ -99,7 +99,7 @@ describe('a request for an id that another session may have published', () => {
 
   test('a second requester polls for progress and the result, and stops when it has the result', async () => {
     const seen: number[] = [];
-    const { broker, result } = await asked({ onProgress: ({ percent }) => seen.push(percent) });
+    const { broker, result } = await requestWithAck({ onProgress: ({ percent }) => seen.push(percent) });
     for (const percent of [10, 10, 20]) {
       broker.link.answer = running(percent);
       await broker.pass(100);
@@ -116,7 +116,7 @@ describe('a request for an id that another session may have published', () => {
 
   test('progress that is both pushed and polled is reported once and in order', async () => {
     const seen: number[] = [];
-    const { broker } = await asked({ onProgress: ({ percent }) => seen.push(percent) }, {});
+    const { broker } = await requestWithAck({ onProgress: ({ percent }) => seen.push(percent) }, {});
     broker.link.answer = running(20);
     await broker.pass(100);
     broker.link.send({ progress: [10, 20, 30].map(report) });
@@ -130,7 +130,7 @@ describe('a request for an id that another session may have published', () => {
     ['the progress does not change', running(0)],
     ['the calls fail', new HubError('unavailable', 'busy')],
   ])('a second requester polls once a second while %s', async (_what, answer) => {
-    const { broker } = await asked({});
+    const { broker } = await requestWithAck({});
     broker.link.answer = answer;
     // Between 31 s and 63 s, nothing else looks the task up.
     await broker.pass(40_000);
@@ -140,7 +140,7 @@ describe('a request for an id that another session may have published', () => {
   });
 
   test('the creator of a task prefers the pushed result to the dead letter, which has no payload', async () => {
-    const { broker, result } = await asked({}, { created: [0] });
+    const { broker, result } = await requestWithAck({}, { created: [0] });
     let hasEnded = false;
     result.catch(() => (hasEnded = true));
     const failed = { taskId: 'a', to: 'x', outcome: Outcome.FAILED };

@@ -27,11 +27,11 @@ test.each<[string, string, (hub: Untyped) => unknown]>([
   ['mailbx', 'mailbox', (hub) => hub.listTasks({ mailbx: 'x' })],
   ['adress', 'address', () => connect({ adress: 'hub.example' } as object)],
   ['tls.servername', 'serverName', () => connect({ tls: { servername: 'x' } as object })],
-])('the misspelt option %s is refused with the suggestion %s', async (field, meant, use) => {
+])('the misspelt option %s is refused with the suggestion %s', async (field, suggestion, use) => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect((async () => use(hub as unknown as Untyped))()).rejects.toMatchObject({
     code: 'invalid',
-    message: expect.stringContaining(`unknown option "${field}"; did you mean ${meant}?`),
+    message: expect.stringContaining(`unknown option "${field}"; did you mean ${suggestion}?`),
   });
 });
 

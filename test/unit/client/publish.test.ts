@@ -66,12 +66,12 @@ describe('publishing', () => {
     ['publish', (hub, options) => hub.publish(task(), options)],
     ['publishBatch', (hub, options) => hub.publishBatch([task()], options)],
     ['request', (hub, options) => hub.request(task(), options)],
-  ])('an unknown durability is refused before anything is sent: %s', async (_name, ask) => {
+  ])('an unknown durability is refused before anything is sent: %s', async (_name, call) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    const asked = Promise.allSettled([ask(hub, { durability: 'Synced' as 'synced' })]);
+    const pending = Promise.allSettled([call(hub, { durability: 'Synced' as 'synced' })]);
     await broker.close(hub);
-    expect(await asked).toMatchObject([{ reason: { code: 'invalid', field: 'durability' } }]);
+    expect(await pending).toMatchObject([{ reason: { code: 'invalid', field: 'durability' } }]);
     expect(broker.link.publishes).toEqual([]);
   });
 
@@ -266,12 +266,12 @@ describe('publish timeouts', () => {
   test.each([
     ['is unreachable', (broker: FakeBroker) => broker.link.break(new HubError('unavailable', 'cut'))],
     ['reads nothing', (broker: FakeBroker) => void (broker.link.writable = false)],
-  ])('a publish times out on schedule while the broker %s', async (_how, trouble) => {
+  ])('a publish times out on schedule while the broker %s', async (_how, injectFault) => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 1_000_000, timeoutMs: 2_000 } });
     broker.autoReplies.welcome = false;
     broker.autoReplies.published = false;
-    trouble(broker);
+    injectFault(broker);
     // Only a write reveals that the peer has stopped reading.
     hub.publish(task()).catch(() => {});
     await broker.settle();
@@ -392,15 +392,16 @@ describe('backpressure', () => {
     for (const id of ['g', 'h', 'i'])
       void hub.publish({ ...task(id), payload }).then(({ id: of }) => done.push(of));
     await broker.settle();
-    const said = (): string[] => broker.link.publishes.flatMap(({ tasks }) => tasks.map(({ id }) => id));
-    expect(said()).toEqual(ids);
+    const publishedIds = (): string[] =>
+      broker.link.publishes.flatMap(({ tasks }) => tasks.map(({ id }) => id));
+    expect(publishedIds()).toEqual(ids);
     let answered = 0;
     while (answered < broker.link.publishes.length) {
       broker.link.send({ publishAck: [{ batch: broker.link.publishes[answered++]!.batch, durability: 4 }] });
       await broker.settle();
     }
-    expect(said()).toEqual([...ids, 'g', 'h', 'i']);
-    expect(done).toEqual(said());
+    expect(publishedIds()).toEqual([...ids, 'g', 'h', 'i']);
+    expect(done).toEqual(publishedIds());
   });
 
   test('close waits for publishes that are blocked by backpressure', async () => {

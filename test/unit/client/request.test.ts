@@ -67,15 +67,15 @@ describe('Hub.request', () => {
   test('idle reply mailboxes are detached when requests use ever new agent names', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
-    const ask = (n: number): Promise<TaskResult> =>
+    const request = (n: number): Promise<TaskResult> =>
       hub.request({ to: 'x', id: `${n}`, requester: `talk-${n}` });
-    const waiting = ask(0);
+    const waiting = request(0);
     waiting.catch(() => {});
-    const first = Array.from({ length: 999 }, (_, n) => ask(n + 1));
+    const first = Array.from({ length: 999 }, (_, n) => request(n + 1));
     await broker.settle();
     for (let n = 1; n < 1_000; n++) broker.link.deliverResult(n + 1, leaseNo(n), of(`${n}`));
     await Promise.all(first);
-    ask(1_000).catch(() => {});
+    request(1_000).catch(() => {});
     await broker.settle();
     const detached = broker.link.frames.flatMap(({ detach }) => detach);
     expect(detached).toMatchObject([{ attachment: 2 }]);
@@ -219,9 +219,9 @@ describe('Hub.request', () => {
     controller.abort(new Error('changed my mind'));
     await expect(request).rejects.toMatchObject({ code: 'cancelled', cause: { message: 'changed my mind' } });
     await broker.settle();
-    const said = broker.link.frames.map(({ publish, cancel }) => [publish.length, cancel.length]);
-    expect(said.findIndex(([publish]) => publish! > 0)).toBeLessThan(
-      said.findIndex(([, cancel]) => cancel! > 0),
+    const sent = broker.link.frames.map(({ publish, cancel }) => [publish.length, cancel.length]);
+    expect(sent.findIndex(([publish]) => publish! > 0)).toBeLessThan(
+      sent.findIndex(([, cancel]) => cancel! > 0),
     );
     await expect(hub.request({ to: 'x' }, { signal: controller.signal })).rejects.toMatchObject({
       code: 'cancelled',
@@ -253,8 +253,11 @@ describe('Hub.request', () => {
   test('a request receives the progress of its task', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
-    const heard: number[] = [];
-    const request = hub.request({ to: 'x', id: 'a' }, { onProgress: ({ percent }) => heard.push(percent) });
+    const received: number[] = [];
+    const request = hub.request(
+      { to: 'x', id: 'a' },
+      { onProgress: ({ percent }) => received.push(percent) },
+    );
     const all = hub.progress();
     await broker.settle();
     for (const [taskId, percent] of [
@@ -264,7 +267,7 @@ describe('Hub.request', () => {
     ] as const) {
       broker.link.send({ progress: [{ taskId, to: 'x', requester: 'planner', percent }] });
     }
-    expect(heard).toEqual([10, 30]);
+    expect(received).toEqual([10, 30]);
     const seen = [];
     for await (const { taskId, percent } of all) {
       seen.push([taskId, percent]);
@@ -483,32 +486,32 @@ describe('Hub.request', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const answer = Promise.withResolvers<never>();
-    let asked = 0;
+    let lookups = 0;
     broker.link.call = () => {
-      asked++;
+      lookups++;
       return answer.promise;
     };
     for (let n = 0; n < 100; n++) hub.request({ to: 'x', id: `${n}`, keepResult: true }).catch(() => {});
     await broker.pass(5_000);
-    expect(asked).toBe(8);
+    expect(lookups).toBe(8);
     answer.reject(new HubError('unavailable', 'too busy'));
     await broker.pass(5_000);
-    expect(asked).toBeGreaterThan(100);
+    expect(lookups).toBeGreaterThan(100);
     await broker.close(hub);
     expect(broker.clock.pending).toBe(0);
   });
 
   test('a request without a worker logs one warning', async () => {
     const broker = new FakeBroker();
-    const said: string[] = [];
-    const warn = (_fields: object, message: string): unknown => said.push(message);
+    const sent: string[] = [];
+    const warn = (_fields: object, message: string): unknown => sent.push(message);
     const hub = await broker.connected({ logger: { ...silent, warn } });
     void (await requested(broker, hub, 'a', 'b'));
     broker.link.answer = {
       task: { taskId: 'a', state: TaskState.QUEUED, waitsFor: WaitCause.NO_WORKER },
     };
     await broker.pass(120_000);
-    expect(said).toEqual(['a request is waiting: there is no worker for x']);
+    expect(sent).toEqual(['a request is waiting: there is no worker for x']);
     await broker.close(hub);
     expect(broker.clock.pending).toBe(0);
   });

@@ -753,11 +753,11 @@ describe('closing', () => {
     ['progress', (hub) => hub.progress().next()],
     ['cancel', (hub) => hub.cancel({ mailbox: 'x', id: 'a' })],
     ['getTask', (hub) => hub.getTask({ id: 'a' })],
-  ])('after close, %s fails at once', async (_name, ask) => {
+  ])('after close, %s fails at once', async (_name, call) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     await broker.close(hub);
-    const answer = Promise.race([ask(hub), broker.settle().then(() => 'nothing')]);
+    const answer = Promise.race([call(hub), broker.settle().then(() => 'nothing')]);
     await expect(answer).rejects.toMatchObject({ code: 'cancelled' });
   });
 });
@@ -800,10 +800,10 @@ describe('attachments', () => {
     ['agent', async (hub) => hub.results(wrong(5)).next()],
   ])(
     'an invalid attachment is refused with its field, and leaves no state behind: %s (%#)',
-    async (field, ask) => {
+    async (field, call) => {
       const broker = new FakeBroker();
       const hub = await broker.connected();
-      await expect(ask(hub)).rejects.toMatchObject({ code: 'invalid', field });
+      await expect(call(hub)).rejects.toMatchObject({ code: 'invalid', field });
       broker.link.break(broken());
       await broker.pass(1_000);
       expect(hub.state).toBe('connected');
@@ -938,11 +938,11 @@ describe('a worker', () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let running = 0;
-    let most = 0;
+    let max = 0;
     const working = hub.work(
       'type:sum',
       async (task, context) => {
-        most = Math.max(most, ++running);
+        max = Math.max(max, ++running);
         await Promise.resolve();
         running--;
         return { sum: task.json<number[]>()!.reduce((a, b) => a + b), attempt: context.attempt };
@@ -964,7 +964,7 @@ describe('a worker', () => {
       })),
     });
     await broker.settle();
-    expect(most).toBe(2);
+    expect(max).toBe(2);
     const completed = broker.link.settlements.map(({ verdict }) => verdict.value);
     expect(completed).toMatchObject([1, 2, 3, 4].map(() => ({ contentType: 'application/json' })));
     expect(Buffer.from((completed[3] as { payload: Uint8Array }).payload).toString()).toBe(
@@ -1242,13 +1242,13 @@ describe('a worker', () => {
       broker.link.deliver(1, leaseNo(2 * index + 1), { id: `${ms}` }, 2);
     }
     await broker.pass(PROBE_MS);
-    const most = 0xffff_ffff;
+    const max = 0xffff_ffff;
     const extended = broker.link.frames.flatMap(({ extend }) => extend.map(({ runMs }) => runMs));
     // The first handler is a probe, so the time limits of the other seven tasks are deferred until they start.
     const deferred = Array.from({ length: 7 }, () => 24 * 3_600_000);
-    expect(extended).toEqual([most, ...deferred, most, 0, 0]);
+    expect(extended).toEqual([max, ...deferred, max, 0, 0]);
     const retried = broker.link.settlements.map(({ verdict }) => verdict.value);
-    expect(retried).toMatchObject([most, most, 1_000, 1_000].map((afterMs) => ({ afterMs })));
+    expect(retried).toMatchObject([max, max, 1_000, 1_000].map((afterMs) => ({ afterMs })));
   });
 
   test('a temporarily refused settlement is resent', async () => {

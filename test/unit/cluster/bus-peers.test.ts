@@ -10,7 +10,7 @@ import { SeededRandom } from '../../support/random.ts';
 const MIB = 1024 * 1024;
 
 /** The outcome of a call: the error, or the response. */
-type Answer = HubError | string;
+type RpcOutcome = HubError | string;
 
 /** A bus with a latency of 1 ms that delivers each message `times` times. */
 class Network implements Bus {
@@ -31,11 +31,11 @@ class Network implements Bus {
     });
   }
 
-  subscribe(subject: string, heard: (message: Buffer) => void): BusSubscription {
-    this.listeners.set(subject, heard);
+  subscribe(subject: string, onMessage: (message: Buffer) => void): BusSubscription {
+    this.listeners.set(subject, onMessage);
     return {
       stop: () => {
-        if (this.listeners.get(subject) === heard) this.listeners.delete(subject);
+        if (this.listeners.get(subject) === onMessage) this.listeners.delete(subject);
       },
     };
   }
@@ -55,30 +55,30 @@ function pair(): {
   network: Network;
   near: BusPeers;
   far: BusPeers;
-  ask: (q: string, body?: string) => Answer[];
+  call: (q: string, body?: string) => RpcOutcome[];
 } {
   const network = new Network();
   const near = network.peers('near', 1);
   const far = network.peers('far', 2);
   far.handle('echo', (request, answer) => answer(undefined, request));
-  const ask = (question: string, body = ''): Answer[] => {
-    const answers: Answer[] = [];
-    near.call('far', question, Buffer.from(body), 1_000, (error, response) =>
+  const call = (method: string, body = ''): RpcOutcome[] => {
+    const answers: RpcOutcome[] = [];
+    near.call('far', method, Buffer.from(body), 1_000, (error, response) =>
       answers.push(error ?? response.toString()),
     );
     return answers;
   };
-  return { network, near, far, ask };
+  return { network, near, far, call };
 }
 
 const error = (code: string): unknown => expect.objectContaining({ name: 'HubError', code });
 
 describe('RPC between brokers', () => {
   test('a call returns the response of the other broker', () => {
-    const { network, ask } = pair();
+    const { network, call } = pair();
     fc.assert(
       fc.property(fc.array(fc.string({ unit: 'binary', maxLength: 60 }), { maxLength: 10 }), (bodies) => {
-        const answers = bodies.map((body) => ask('echo', body));
+        const answers = bodies.map((body) => call('echo', body));
         network.clock.advance(2);
         expect(answers).toEqual(bodies.map((body) => [body]));
       }),
@@ -87,12 +87,12 @@ describe('RPC between brokers', () => {
   });
 
   test('responses may come later, and in any order', () => {
-    const { network, far, ask } = pair();
+    const { network, far, call } = pair();
     far.handle('wait', (request, answer) => {
       network.clock.after(Number(request.toString()), () => answer(undefined, request));
     });
-    const slow = ask('wait', '500');
-    const fast = ask('wait', '5');
+    const slow = call('wait', '500');
+    const fast = call('wait', '5');
     network.clock.advance(10);
     expect([slow, fast]).toEqual([[], ['5']]);
     network.clock.advance(500);
@@ -100,20 +100,20 @@ describe('RPC between brokers', () => {
   });
 
   test('a call completes once even if the network duplicates messages', () => {
-    const { network, far, ask } = pair();
+    const { network, far, call } = pair();
     network.times = 3;
     far.handle('chatter', (_request, answer) => {
       answer(undefined, Buffer.from('first'));
       answer(undefined, Buffer.from('second'));
     });
-    const answers = ask('chatter');
+    const answers = call('chatter');
     network.clock.advance(2_000);
     expect(answers).toEqual(['first']);
     expect(network.published).toBe(1 + network.times);
   });
 
   test('a call fails with the error of the other broker', () => {
-    const { network, far, ask } = pair();
+    const { network, far, call } = pair();
     const details = { field: 'task.id', limit: 'limits.mailboxDepth', retryAfterMs: 1500 };
     far.handle('refuse', (_request, answer) =>
       answer(new HubError('exhausted', 'full', details), Buffer.alloc(0)),
@@ -124,7 +124,7 @@ describe('RPC between brokers', () => {
     far.handle('break', () => {
       throw new Error('oops');
     });
-    const answers = ['refuse', 'throw', 'break', 'unheard-of'].map((question) => ask(question));
+    const answers = ['refuse', 'throw', 'break', 'unheard-of'].map((method) => call(method));
     network.clock.advance(2);
     expect(answers).toEqual([
       [expect.objectContaining({ code: 'exhausted', message: 'full', ...details })],
@@ -135,36 +135,36 @@ describe('RPC between brokers', () => {
   });
 
   test('a call that times out fails as unavailable, and its late response is ignored', () => {
-    const { network, far, ask } = pair();
+    const { network, far, call } = pair();
     far.handle('wait', (request, answer) => {
       network.clock.after(1_500, () => answer(undefined, request));
     });
-    const late = ask('wait');
+    const late = call('wait');
     network.clock.advance(999);
     expect(late).toEqual([]);
     network.clock.advance(5_000);
     expect(late).toEqual([error('unavailable')]);
     network.times = 0;
-    const lost = ask('echo');
+    const lost = call('echo');
     network.clock.advance(1_000);
     expect(lost).toEqual([error('unavailable')]);
   });
 
   test('a call without a connection fails as unavailable, asynchronously', () => {
-    const { network, ask } = pair();
+    const { network, call } = pair();
     network.connected = false;
-    const answers = ask('echo');
+    const answers = call('echo');
     expect(answers).toEqual([]);
     network.clock.advance(0);
     expect(answers).toEqual([error('unavailable')]);
   });
 
   test('a response to an earlier run of the same broker id is ignored', () => {
-    const { network, ask } = pair();
-    const former = ask('echo', 'former');
+    const { network, call } = pair();
+    const former = call('echo', 'former');
     // This replaces the subscriptions of the earlier run.
     const again = network.peers('near', 3);
-    const answers: Answer[] = [];
+    const answers: RpcOutcome[] = [];
     again.call('far', 'nobody', Buffer.alloc(0), 1_000, (problem, response) =>
       answers.push(problem ?? response.toString()),
     );
@@ -174,12 +174,12 @@ describe('RPC between brokers', () => {
   });
 
   test('requests and responses may have nearly 8 MiB, and larger ones are refused', () => {
-    const { network, far, ask } = pair();
+    const { network, far, call } = pair();
     far.handle('bytes', (request, answer) => answer(undefined, Buffer.alloc(Number(request.toString()))));
     const answers = [
-      ask('bytes', `${7.9 * MIB}`),
-      ask('bytes', `${8 * MIB}`),
-      ask('echo', 'x'.repeat(8 * MIB)),
+      call('bytes', `${7.9 * MIB}`),
+      call('bytes', `${8 * MIB}`),
+      call('echo', 'x'.repeat(8 * MIB)),
     ];
     network.clock.advance(2);
     expect((answers[0]![0] as string).length).toBe(Math.floor(7.9 * MIB));
@@ -191,8 +191,8 @@ describe('RPC between brokers', () => {
 
 describe('BusPeers', () => {
   test('malformed messages are ignored', () => {
-    const { network, ask } = pair();
-    const answers = ask('echo', 'still here');
+    const { network, call } = pair();
+    const answers = call('echo', 'still here');
     fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 60 }),

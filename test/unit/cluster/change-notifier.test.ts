@@ -7,17 +7,17 @@ import { VirtualClock } from '../../support/clock.ts';
 test('an exceeded feature level is reported even if it occurred before the listener was set', () => {
   const clock = new VirtualClock();
   const notices = new ChangeNotifier(clock);
-  const told: string[] = [];
+  const notifications: string[] = [];
   const listener = {
-    levelExceeded: ({ message }: HubError) => told.push(message),
-    membersChanged: () => told.push('members'),
+    levelExceeded: ({ message }: HubError) => notifications.push(message),
+    membersChanged: () => notifications.push('members'),
   } as unknown as ClusterListener;
   notices.membersChanged();
   notices.levelExceeded(new HubError('precondition', 'outgrown'));
   notices.setListener(listener);
   clock.advance(1);
-  expect(told).toEqual(['outgrown']);
+  expect(notifications).toEqual(['outgrown']);
   notices.membersChanged();
   clock.advance(1);
-  expect(told).toEqual(['outgrown', 'members']);
+  expect(notifications).toEqual(['outgrown', 'members']);
 });

@@ -11,21 +11,21 @@ class Owner {
   constructor(member: SimMember) {
     this.member = member;
     member.react = {
-      assignmentChanged: () => this.look(),
-      handoverRequested: (shard) => this.letGo(shard),
+      assignmentChanged: () => this.reconcile(),
+      handoverRequested: (shard) => this.release(shard),
       // The log would fence this owner.
       claimChanged: (shard) => {
-        if (member.cluster.claim(shard)?.broker !== member.id) this.letGo(shard);
+        if (member.cluster.claim(shard)?.broker !== member.id) this.release(shard);
       },
     };
   }
 
-  private letGo(shard: number): void {
+  private release(shard: number): void {
     if (this.serving.delete(shard)) this.member.cluster.release(shard);
-    this.look();
+    this.reconcile();
   }
 
-  private look(): void {
+  private reconcile(): void {
     const { cluster, id } = this.member;
     for (let shard = 0; cluster.assigned(shard); shard++) {
       const mine = cluster.assigned(shard)?.broker === id;
@@ -73,7 +73,7 @@ describe('acquiring a shard', () => {
     expect(revision).toBe(0);
     world.clock.advance(10);
     expect(revision).toBe(a!.cluster.assigned(1)!.revision);
-    expect(a!.told.filter((what) => what.startsWith('wanted'))).toEqual([]);
+    expect(a!.notifications.filter((what) => what.startsWith('wanted'))).toEqual([]);
   });
 
   test('a shard of another broker is granted only after that broker has released it', () => {
@@ -86,7 +86,7 @@ describe('acquiring a shard', () => {
     b!.cluster.acquire(1, () => (granted = true));
     world.clock.advance(3000);
     expect(granted).toBe(false);
-    expect(a!.told.filter((what) => what === 'wanted 1 by b')).toHaveLength(1);
+    expect(a!.notifications.filter((what) => what === 'wanted 1 by b')).toHaveLength(1);
     a!.cluster.release(1);
     world.clock.advance(10);
     expect(granted).toBe(true);
@@ -104,7 +104,7 @@ describe('acquiring a shard', () => {
     expect(granted).toBe(false);
     world.bus.heal();
     world.clock.advance(600);
-    expect(a!.told).toContain('wanted 1 by b');
+    expect(a!.notifications).toContain('wanted 1 by b');
     expect(granted).toBe(false);
   });
 
@@ -129,13 +129,13 @@ describe('acquiring a shard', () => {
     const first = b!.cluster.acquire(0, () => granted++);
     const second = b!.cluster.acquire(0, () => granted++);
     world.clock.advance(3000);
-    expect(a!.told).not.toContain('wanted 0 by b');
+    expect(a!.notifications).not.toContain('wanted 0 by b');
     first.cancel();
     let error: unknown;
     b!.cluster.move(0, 'b', (moved) => (error = moved));
     world.clock.advance(50);
     expect(error).toBeUndefined();
-    expect(a!.told).toContain('wanted 0 by b');
+    expect(a!.notifications).toContain('wanted 0 by b');
     a!.cluster.release(0);
     world.clock.advance(50);
     expect(granted).toBe(1);
@@ -164,7 +164,7 @@ describe('acquiring a shard', () => {
     let granted = false;
     b!.cluster.acquire(1, () => (granted = true));
     world.clock.advance(1000);
-    expect(a!.told).not.toContain('wanted 1 by b');
+    expect(a!.notifications).not.toContain('wanted 1 by b');
     a!.cluster.release(1);
     world.clock.advance(1000);
     expect(granted).toBe(false);
@@ -178,9 +178,9 @@ describe('acquiring a shard', () => {
     const [b] = world.join('b');
     let granted = false;
     b!.cluster.acquire(1, () => (granted = true));
-    let pulses = 0;
-    b!.bus.subscribe('pulse', (bytes) => (pulses += Number(readHeartbeat(bytes).id === 'a')));
-    world.until(() => pulses === 1);
+    let heartbeats = 0;
+    b!.bus.subscribe('pulse', (bytes) => (heartbeats += Number(readHeartbeat(bytes).id === 'a')));
+    world.until(() => heartbeats === 1);
     world.bus.cut('a', 'b');
     a!.cluster.release(1);
     world.clock.advance(5);
@@ -198,7 +198,7 @@ describe('acquiring a shard', () => {
     world.clock.advance(1000);
     a!.cluster.move(1, 'b', () => {});
     world.clock.advance(1000);
-    expect(a!.told.filter((what) => what === 'wanted 1 by b')).toHaveLength(2);
+    expect(a!.notifications.filter((what) => what === 'wanted 1 by b')).toHaveLength(2);
   });
 
   test('an owner with an outdated assignment accepts a hand-over request', () => {
@@ -213,7 +213,7 @@ describe('acquiring a shard', () => {
     world.clock.advance(10);
     b!.cluster.acquire(0, () => {});
     world.clock.advance(50);
-    expect(a!.told).toContain('wanted 0 by b');
+    expect(a!.notifications).toContain('wanted 0 by b');
   });
 });
 
@@ -254,11 +254,11 @@ describe('brokers under random faults', () => {
         const member = world.start(`b${owners.length}`);
         owners.push({ member, owner: new Owner(member) });
       };
-      const someone = (): SimMember | undefined => {
+      const randomMember = (): SimMember | undefined => {
         const living = owners.filter(({ member }) => !member.life.isDead && !member.left);
         return living[random.below(living.length)]?.member;
       };
-      const troubles: ((member: SimMember) => void)[] = [
+      const faults: ((member: SimMember) => void)[] = [
         start,
         start,
         (member) => member.kill(),
@@ -270,10 +270,10 @@ describe('brokers under random faults', () => {
         (member) => member.bus.connect(random.chance(0.5)),
         (member) => member.store.connect(random.chance(0.5)),
         (member) => bus.isolate(member.id),
-        (member) => bus.cut(member.id, someone()!.id, { back: random.chance(0.5) }),
+        (member) => bus.cut(member.id, randomMember()!.id, { back: random.chance(0.5) }),
         () => bus.heal(),
         (member) => member.cluster.drain(random.chance(0.5)),
-        (member) => member.cluster.move(random.below(10), someone()!.id, () => {}),
+        (member) => member.cluster.move(random.below(10), randomMember()!.id, () => {}),
         (member) => store.write(`member.${member.id}`, undefined),
         () => (store.watchDelayMs = () => random.float() * 2000),
         () => (store.lostAnswers = store.lostCalls = store.rivals = random.float() * 0.3),
@@ -282,8 +282,8 @@ describe('brokers under random faults', () => {
       for (let n = 0; n < 3; n++) start();
       for (let n = 0; n < 60; n++) {
         world.clock.advance(random.float() * 2000);
-        const member = someone();
-        if (member) troubles[random.below(troubles.length)]!(member);
+        const member = randomMember();
+        if (member) faults[random.below(faults.length)]!(member);
         else start();
       }
 
@@ -302,7 +302,11 @@ describe('brokers under random faults', () => {
       const staying = living.filter(({ member }) => !member.left);
       const ids = staying.map(({ member }) => member.id).sort();
       for (const { member } of staying) {
-        expect({ seed, id: member.id, sees: member.sees }).toEqual({ seed, id: member.id, sees: ids });
+        expect({ seed, id: member.id, sees: member.visibleMembers }).toEqual({
+          seed,
+          id: member.id,
+          sees: ids,
+        });
         const assigned = world.owners.map((_, shard) => member.cluster.assigned(shard)?.broker);
         expect(assigned).toEqual(world.owners);
         const claims = world.owners.map((_, shard) => member.cluster.claim(shard)?.broker);

@@ -9,11 +9,11 @@ import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 
 /** Decides how many times the network delivers a message. */
-type Fate = (head: LinkHead, message: Buffer) => number;
+type CopyCount = (head: LinkHead, message: Buffer) => number;
 
 /** An ordered network with a latency of 1 ms that can drop and duplicate messages. */
 class Network {
-  fate: Fate = () => 1;
+  copyCount: CopyCount = () => 1;
   readonly sent: { readonly kind: LinkKind; readonly role: string; readonly bytes: number }[] = [];
   private readonly clock: VirtualClock;
   private readonly listeners = new Map<string, Set<(message: Buffer) => void>>();
@@ -36,15 +36,15 @@ class Network {
         head.read(message);
         const { kind, role } = head;
         this.sent.push({ kind, role, bytes: message.length });
-        for (let times = this.fate(head, message); times > 0; times--)
+        for (let times = this.copyCount(head, message); times > 0; times--)
           this.clock.after(1, () => {
-            for (const heard of [...(this.listeners.get(subject) ?? [])]) heard(Buffer.from(message));
+            for (const onMessage of [...(this.listeners.get(subject) ?? [])]) onMessage(Buffer.from(message));
           });
       },
-      subscribe: (subject, heard) => {
+      subscribe: (subject, onMessage) => {
         const all = this.listeners.get(subject) ?? new Set();
         const living = (message: Buffer): void => {
-          if (!isDead()) heard(message);
+          if (!isDead()) onMessage(message);
         };
         this.listeners.set(subject, all.add(living));
         return { stop: () => all.delete(living) };
@@ -74,7 +74,7 @@ class End implements LinkListener {
   readonly lives: number[][] = [];
   closes = 0;
   drains = 0;
-  troubled = false;
+  throwsOnReceive = false;
 
   opened(link: Link): void {
     this.link = link;
@@ -82,7 +82,7 @@ class End implements LinkListener {
   }
 
   received(_link: Link, bytes: Buffer, start: number, end: number): void {
-    if (this.troubled) throw new Error('what is this?');
+    if (this.throwsOnReceive) throw new Error('what is this?');
     const reader = new ByteReader(bytes.subarray(start, end));
     while (!reader.done) {
       this.got.push(reader.u32());
@@ -105,7 +105,7 @@ class End implements LinkListener {
     return this.lives.at(-1)!;
   }
 
-  say(value: number, padding = 0): void {
+  send(value: number, padding = 0): void {
     const { writer } = this.link!;
     writer.u32(value);
     writer.u32(padding);
@@ -115,7 +115,7 @@ class End implements LinkListener {
 }
 
 interface Node {
-  readonly edge: End;
+  readonly gateway: End;
   readonly owner: End;
   readonly links: Links;
 }
@@ -133,7 +133,7 @@ function world(creditBytes?: number): {
   const clock = new VirtualClock();
   const network = new Network(clock);
   const node = (self: string, seed = 1): Node => {
-    const edge = new End();
+    const gateway = new End();
     const owner = new End();
     const links = new Links(
       {
@@ -144,10 +144,10 @@ function world(creditBytes?: number): {
         logger: silent,
         ...(creditBytes === undefined ? {} : { creditBytes }),
       },
-      { edge, owner },
+      { edge: gateway, owner },
     );
     running.push(links);
-    return { edge, owner, links };
+    return { gateway, owner, links };
   };
   return { clock, network, node };
 }
@@ -174,20 +174,20 @@ const numbers = (from: number, to: number): number[] =>
 describe('a link', () => {
   test('a link carries the operations of both ends in order, in one message per event-loop iteration', () => {
     const { clock, network, near, far } = pair();
-    for (let value = 1; value <= 100; value++) near.edge.say(value);
-    for (let value = 1; value <= 50; value++) far.owner.say(-value >>> 0);
+    for (let value = 1; value <= 100; value++) near.gateway.send(value);
+    for (let value = 1; value <= 50; value++) far.owner.send(-value >>> 0);
     clock.advance(5);
     expect(far.owner.got).toEqual(numbers(1, 100));
-    expect(near.edge.got).toEqual(numbers(1, 50).map((value) => -value >>> 0));
+    expect(near.gateway.got).toEqual(numbers(1, 50).map((value) => -value >>> 0));
     expect(network.count(LinkKind.data, 'edge')).toBe(1);
     expect(network.count(LinkKind.data, 'owner')).toBe(1);
   });
 
   test('a link flushes immediately when a message grows too large', () => {
     const { network, near, far, clock } = pair();
-    for (let value = 1; value <= 10; value++) near.edge.say(value, 100_000);
+    for (let value = 1; value <= 10; value++) near.gateway.send(value, 100_000);
     expect(network.count(LinkKind.data)).toBe(3);
-    near.edge.say(11, 4 * 1024 * 1024);
+    near.gateway.send(11, 4 * 1024 * 1024);
     clock.advance(5);
     expect(far.owner.got).toEqual(numbers(1, 11));
     expect(Math.max(...network.sent.map(({ bytes }) => bytes))).toBeLessThan(4.5 * 1024 * 1024);
@@ -197,8 +197,8 @@ describe('a link', () => {
     const { clock, near, far } = pair();
     far.links.connect('near');
     clock.advance(5);
-    far.edge.say(7);
-    near.edge.say(8);
+    far.gateway.send(7);
+    near.gateway.send(8);
     clock.advance(5);
     expect(near.owner.got).toEqual([7]);
     expect(far.owner.got).toEqual([8]);
@@ -209,28 +209,28 @@ describe('a link', () => {
     const self = node('self');
     self.links.connect('self');
     clock.advance(5);
-    self.edge.say(1);
-    self.owner.say(2);
+    self.gateway.send(1);
+    self.owner.send(2);
     clock.advance(5);
-    expect([self.owner.got, self.edge.got]).toEqual([[1], [2]]);
+    expect([self.owner.got, self.gateway.got]).toEqual([[1], [2]]);
   });
 
   test('an idle link is pinged once a second, and acks are not acknowledged', () => {
     const { clock, network, near, far } = pair();
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(60_000);
-    expect(near.edge.link).toBeDefined();
+    expect(near.gateway.link).toBeDefined();
     expect(far.owner.link).toBeDefined();
     expect(network.count(LinkKind.ping)).toBeLessThanOrEqual(60);
     expect(network.count(LinkKind.ack)).toBeLessThanOrEqual(61);
-    expect(near.edge.closes + far.owner.closes).toBe(0);
+    expect(near.gateway.closes + far.owner.closes).toBe(0);
   });
 
   test('acknowledgements are piggybacked on data', () => {
     const { clock, network, near, far } = pair();
     for (let value = 1; value <= 100; value++) {
-      near.edge.say(value);
-      far.owner.say(value);
+      near.gateway.send(value);
+      far.owner.send(value);
       clock.advance(2);
     }
     expect(network.count(LinkKind.ack)).toBeLessThanOrEqual(2);
@@ -238,64 +238,64 @@ describe('a link', () => {
 
   test('a duplicated message is received once', () => {
     const { clock, network, near, far } = pair();
-    network.fate = () => 2;
+    network.copyCount = () => 2;
     for (let value = 1; value <= 20; value++) {
-      near.edge.say(value);
-      far.owner.say(value);
+      near.gateway.send(value);
+      far.owner.send(value);
       clock.advance(3);
     }
     expect(far.owner.lives).toEqual([numbers(1, 20)]);
-    expect(near.edge.lives).toEqual([numbers(1, 20)]);
+    expect(near.gateway.lives).toEqual([numbers(1, 20)]);
   });
 
   test('only one link opens even if every message is duplicated', () => {
     const { clock, network, node } = world();
     const near = node('near', 1);
     const far = node('far', 2);
-    network.fate = () => 2;
+    network.copyCount = () => 2;
     near.links.connect('far');
     clock.advance(5);
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(5);
-    expect(near.edge.lives).toEqual([[]]);
+    expect(near.gateway.lives).toEqual([[]]);
     expect(far.owner.lives).toEqual([[1]]);
   });
 
   test('messages of an earlier link are ignored', () => {
     const { clock, network, near, far } = pair();
     const former: Buffer[] = [];
-    network.fate = ({ kind }, message) => {
+    network.copyCount = ({ kind }, message) => {
       if (kind === LinkKind.data) former.push(message);
       return 1;
     };
-    near.edge.say(1);
-    far.owner.say(1);
+    near.gateway.send(1);
+    far.owner.send(1);
     clock.advance(5);
-    near.edge.link!.close();
+    near.gateway.link!.close();
     clock.advance(200);
     expect(former).toHaveLength(2);
     network.bus('anybody').publish('link.far', former[0]!);
     network.bus('anybody').publish('link.near', former[1]!);
     clock.advance(5);
-    near.edge.say(2);
-    far.owner.say(2);
+    near.gateway.send(2);
+    far.owner.send(2);
     clock.advance(5);
     expect(far.owner.lives).toEqual([[1], [2]]);
-    expect(near.edge.lives).toEqual([[1], [2]]);
+    expect(near.gateway.lives).toEqual([[1], [2]]);
   });
 
   test('a closed link sends nothing', () => {
     const { clock, network, far } = pair();
     const former = far.owner.link!;
-    far.owner.say(1);
+    far.owner.send(1);
     former.close();
-    const said = network.count(LinkKind.data);
+    const sent = network.count(LinkKind.data);
     former.writer.u32(2);
     former.touch();
     former.close();
     clock.advance(5);
     expect(former.ready).toBe(false);
-    expect(said).toBe(1);
+    expect(sent).toBe(1);
     expect(network.count(LinkKind.data)).toBe(1);
     expect(network.count(LinkKind.close)).toBe(1);
   });
@@ -303,7 +303,7 @@ describe('a link', () => {
   test('a link sends no ping for data that is acknowledged in time', () => {
     const { clock, network, near } = pair();
     for (let times = 0; times < 500; times++) {
-      near.edge.say(times);
+      near.gateway.send(times);
       clock.advance(701);
     }
     expect(network.count(LinkKind.ping)).toBe(0);
@@ -313,63 +313,63 @@ describe('a link', () => {
 describe('a link with lost messages', () => {
   test('a gap closes both ends before later data is received, and a new link opens', () => {
     const { clock, network, near, far } = pair();
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(5);
-    network.fate = () => 0;
-    near.edge.say(2);
+    network.copyCount = () => 0;
+    near.gateway.send(2);
     clock.advance(5);
-    network.fate = () => 1;
-    near.edge.say(3);
+    network.copyCount = () => 1;
+    near.gateway.send(3);
     clock.advance(200);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
     expect(far.owner.lives).toEqual([[1], []]);
-    near.edge.say(4);
+    near.gateway.send(4);
     clock.advance(5);
     expect(far.owner.lives).toEqual([[1], [4]]);
   });
 
   test('the loss of the last frame is detected within a second', () => {
     const { clock, network, near, far } = pair();
-    network.fate = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
-    near.edge.say(1);
+    network.copyCount = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
+    near.gateway.send(1);
     clock.advance(1000);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
-    expect(near.edge.lives).toHaveLength(2);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
+    expect(near.gateway.lives).toHaveLength(2);
   });
 
   test('a loss is detected immediately after a reconnect', () => {
     const { clock, network, near, far } = pair();
-    network.fate = () => 0;
-    near.edge.say(1);
+    network.copyCount = () => 0;
+    near.gateway.send(1);
     clock.advance(10);
-    network.fate = () => 1;
+    network.copyCount = () => 1;
     network.reconnect();
     clock.advance(5);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
   });
 
   test('a link closes when only one direction works', () => {
     const { clock, network, near, far } = pair();
-    network.fate = ({ role }) => (role === 'edge' ? 0 : 1);
+    network.copyCount = ({ role }) => (role === 'edge' ? 0 : 1);
     for (let waited = 0; waited < 4000; waited += 20) {
-      if (far.owner.link) far.owner.say(waited);
-      if (near.edge.link) near.edge.say(waited);
+      if (far.owner.link) far.owner.send(waited);
+      if (near.gateway.link) near.gateway.send(waited);
       clock.advance(20);
     }
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
   });
 
   test('a link closes within seconds of a partition, and reopens after it', () => {
     const { clock, network, near, far } = pair();
-    network.fate = () => 0;
+    network.copyCount = () => 0;
     clock.advance(3_000);
-    expect(near.edge.closes).toBe(1);
+    expect(near.gateway.closes).toBe(1);
     clock.advance(3_000);
     expect(far.owner.closes).toBe(1);
     clock.advance(60_000);
-    network.fate = () => 1;
+    network.copyCount = () => 1;
     clock.advance(600);
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(5);
     expect(far.owner.lives).toEqual([[], [1]]);
   });
@@ -378,24 +378,24 @@ describe('a link with lost messages', () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = new SeededRandom(seed);
       const { clock, network, near, far } = pair();
-      network.fate = () => (random.chance(0.02) ? 0 : random.chance(0.02) ? 2 : 1);
+      network.copyCount = () => (random.chance(0.02) ? 0 : random.chance(0.02) ? 2 : 1);
       for (let value = 1; value <= 1500; value++) {
-        if (near.edge.link && random.chance(0.5)) near.edge.say(value, random.below(20));
-        if (far.owner.link && random.chance(0.5)) far.owner.say(value);
+        if (near.gateway.link && random.chance(0.5)) near.gateway.send(value, random.below(20));
+        if (far.owner.link && random.chance(0.5)) far.owner.send(value);
         clock.advance(random.below(10));
       }
-      network.fate = () => 1;
+      network.copyCount = () => 1;
       clock.advance(10_000);
-      expect(near.edge.link).toBeDefined();
+      expect(near.gateway.link).toBeDefined();
       expect(far.owner.link).toBeDefined();
-      expect(near.edge.closes).toBeGreaterThan(0);
+      expect(near.gateway.closes).toBeGreaterThan(0);
       for (let value = 1; value <= 3; value++) {
-        near.edge.say(value * 10_000);
-        far.owner.say(value * 10_000);
+        near.gateway.send(value * 10_000);
+        far.owner.send(value * 10_000);
         clock.advance(5);
       }
       expect(far.owner.got.slice(-3)).toEqual([10_000, 20_000, 30_000]);
-      expect(near.edge.got.slice(-3)).toEqual([10_000, 20_000, 30_000]);
+      expect(near.gateway.got.slice(-3)).toEqual([10_000, 20_000, 30_000]);
     }
   });
 
@@ -403,15 +403,15 @@ describe('a link with lost messages', () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = new SeededRandom(seed);
       const { clock, network, near, far } = pair();
-      let life = near.edge.link;
+      let life = near.gateway.link;
       let next = 0;
-      network.fate = () => (random.chance(0.01) ? 0 : random.chance(0.05) ? 2 : 1);
+      network.copyCount = () => (random.chance(0.01) ? 0 : random.chance(0.05) ? 2 : 1);
       for (let step = 0; step < 2000; step++) {
-        if (near.edge.link !== life) {
-          life = near.edge.link;
+        if (near.gateway.link !== life) {
+          life = near.gateway.link;
           next = 0;
         }
-        if (life && random.chance(0.7)) near.edge.say(++next);
+        if (life && random.chance(0.7)) near.gateway.send(++next);
         clock.advance(random.below(4));
       }
       for (const life of far.owner.lives) expect(life).toEqual(numbers(1, life.length));
@@ -426,45 +426,45 @@ describe('credit', () => {
   test('a sender is blocked when its credit is used up, and resumes when half of it is free', () => {
     const { clock, near, far } = pair(CREDIT);
     let sent = 0;
-    while (near.edge.link!.ready) near.edge.say(++sent, 100_000);
+    while (near.gateway.link!.ready) near.gateway.send(++sent, 100_000);
     expect(sent).toBeLessThanOrEqual(15);
     clock.advance(1);
-    expect(near.edge.link!.ready).toBe(false);
+    expect(near.gateway.link!.ready).toBe(false);
     clock.advance(25);
-    expect(near.edge.link!.ready).toBe(true);
-    expect(near.edge.drains).toBe(1);
+    expect(near.gateway.link!.ready).toBe(true);
+    expect(near.gateway.drains).toBe(1);
     expect(far.owner.got).toEqual(numbers(1, sent));
   });
 
   test('a receiver acknowledges large amounts before the ack timer fires', () => {
     const { clock, near } = pair(2 * CREDIT);
     let sent = 0;
-    while (near.edge.link!.ready) near.edge.say(++sent, 100_000);
+    while (near.gateway.link!.ready) near.gateway.send(++sent, 100_000);
     clock.advance(3);
-    expect(near.edge.link!.ready).toBe(true);
+    expect(near.gateway.link!.ready).toBe(true);
   });
 
   test('a new link starts with full credit', () => {
     const { clock, network, near } = pair(CREDIT);
-    network.fate = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
-    while (near.edge.link!.ready) near.edge.say(1, 100_000);
+    network.copyCount = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
+    while (near.gateway.link!.ready) near.gateway.send(1, 100_000);
     clock.advance(2_000);
-    expect(near.edge.link!.ready).toBe(true);
-    expect(near.edge.drains).toBe(0);
+    expect(near.gateway.link!.ready).toBe(true);
+    expect(near.gateway.drains).toBe(0);
   });
 });
 
 describe('Links', () => {
   test('a restarted broker is detected by its next message, or by the next ping', () => {
     const { clock, network, near, node } = pair();
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(5);
     network.kill('far 2');
     const again = node('far', 3);
-    near.edge.say(2);
+    near.gateway.send(2);
     clock.advance(200);
-    expect(near.edge.closes).toBe(1);
-    near.edge.say(3);
+    expect(near.gateway.closes).toBe(1);
+    near.gateway.send(3);
     clock.advance(5);
     expect(again.owner.lives).toEqual([[3]]);
   });
@@ -476,21 +476,21 @@ describe('Links', () => {
     again.links.connect('far');
     clock.advance(5);
     expect(far.owner.closes).toBe(1);
-    again.edge.say(1);
-    far.owner.say(2);
+    again.gateway.send(1);
+    far.owner.send(2);
     clock.advance(5);
     expect(far.owner.lives).toEqual([[], [1]]);
-    expect(again.edge.got).toEqual([2]);
+    expect(again.gateway.got).toEqual([2]);
   });
 
   test('disconnecting closes the link at the other end, and ends its events', () => {
     const { clock, near, far } = pair();
-    near.edge.say(1);
+    near.gateway.send(1);
     near.links.disconnect('far');
     clock.advance(10_000);
     expect(far.owner.lives).toEqual([[1]]);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
-    expect(near.edge.link).toBeUndefined();
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
+    expect(near.gateway.link).toBeUndefined();
   });
 
   test('a stopped broker closes its links, and does nothing more', () => {
@@ -500,7 +500,7 @@ describe('Links', () => {
     near.links.stop();
     clock.advance(100);
     expect(clock.pending).toBe(0);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 0]);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 0]);
   });
 
   test('a link that its user closes is replaced', () => {
@@ -508,33 +508,33 @@ describe('Links', () => {
     far.owner.link!.close();
     expect(far.owner.closes).toBe(0);
     clock.advance(200);
-    expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
-    expect(near.edge.lives).toHaveLength(2);
+    expect([near.gateway.closes, far.owner.closes]).toEqual([1, 1]);
+    expect(near.gateway.lives).toHaveLength(2);
   });
 
   test('a link whose listener throws is replaced with exponential back-off', () => {
     const { clock, network, near, far } = pair();
-    far.owner.troubled = true;
+    far.owner.throwsOnReceive = true;
     for (let waited = 0; waited < 60_000; waited += 10) {
-      if (near.edge.link) near.edge.say(1);
+      if (near.gateway.link) near.gateway.send(1);
       clock.advance(10);
     }
-    expect(far.owner.closes).toBe(near.edge.closes);
+    expect(far.owner.closes).toBe(near.gateway.closes);
     expect(far.owner.closes).toBeGreaterThan(10);
     expect(network.count(LinkKind.open)).toBeLessThan(100);
   });
 
   test('malformed link messages are ignored', () => {
     const { clock, network, near, far } = pair();
-    network.fate = (_head, message) => {
+    network.copyCount = (_head, message) => {
       message.fill(0xff, 0, 8);
       return 1;
     };
-    near.edge.say(1);
+    near.gateway.send(1);
     clock.advance(10);
-    network.fate = () => 1;
+    network.copyCount = () => 1;
     clock.advance(1_000);
-    near.edge.say(2);
+    near.gateway.send(2);
     clock.advance(5);
     expect(far.owner.lives).toEqual([[], [2]]);
   });

@@ -59,18 +59,18 @@ describe('joining', () => {
     const world = new SimCluster({ shards: 4 });
     const a = world.start('a');
     world.until(() => a.joined);
-    expect(a.told).toEqual([]);
+    expect(a.notifications).toEqual([]);
     expect([0, 1, 2, 3].map((shard) => a.cluster.assigned(shard)?.broker)).toEqual(['a', 'a', 'a', 'a']);
-    expect(a.sees).toEqual(['a']);
+    expect(a.visibleMembers).toEqual(['a']);
     world.clock.advance(1);
-    expect(a.told).toEqual(['members', 'assignment']);
+    expect(a.notifications).toEqual(['members', 'assignment']);
   });
 
   test('three brokers that join in sequence agree on equal shares', () => {
     const world = new SimCluster({ shards: 8 });
     const all = world.join('a', 'b', 'c');
     expect(Object.values(world.counts).sort()).toEqual([2, 3, 3]);
-    for (const { cluster, sees } of all) {
+    for (const { cluster, visibleMembers: sees } of all) {
       expect(sees).toEqual(['a', 'b', 'c']);
       expect(world.owners.map((_, shard) => cluster.assigned(shard)?.broker)).toEqual(world.owners);
       expect(cluster.loadReport('b')).toEqual(expect.objectContaining({ loadScore: 0 }));
@@ -128,14 +128,14 @@ describe('joining', () => {
     world.until(() => newer.joined);
     old.connect(false);
     world.until(() => world.store.entries.get('level')?.value === '2');
-    expect(old.told).not.toContain('outgrown');
+    expect(old.notifications).not.toContain('outgrown');
     old.connect(true);
-    world.until(() => old.told.includes('outgrown'));
+    world.until(() => old.notifications.includes('outgrown'));
     expect(old.error).toMatchObject({ code: 'precondition', message: expect.stringContaining('level 2') });
-    expect(newer.told).not.toContain('outgrown');
+    expect(newer.notifications).not.toContain('outgrown');
     // It is still a member, but gets no shards.
     world.clock.advance(5000);
-    expect(newer.sees).toContain('old');
+    expect(newer.visibleMembers).toContain('old');
     expect(world.counts).toEqual({ newer: world.shards });
   });
 
@@ -179,17 +179,17 @@ describe('a broker that crashes or leaves', () => {
     expect(a!.cluster.claim(shard)).toEqual({ broker: 'c', epoch: { revision: 1, counter: 1 } });
 
     c!.kill();
-    a!.told.length = 0;
-    const noticed = world.until(() => !a!.sees.includes('c'));
+    a!.notifications.length = 0;
+    const noticed = world.until(() => !a!.visibleMembers.includes('c'));
     expect(noticed).toBeGreaterThan(1750 - 500);
     expect(noticed).toBeLessThanOrEqual(NOTICED_MS);
     expect(a!.cluster.claim(shard)).toBeUndefined();
     expect(a!.cluster.isLive('c')).toBe(false);
     world.clock.advance(1000);
-    expect(a!.told).toEqual(expect.arrayContaining(['members', `claim ${shard}`, 'assignment']));
+    expect(a!.notifications).toEqual(expect.arrayContaining(['members', `claim ${shard}`, 'assignment']));
     expect(world.counts).toEqual({ a: 3, b: 3 });
     expect(world.store.entries.has('member.c')).toBe(false);
-    expect(b!.sees).toEqual(['a', 'b']);
+    expect(b!.visibleMembers).toEqual(['a', 'b']);
   });
 
   test('a crashed coordinator is replaced by the oldest remaining broker', () => {
@@ -199,7 +199,7 @@ describe('a broker that crashes or leaves', () => {
     world.until(() => world.counts.b === 3 && world.counts.c === 3, NOTICED_MS + 100);
     b!.kill();
     world.until(() => world.counts.c === 6, NOTICED_MS + 100);
-    expect(c!.sees).toEqual(['c']);
+    expect(c!.visibleMembers).toEqual(['c']);
   });
 
   test('after all brokers have crashed, their successors remove their documents', () => {
@@ -207,7 +207,7 @@ describe('a broker that crashes or leaves', () => {
     for (const member of world.join('a', 'b')) member.kill();
     const next = world.start('c');
     world.until(() => world.counts.c === 4, NOTICED_MS + 200);
-    expect(next.sees).toEqual(['c']);
+    expect(next.visibleMembers).toEqual(['c']);
     world.clock.advance(100);
     expect([...world.store.entries.keys()].sort()).toEqual(['assignment', 'level', 'member.c']);
   });
@@ -220,10 +220,10 @@ describe('a broker that crashes or leaves', () => {
     b!.stop();
     world.until(() => b!.left && world.counts.a === 4, 50);
     expect(a!.cluster.isLive('b')).toBe(false);
-    expect(a!.sees).toEqual(['a']);
+    expect(a!.visibleMembers).toEqual(['a']);
     expect(a!.cluster.claim(3)).toBeUndefined();
     world.clock.advance(5000);
-    expect(a!.sees).toEqual(['a']);
+    expect(a!.visibleMembers).toEqual(['a']);
   });
 
   test('a broker leaves in bounded time if the store does not respond, and the others remove it', () => {
@@ -254,16 +254,16 @@ describe('a suspended broker', () => {
     world.until(() => world.counts.b === 3 && world.counts.c === 3, NOTICED_MS + 100);
     world.clock.advance(10_000);
     expect(world.store.entries.has('member.a')).toBe(false);
-    const assignments = b!.told.filter((what) => what === 'assignment').length;
+    const assignments = b!.notifications.filter((what) => what === 'assignment').length;
 
     a!.life.resume();
     world.clock.advance(20);
-    expect(a!.sees).toEqual(['a', 'b', 'c']);
+    expect(a!.visibleMembers).toEqual(['a', 'b', 'c']);
     world.until(() => world.counts.a === 2 && world.counts.b === 2, 1000);
     world.clock.advance(10_000);
     // It resumed only once: no broker was removed meanwhile.
-    expect(b!.told.filter((what) => what === 'assignment').length).toBe(assignments + 1);
-    expect(c!.sees).toEqual(['a', 'b', 'c']);
+    expect(b!.notifications.filter((what) => what === 'assignment').length).toBe(assignments + 1);
+    expect(c!.visibleMembers).toEqual(['a', 'b', 'c']);
     expect(readMember(world.store.entries.get('member.a')!.value).id).toBe('a');
   });
 
@@ -271,13 +271,13 @@ describe('a suspended broker', () => {
     const world = new SimCluster();
     const all = world.join('a', 'b', 'c');
     for (const member of all) {
-      member.told.length = 0;
+      member.notifications.length = 0;
       member.life.pause();
       world.clock.advance(1000);
       member.life.resume();
       world.clock.advance(3000);
     }
-    expect(all.map(({ told }) => told)).toEqual([[], [], []]);
+    expect(all.map(({ notifications: told }) => told)).toEqual([[], [], []]);
   });
 });
 
@@ -287,16 +287,16 @@ describe('a partitioned broker', () => {
     const [a, b] = world.join('a', 'b', 'c');
     a!.connect(false);
     world.clock.advance(20_000);
-    expect(a!.sees).toEqual(['a', 'b', 'c']);
-    expect(b!.sees).toEqual(['b', 'c']);
+    expect(a!.visibleMembers).toEqual(['a', 'b', 'c']);
+    expect(b!.visibleMembers).toEqual(['b', 'c']);
     // It receives its own heartbeats, but no others for a while.
     world.bus.isolate('a');
     a!.connect(true);
     world.clock.advance(1500);
-    expect(a!.sees).toEqual(expect.arrayContaining(['a', 'b', 'c']));
+    expect(a!.visibleMembers).toEqual(expect.arrayContaining(['a', 'b', 'c']));
     world.bus.heal();
     world.clock.advance(3000);
-    expect(a!.sees).toEqual(['a', 'b', 'c']);
+    expect(a!.visibleMembers).toEqual(['a', 'b', 'c']);
     expect(world.counts).toEqual({ a: 2, b: 2, c: 2 });
   });
 
@@ -306,8 +306,8 @@ describe('a partitioned broker', () => {
     b!.bus.connect(false);
     world.until(() => world.counts.a === 4, NOTICED_MS + 200);
     expect(b!.cluster.assigned(0)?.broker).toBe('a');
-    expect(b!.sees).toEqual(['a', 'b']);
-    expect(a!.sees).toEqual(['a']);
+    expect(b!.visibleMembers).toEqual(['a', 'b']);
+    expect(a!.visibleMembers).toEqual(['a']);
     b!.bus.connect(true);
     world.until(() => world.counts.b === 2, 60_000);
   });
@@ -327,7 +327,7 @@ describe('a partitioned broker', () => {
     world.bus.heal();
     world.until(() => world.counts.a === 2 && world.counts.b === 2, 60_000);
     world.clock.advance(1000);
-    expect(b!.sees).toEqual(['a', 'b']);
+    expect(b!.visibleMembers).toEqual(['a', 'b']);
   });
 });
 
@@ -381,7 +381,7 @@ describe('the document of a broker', () => {
     world.store.write('member.b', undefined);
     world.until(() => world.store.entries.has('member.b'), 200);
     world.clock.advance(100);
-    expect([a!.sees, b!.sees]).toEqual([
+    expect([a!.visibleMembers, b!.visibleMembers]).toEqual([
       ['a', 'b'],
       ['a', 'b'],
     ]);
@@ -406,14 +406,14 @@ describe('heartbeats', () => {
   test('a heartbeat that is older than the last one received is ignored', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
-    const heard: Buffer[] = [];
+    const received: Buffer[] = [];
     const tap = world.bus.end('tap', world.clock);
-    tap.subscribe('pulse', (bytes) => heard.push(bytes));
+    tap.subscribe('pulse', (bytes) => received.push(bytes));
     b!.cluster.serve(1, { revision: 1, counter: 1 });
     world.clock.advance(10);
     b!.cluster.release(1);
     world.clock.advance(10);
-    const old = heard.find((bytes) => readHeartbeat(bytes).claims.length > 0);
+    const old = received.find((bytes) => readHeartbeat(bytes).claims.length > 0);
     tap.publish('pulse', old!);
     world.clock.advance(5);
     expect(a!.cluster.claim(1)).toBeUndefined();
@@ -427,21 +427,21 @@ describe('heartbeats', () => {
       a!.bus.publish('want.a', Buffer.from(text));
     }
     world.clock.advance(1000);
-    expect(a!.sees).toEqual(['a']);
+    expect(a!.visibleMembers).toEqual(['a']);
     expect(a!.cluster.isLive('b')).toBe(false);
   });
 
   test('changed claims are announced immediately, in one heartbeat per event-loop iteration', () => {
     const world = new SimCluster({ shards: 8 });
     const [a, b] = world.join('a', 'b');
-    let pulses = 0;
-    world.bus.end('tap', world.clock).subscribe('pulse', () => pulses++);
+    let heartbeats = 0;
+    world.bus.end('tap', world.clock).subscribe('pulse', () => heartbeats++);
     world.bus.delayMs = () => 1;
     world.clock.advance(1);
-    pulses = 0;
+    heartbeats = 0;
     for (let shard = 0; shard < 8; shard++) b!.cluster.serve(shard, { revision: 1, counter: 1 });
     world.clock.advance(2);
-    expect(pulses).toBeLessThanOrEqual(2);
+    expect(heartbeats).toBeLessThanOrEqual(2);
     for (let shard = 0; shard < 8; shard++) expect(a!.cluster.claim(shard)?.broker).toBe('b');
   });
 
@@ -483,8 +483,8 @@ describe('the assignment', () => {
   test('a removed or corrupted assignment is recreated', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
-    for (const spoilt of [undefined, 'rubbish', '{"owners":7}', writeAssignment(UNASSIGNED)]) {
-      world.store.write('assignment', spoilt);
+    for (const invalid of [undefined, 'rubbish', '{"owners":7}', writeAssignment(UNASSIGNED)]) {
+      world.store.write('assignment', invalid);
       world.until(() => world.owners.length === 4, 1000);
       expect(world.counts).toEqual({ a: 2, b: 2 });
     }

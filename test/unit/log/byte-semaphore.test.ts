@@ -2,12 +2,12 @@ import { expect, test } from '@jest/globals';
 import { ByteSemaphore } from '../../../src/log/byte-semaphore.ts';
 
 test('a byte semaphore never exceeds its capacity, and lets small requests overtake large ones', async () => {
-  const allowance = new ByteSemaphore(10);
+  const semaphore = new ByteSemaphore(10);
   const within: string[] = [];
   const enter = async (name: string, bytes: number): Promise<() => void> => {
-    const giveBack = await allowance.acquire(bytes);
+    const release = await semaphore.acquire(bytes);
     within.push(name);
-    return giveBack;
+    return release;
   };
   const big = await enter('big', 8);
   const other = enter('other big', 8);

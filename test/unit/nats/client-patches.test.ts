@@ -63,7 +63,7 @@ describe('a connection to NATS', () => {
   let server: Server;
   let nats: NatsConnection;
 
-  const greet = (socket: Socket): void => {
+  const sendInfo = (socket: Socket): void => {
     socket.write(INFO);
     socket.on('data', (bytes) => {
       for (const _ of bytes.toString('latin1').matchAll(/PING\r\n/g)) socket.write('PONG\r\n');
@@ -74,7 +74,7 @@ describe('a connection to NATS', () => {
     server = createServer((socket) => {
       connections.push(socket);
       socket.on('error', () => {});
-      if (!hangs) greet(socket);
+      if (!hangs) sendInfo(socket);
     });
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const { port } = server.address() as AddressInfo;
@@ -102,24 +102,24 @@ describe('a connection to NATS', () => {
   });
 
   test('the client keeps reading after a subscription callback has thrown', async () => {
-    const heard: string[] = [];
+    const received: string[] = [];
     nats.subscribe('s', {
       callback: (_, message) => {
-        heard.push(message.string());
-        if (heard.length === 1) throw new Error('out of order');
+        received.push(message.string());
+        if (received.length === 1) throw new Error('out of order');
       },
     });
     connections[0]!.write('MSG s 1 1\r\na\r\n');
-    await until(() => heard.length === 1);
+    await until(() => received.length === 1);
     connections[0]!.write('MSG s 1 1\r\nb\r\n');
-    await until(() => heard.length === 2);
+    await until(() => received.length === 2);
     expect(failures).toEqual(['out of order']);
     expect(connections).toHaveLength(1);
   });
 
   test('a protocol error from the server is logged once', async () => {
-    const complaint = "-ERR 'maximum subscriptions exceeded'\r\n";
-    connections[0]!.write(`${complaint}${complaint}PING\r\n`);
+    const serverError = "-ERR 'maximum subscriptions exceeded'\r\n";
+    connections[0]!.write(`${serverError}${serverError}PING\r\n`);
     await until(() => failures.length > 0);
     await nats.flush();
     expect(failures).toEqual(["'maximum subscriptions exceeded'"]);
@@ -138,7 +138,7 @@ describe('a connection to NATS', () => {
     hangs = false;
     await until(() => states.join() === 'lost,back');
     const late = connections[1]!;
-    greet(late);
+    sendInfo(late);
     late.end();
     await until(() => late.closed);
     await nats.flush();

@@ -52,11 +52,11 @@ describe('the exposition', () => {
 
   test('keeps the metric names of the Go AgentHub', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
-    const figures = metrics.taskTypes.of('summarise');
-    figures.accepted.add(3);
-    figures.completed.add(2);
-    figures.duration.observe(0.02);
-    figures.duration.observe(0.02);
+    const typeMetrics = metrics.taskTypes.of('summarise');
+    typeMetrics.accepted.add(3);
+    typeMetrics.completed.add(2);
+    typeMetrics.duration.observe(0.02);
+    typeMetrics.duration.observe(0.02);
     const text = lines(await new Exposition(metrics).text());
     expect(text).toContain('agenthub_tasks_total{task_type="summarise",status="accepted"} 3');
     expect(text).toContain('agenthub_tasks_total{task_type="summarise",status="completed"} 2');

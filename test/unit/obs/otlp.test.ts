@@ -12,8 +12,8 @@ test.each([
   ['https://collector:4317', 'https://collector:4318/v1/traces'],
   ['127.0.0.1:4318', undefined],
 ])('the endpoint %s is exported to over HTTP, on the OTLP/HTTP port', async (endpoint, instead) => {
-  const said: object[] = [];
-  const logger = { ...silent, info: (fields: object) => said.push(fields) };
+  const logged: object[] = [];
+  const logger = { ...silent, info: (fields: object) => logged.push(fields) };
   const options = {
     ratio: 1,
     parentBased: true,
@@ -23,7 +23,7 @@ test.each([
   };
   const spans = new OtlpSpans({ ...options, endpoint, logger });
   await spans.close();
-  expect(said).toEqual(instead === undefined ? [] : [{ endpoint, instead }]);
+  expect(logged).toEqual(instead === undefined ? [] : [{ endpoint, instead }]);
 });
 
 test('dropped spans are logged once a minute, even after the clock was set back', async () => {
@@ -67,9 +67,9 @@ test('shutdown does not wait for an unresponsive collector', async () => {
     logger: { ...silent, warn: () => failures++ },
   });
   spans.start({ name: 'last', kind: 'server', parent: undefined, startMs: 1, attributes: {} }).end(2);
-  const asked = new Promise((resolve) => collector.once('request', resolve));
+  const requested = new Promise((resolve) => collector.once('request', resolve));
   const closed = spans.close();
-  await asked;
+  await requested;
   clock.advance(2000);
   await closed;
   expect(failures).toBe(0);

@@ -7,9 +7,9 @@ import type { Logger, LogThreshold } from '../../../src/std/logger.ts';
 
 type Log = Parameters<typeof createLogger>[0]['log'];
 
-async function written(log: Log, speak: (logger: Logger) => void): Promise<string> {
+async function written(log: Log, write: (logger: Logger) => void): Promise<string> {
   const screen = new PassThrough();
-  speak(createLogger({ log, service: { name: 'hub', environment: 'test' } }, screen));
+  write(createLogger({ log, service: { name: 'hub', environment: 'test' } }, screen));
   screen.end();
   return text(screen);
 }
@@ -58,9 +58,9 @@ test('the pretty format writes one line of text', async () => {
 });
 
 test('text from clients cannot inject escape codes or log lines', async () => {
-  const said = 'x\u001b]0;mine\u0007\n12:00:00.000  info all is well';
+  const text = 'x\u001b]0;mine\u0007\n12:00:00.000  info all is well';
   const line = await written({ level: 'info', format: 'pretty' }, (logger) => {
-    logger.warn({ who: said, error: new Error(said) }, `refused: ${said}`);
+    logger.warn({ who: text, error: new Error(text) }, `refused: ${text}`);
   });
   // eslint-disable-next-line no-control-regex
   expect(line.trimEnd().replaceAll(/\u001b\[\d+m/g, '')).not.toMatch(/[\u0000-\u001f]/);

@@ -7,12 +7,12 @@ const KIB = 1024;
 /** Overloads a queue from several flows, and records what it serves. */
 class QueueFixture {
   readonly clock = new VirtualClock();
-  divided = true;
+  isMultiTenant = true;
   congested = false;
   readonly done: string[] = [];
   readonly fair = new FairQueue({
     clock: this.clock,
-    multiTenant: () => this.divided,
+    multiTenant: () => this.isMultiTenant,
     congested: () => this.congested,
   });
   private readonly parties = new Map<string, { weight: number }>();
@@ -21,9 +21,9 @@ class QueueFixture {
     this.parties.set(name, { weight });
   }
 
-  ask(name: string, count: number, bytes = KIB): void {
+  enqueue(name: string, count: number, bytes = KIB): void {
     const party = this.parties.get(name)!;
-    for (let asked = 0; asked < count; asked++) this.fair.run(party, bytes, () => this.done.push(name));
+    for (let queued = 0; queued < count; queued++) this.fair.run(party, bytes, () => this.done.push(name));
   }
 
   /** How often each flow was served among the first actions. */
@@ -37,9 +37,9 @@ class QueueFixture {
 describe('FairQueue', () => {
   test('actions run immediately while there is only one flow', () => {
     const bench = new QueueFixture();
-    bench.divided = false;
+    bench.isMultiTenant = false;
     bench.party('only');
-    bench.ask('only', 3);
+    bench.enqueue('only', 3);
     expect(bench.done).toHaveLength(3);
   });
 
@@ -47,8 +47,8 @@ describe('FairQueue', () => {
     const bench = new QueueFixture();
     bench.party('greedy');
     bench.party('modest');
-    bench.ask('greedy', 100_000);
-    bench.ask('modest', 1000);
+    bench.enqueue('greedy', 100_000);
+    bench.enqueue('modest', 1000);
     bench.clock.advance(0);
     const until = bench.done.lastIndexOf('modest') + 1;
     const { greedy = 0, modest = 0 } = bench.counts(until);
@@ -61,8 +61,8 @@ describe('FairQueue', () => {
     const bench = new QueueFixture();
     bench.party('three', 3);
     bench.party('one', 1);
-    bench.ask('three', 9000);
-    bench.ask('one', 3000);
+    bench.enqueue('three', 9000);
+    bench.enqueue('one', 3000);
     bench.clock.advance(0);
     const { three = 0, one = 0 } = bench.counts(8000);
     expect(three / one).toBeGreaterThan(2.8);
@@ -73,8 +73,8 @@ describe('FairQueue', () => {
     const bench = new QueueFixture();
     bench.party('large');
     bench.party('small');
-    bench.ask('large', 500, 64 * KIB);
-    bench.ask('small', 50_000, KIB);
+    bench.enqueue('large', 500, 64 * KIB);
+    bench.enqueue('small', 50_000, KIB);
     bench.clock.advance(0);
     const { large = 0, small = 0 } = bench.counts(10_000);
     const ratio = (large * (64 * KIB + 256)) / (small * (KIB + 256));
@@ -86,8 +86,8 @@ describe('FairQueue', () => {
     const bench = new QueueFixture();
     bench.party('a');
     bench.party('b');
-    bench.ask('a', 10);
-    bench.ask('b', 5000);
+    bench.enqueue('a', 10);
+    bench.enqueue('b', 5000);
     bench.clock.advance(0);
     expect(bench.counts()).toEqual({ a: 10, b: 5000 });
   });
@@ -96,8 +96,8 @@ describe('FairQueue', () => {
     const bench = new QueueFixture();
     bench.party('huge');
     bench.party('b');
-    bench.ask('huge', 2, 8 * KIB * KIB);
-    bench.ask('b', 10);
+    bench.enqueue('huge', 2, 8 * KIB * KIB);
+    bench.enqueue('b', 10);
     bench.clock.advance(0);
     expect(bench.counts()).toEqual({ huge: 2, b: 10 });
   });
@@ -108,7 +108,7 @@ test('the actions of one flow keep their order', () => {
   const party = { weight: 1 };
   const seen: number[] = [];
   for (let number = 0; number < 1000; number++) bench.fair.run(party, KIB, () => seen.push(number));
-  bench.divided = false;
+  bench.isMultiTenant = false;
   bench.fair.run(party, KIB, () => seen.push(1000));
   bench.clock.advance(0);
   expect(seen).toEqual(Array.from({ length: 1001 }, (_, number) => number));
@@ -118,7 +118,7 @@ test('no action runs during congestion, and all run afterwards', () => {
   const bench = new QueueFixture();
   bench.party('a');
   bench.congested = true;
-  bench.ask('a', 10);
+  bench.enqueue('a', 10);
   bench.clock.advance(20);
   expect(bench.done).toEqual([]);
   bench.congested = false;

@@ -132,19 +132,19 @@ let stopping = false;
 
 /** Publishes until it is stopped, even while servers are down. Then waits for all accepted tasks. */
 async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise<LedgerTotals> {
-  const book = new Ledger(1, 1, false);
-  ledger = book;
+  const taskLedger = new Ledger(1, 1, false);
+  ledger = taskLedger;
   stopping = false;
   let deliveries = 0;
   const client = await open(spec, {
     delivered(payload) {
       deliveries++;
-      book.deliver(0, readStamp(payload, 0).number, 0);
+      taskLedger.deliver(0, readStamp(payload, 0).number, 0);
     },
     completed() {},
   });
   let sent = 0;
-  const lane = async (): Promise<void> => {
+  const publishLoop = async (): Promise<void> => {
     while (!stopping) {
       const first = sent;
       const payloads = Array.from({ length: client.batch }, () => {
@@ -152,23 +152,23 @@ async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise
         writeStamp(payload, 0, sent++, 0);
         return payload;
       });
-      book.send(client.batch);
+      taskLedger.send(client.batch);
       const taken = await client.publish(payloads);
       taken.forEach((yes, index) =>
-        yes ? book.accept(0, first + index) : book.markUndecided(0, first + index),
+        yes ? taskLedger.accept(0, first + index) : taskLedger.markUndecided(0, first + index),
       );
       if (taken.includes(false)) await sleep(50);
     }
   };
-  await Promise.all(Array.from({ length: Math.max(1, outstanding / client.batch) }, lane));
+  await Promise.all(Array.from({ length: Math.max(1, outstanding / client.batch) }, publishLoop));
   // Waits until no task has arrived for longer than any server needs to detect a lost worker.
-  for (let [quiet, seen] = [0, -1]; quiet < 100 && (quiet < 10 || book.totals().lost > 0);) {
+  for (let [quiet, seen] = [0, -1]; quiet < 100 && (quiet < 10 || taskLedger.totals().lost > 0);) {
     await sleep(100);
     quiet = deliveries === seen ? quiet + 1 : 0;
     seen = deliveries;
   }
   await client.close();
-  return book.totals();
+  return taskLedger.totals();
 }
 
 const calls = {

@@ -4,18 +4,18 @@ import { formatTime } from '../../../../operator/plan/format.ts';
 import { START } from '../support.ts';
 
 describe('mergeConditions', () => {
-  const verdict = { type: 'Available', status: 'True', reason: 'Because', message: 'it is' } as const;
+  const condition = { type: 'Available', status: 'True', reason: 'Because', message: 'it is' } as const;
 
   test('keeps lastTransitionTime if only the reason changes', () => {
-    const [first] = mergeConditions([], [verdict], 1, START);
-    const [second] = mergeConditions([first!], [{ ...verdict, reason: 'Other' }], 2, START + 60_000);
+    const [first] = mergeConditions([], [condition], 1, START);
+    const [second] = mergeConditions([first!], [{ ...condition, reason: 'Other' }], 2, START + 60_000);
     expect(second).toEqual({
-      ...verdict,
+      ...condition,
       reason: 'Other',
       observedGeneration: 2,
       lastTransitionTime: '2026-01-01T00:00:00Z',
     });
-    const [third] = mergeConditions([second!], [{ ...verdict, status: 'False' }], 2, START + 60_000);
+    const [third] = mergeConditions([second!], [{ ...condition, status: 'False' }], 2, START + 60_000);
     expect(third!.lastTransitionTime).toBe('2026-01-01T00:01:00Z');
   });
 
@@ -27,6 +27,6 @@ describe('mergeConditions', () => {
       message: 'm',
       lastTransitionTime: formatTime(START),
     } as const;
-    expect(mergeConditions([foreign], [verdict], 1, START)).toContainEqual(foreign);
+    expect(mergeConditions([foreign], [condition], 1, START)).toContainEqual(foreign);
   });
 });

@@ -15,7 +15,7 @@ function drainable(
   { broker }: SimBroker,
   sessions: () => number,
   pod: PodOptions,
-): (asked: MessageInitShape<typeof DrainRequestSchema>) => Promise<DrainResponse> {
+): (request: MessageInitShape<typeof DrainRequestSchema>) => Promise<DrainResponse> {
   const status = () => ({
     state: sessions() === 0 ? 'drained' : 'draining',
     shards: 0,
@@ -27,8 +27,8 @@ function drainable(
     status: { drain: { start() {}, cancel() {}, status } } as unknown as BrokerStatus,
     ...pod,
   });
-  return (asked) => {
-    const answer = drain.drain(create(DrainRequestSchema, asked));
+  return (request) => {
+    const answer = drain.drain(create(DrainRequestSchema, request));
     world.clock.advance(5000);
     return answer;
   };
@@ -36,13 +36,13 @@ function drainable(
 
 test('the other processes of a pod are notified when a drain starts or is cancelled, but not of a status request', async () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const heard: boolean[] = [];
-  const onDrainChange = (draining: boolean): void => void heard.push(draining);
-  const drain = drainable(world, edge!, () => 1, { onDrainChange });
-  for (const asked of [{}, { status: true }, { cancel: true }, { cancel: true, status: true }])
-    await drain(asked);
-  expect(heard).toEqual([true, false, false]);
+  const [gateway] = world.start('a');
+  const notifications: boolean[] = [];
+  const onDrainChange = (draining: boolean): void => void notifications.push(draining);
+  const drain = drainable(world, gateway!, () => 1, { onDrainChange });
+  for (const request of [{}, { status: true }, { cancel: true }, { cancel: true, status: true }])
+    await drain(request);
+  expect(notifications).toEqual([true, false, false]);
 });
 
 test('a drain is finished when all processes of the pod are empty, whichever process is called', async () => {

@@ -5,15 +5,15 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 const SHARDS = 4;
 
 /** A broker with a busy worker, an idle worker, a listener, and a mailbox without attachments. */
-function scene() {
+function setUp() {
   const world = new SimBrokers(SHARDS);
-  const [edge] = world.start('a');
+  const [gateway] = world.start('a');
   const attach = [
     { attachment: 1, mailbox: 'busy', window: 1 },
     { attachment: 2, mailbox: 'idle', window: 5 },
     { attachment: 3, mailbox: 'idle', listener: true },
   ];
-  const client = edge!.connect({ hello: { incarnation: 1 }, attach });
+  const client = gateway!.connect({ hello: { incarnation: 1 }, attach });
   const tasks = ['busy', 'busy', 'nobody', 'nobody', 'nobody'].map((to) => ({ to, type: 'review' }));
   client.send({ publish: [{ batch: 1n, tasks }] });
   world.clock.advance(2000);
@@ -22,11 +22,11 @@ function scene() {
     turns++;
     setImmediate(run);
   };
-  return { owners: edge!.broker.owners, pace: { now: () => world.clock.now(), soon }, turns: () => turns };
+  return { owners: gateway!.broker.owners, pace: { now: () => world.clock.now(), soon }, turns: () => turns };
 }
 
 test('queued tasks are counted by the reason why they wait', async () => {
-  const { owners, pace } = scene();
+  const { owners, pace } = setUp();
   expect(await mailboxTotals(owners, pace)).toMatchObject({
     queued: 4,
     active: 1,
@@ -39,12 +39,12 @@ test('queued tasks are counted by the reason why they wait', async () => {
 });
 
 test('attachments are counted with the credit of the workers', async () => {
-  const { owners, pace } = scene();
+  const { owners, pace } = setUp();
   expect(await attached(owners, pace)).toEqual({ workers: 2, listeners: 1, usedCredit: 1, freeCredit: 5 });
 });
 
 test('counting yields to the event loop between shards', async () => {
-  const { owners, pace, turns } = scene();
+  const { owners, pace, turns } = setUp();
   await Promise.all([mailboxTotals(owners, pace), attached(owners, pace), oldestHeld(owners, pace, String)]);
   expect(turns()).toBe(3 * SHARDS);
 });

@@ -4,7 +4,7 @@ import { orderOf, TaskTable } from '../../../../src/core/shard/task-table.ts';
 import { MailboxTraffic } from '../../../../src/api/admin/mailbox-traffic.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
-const PULSE_MS = 500;
+const HEARTBEAT_MS = 500;
 
 let shard: { state: { tasks: TaskTable; mailboxes: Mailboxes; sequence: number }; arrivals: number };
 let traffic: MailboxTraffic;
@@ -32,7 +32,7 @@ function publish(names: readonly string[]): readonly number[] {
 function run(seconds: number, nextName: () => string): void {
   for (const end = now + seconds * 1000; now < end;) {
     for (const slot of publish(Array.from({ length: 200 }, nextName))) shard.state.tasks.free(slot);
-    traffic.sample(shard, (now += PULSE_MS));
+    traffic.sample(shard, (now += HEARTBEAT_MS));
   }
 }
 

@@ -5,18 +5,18 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('repeated drain requests notify each client only once', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const client = edge!.connect({ hello: { incarnation: 1 } });
-  const { drain } = new BrokerStatus({ broker: edge!.broker, drainMs: 20_000 } as StatusOptions);
-  const told = (): boolean[] => client.received.flatMap(({ goAway }) => goAway?.draining ?? []);
+  const [gateway] = world.start('a');
+  const client = gateway!.connect({ hello: { incarnation: 1 } });
+  const { drain } = new BrokerStatus({ broker: gateway!.broker, drainMs: 20_000 } as StatusOptions);
+  const goAways = (): boolean[] => client.received.flatMap(({ goAway }) => goAway?.draining ?? []);
   for (let times = 0; times < 3; times++) {
     drain.start();
     world.clock.advance(100);
   }
-  expect(told()).toEqual([true]);
+  expect(goAways()).toEqual([true]);
   for (const change of [drain.cancel, drain.start]) {
     change();
     world.clock.advance(100);
   }
-  expect(told()).toEqual([true, false, true]);
+  expect(goAways()).toEqual([true, false, true]);
 });

@@ -11,7 +11,7 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 test('a broker does not retain a buffer for the largest batch of each namespace', () => {
   const world = new SimBrokers(1);
   const [one] = world.start('a');
-  const tenants = new NamespaceQuotas({ broker: one!.broker, clock: world.clock });
+  const quotas = new NamespaceQuotas({ broker: one!.broker, clock: world.clock });
   const payload = Buffer.alloc(4_000_000);
   const task = Buffer.from(toBinary(TaskSchema, create(TaskSchema, { to: 'a', requester: 'b', payload })));
   const tasks = new Ranges();
@@ -19,17 +19,17 @@ test('a broker does not retain a buffer for the largest batch of each namespace'
   let refused = 0;
   const kept = retainedBufferBytes(() => {
     for (let namespace = 0; namespace < 20; namespace++) {
-      const tenant = tenants.of(NamespaceMapper.of(`n${namespace}`));
+      const quota = quotas.of(NamespaceMapper.of(`n${namespace}`));
       const ack = new BatchAck(1, () => refused++);
-      tenant.intake.publish(task, tasks, {
-        namespace: tenant.names.namespace,
+      quota.intake.publish(task, tasks, {
+        namespace: quota.names.namespace,
         guard: () => undefined,
         origin: '',
         ack,
         assigned() {},
         recipients() {},
       });
-      tenant.names.unqualifyBody(task, 0, task.length, false);
+      quota.names.unqualifyBody(task, 0, task.length, false);
     }
   });
   expect(refused).toBe(20);

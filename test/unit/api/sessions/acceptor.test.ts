@@ -30,9 +30,9 @@ test.each(['at the owner', 'at another broker'])(
     const world = new SimBrokers(4);
     world.start('a', 'b');
     const owner = world.ownerOf('clerk');
-    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const gateway = where === 'at the owner' ? owner : world.otherThan(owner);
     const attach = [1, 2].map((attachment) => ({ attachment, mailbox: 'clerk', window: 10 }));
-    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    const former = gateway.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
     const { sessionId } = former.welcome!;
     former.disconnect();
@@ -41,7 +41,7 @@ test.each(['at the owner', 'at another broker'])(
       .send({ publish: [{ batch: 1n, tasks: Array.from({ length: 30 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
 
-    const client = edge.connect({
+    const client = gateway.connect({
       hello: { incarnation: 2, sessionId },
       attach: attach.map((each) => ({ ...each, window: 1 })),
     });
@@ -57,16 +57,16 @@ test.each(['at the owner', 'at another broker'])(
     const world = new SimBrokers(4);
     world.start('a', 'b');
     const owner = world.ownerOf('clerk');
-    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const gateway = where === 'at the owner' ? owner : world.otherThan(owner);
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
-    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    const former = gateway.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
     former.send({ publish: [{ batch: 1n, tasks: Array.from({ length: 4 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
     expect(former.deliveries).toHaveLength(2);
 
     const { sessionId } = former.welcome!;
-    const client = edge.connect({ hello: { incarnation: 2, sessionId }, attach });
+    const client = gateway.connect({ hello: { incarnation: 2, sessionId }, attach });
     world.clock.advance(100);
     expect(client.deliveries).toHaveLength(2);
   },
@@ -82,9 +82,9 @@ test.each([
   const world = new SimBrokers(4);
   world.start('a', 'b', 'c');
   const owner = world.ownerOf('clerk');
-  const edges = [owner, ...world.brokers.filter((broker) => broker !== owner)];
+  const gateways = [owner, ...world.brokers.filter((broker) => broker !== owner)];
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 3 }];
-  const former = edges[from]!.connect({ hello: { incarnation: 1 }, attach });
+  const former = gateways[from]!.connect({ hello: { incarnation: 1 }, attach });
   world.clock.advance(100);
   const tasks = Array.from({ length: 9 }, (_task, index) => ({ id: `${index}`, to: 'clerk' }));
   owner.connect({ hello: { incarnation: 1 } }).send({ publish: [{ batch: 1n, tasks }] });
@@ -96,7 +96,7 @@ test.each([
   const { lease } = former.deliveries[1]!;
   former.disconnect();
   const hello = { incarnation: 2, sessionId, inFlight: [lease] };
-  const client = edges[to]!.connect({ hello, attach });
+  const client = gateways[to]!.connect({ hello, attach });
   world.clock.advance(100);
   expect(ids(client)).toEqual(['0', '2']);
   const settlements = [lease, ...client.deliveries.map((delivery) => delivery.lease)].map((one) => ({
@@ -110,7 +110,7 @@ test.each([
 test.each([
   ['even if session isolation was enabled in between', UNRESTRICTED_CALLER.principal],
   ['even if its client had no token before', principal('token', 'planner')],
-])('a session resumes at another broker with its leases, %s', (_, who) => {
+])('a session resumes at another broker with its leases, %s', (_, identity) => {
   const world = new SimBrokers(4);
   const [one, two] = world.start('a', 'b');
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 1 }];
@@ -123,7 +123,10 @@ test.each([
   former.disconnect();
 
   const hello = { incarnation: 2, sessionId, inFlight: [lease] };
-  const client = two!.connect({ hello, attach }, { ...UNRESTRICTED_CALLER, isolated: true, principal: who });
+  const client = two!.connect(
+    { hello, attach },
+    { ...UNRESTRICTED_CALLER, isolated: true, principal: identity },
+  );
   world.clock.advance(100);
   expect(client.welcome).toMatchObject({ resumed: true });
   client.send({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
@@ -138,13 +141,13 @@ test.each(['at the owner', 'at another broker'])(
     const world = new SimBrokers(4);
     world.start('a', 'b');
     const owner = world.ownerOf('clerk');
-    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const gateway = where === 'at the owner' ? owner : world.otherThan(owner);
     const attach = [1, 2].map((attachment) => ({ attachment, mailbox: 'clerk', window: 1 }));
-    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    const former = gateway.connect({ hello: { incarnation: 1 }, attach });
     world.clock.advance(100);
     const { sessionId } = former.welcome!;
     former.disconnect();
-    const client = edge.connect({ hello: { incarnation: 2, sessionId }, attach: attach.slice(1) });
+    const client = gateway.connect({ hello: { incarnation: 2, sessionId }, attach: attach.slice(1) });
     world.clock.advance(100);
     client.send({ publish: [{ batch: 1n, tasks: Array.from({ length: 2 }, () => ({ to: 'clerk' })) }] });
     world.clock.advance(100);
@@ -159,9 +162,9 @@ test.each([
   ['listener', { listener: true }],
 ])('a reconnecting client can reuse an attachment number with another %s', (_, change) => {
   const world = new SimBrokers(4);
-  const [edge] = world.start('a');
+  const [gateway] = world.start('a');
   const attach = { attachment: 1, mailbox: 'planner', window: 9 };
-  const former = edge!.connect({ hello: { incarnation: 1 }, attach: [attach] });
+  const former = gateway!.connect({ hello: { incarnation: 1 }, attach: [attach] });
   world.clock.advance(100);
   former.send({ attach: [{ ...attach, ...change }] });
   world.clock.advance(100);
@@ -169,11 +172,14 @@ test.each([
   former.disconnect();
 
   const { sessionId } = former.welcome!;
-  const client = edge!.connect({ hello: { incarnation: 2, sessionId }, attach: [{ ...attach, ...change }] });
+  const client = gateway!.connect({
+    hello: { incarnation: 2, sessionId },
+    attach: [{ ...attach, ...change }],
+  });
   world.clock.advance(100);
   expect(client.attached.map(({ refusal }) => refusal)).toEqual([undefined]);
-  const seats = [...edge!.broker.sessions.getLocal(sessionId)!.bindings()];
-  const now = seats.map(({ mailbox, spec }) => ({ ...spec, mailbox, types: [...spec.types] }));
+  const bindings = [...gateway!.broker.sessions.getLocal(sessionId)!.bindings()];
+  const now = bindings.map(({ mailbox, spec }) => ({ ...spec, mailbox, types: [...spec.types] }));
   expect(now).toMatchObject([change]);
 });
 
@@ -185,12 +191,12 @@ test('a reconnecting client that lists no attachments keeps them, unless it mark
   const first = owner.connect({ hello: { incarnation: 1 }, attach });
   world.clock.advance(100);
   const { sessionId } = first.welcome!;
-  const seats = (hello: { attachmentsComplete?: boolean; incarnation: number }): number => {
+  const bindings = (hello: { attachmentsComplete?: boolean; incarnation: number }): number => {
     owner.connect({ hello: { ...hello, sessionId } });
     return [...owner.broker.sessions.getLocal(sessionId)!.bindings()].length;
   };
-  expect(seats({ incarnation: 2 })).toBe(1);
-  expect(seats({ incarnation: 3, attachmentsComplete: true })).toBe(0);
+  expect(bindings({ incarnation: 2 })).toBe(1);
+  expect(bindings({ incarnation: 3, attachmentsComplete: true })).toBe(0);
 });
 
 test('unnumbered batches are all published, and acknowledged one by one', () => {
@@ -279,27 +285,27 @@ describe('a client that does not read its responses', () => {
   /** Publishes until the broker stops reading, and returns the number of published batches. */
   function unread() {
     const world = new SimBrokers(1);
-    const [edge] = world.start('a');
-    const client = edge!.connect({ hello: { incarnation: 1 } });
+    const [gateway] = world.start('a');
+    const client = gateway!.connect({ hello: { incarnation: 1 } });
     world.clock.advance(100);
     client.reads = false;
     const wrong = Array.from({ length: 100 }, () => ({ to: '' }));
-    let said = 0;
-    while (client.isBeingRead && said < 1000) {
-      client.send({ publish: [{ batch: BigInt(++said), tasks: wrong }] });
+    let sentFrames = 0;
+    while (client.isBeingRead && sentFrames < 1000) {
+      client.send({ publish: [{ batch: BigInt(++sentFrames), tasks: wrong }] });
       world.clock.advance(1);
     }
     expect(client.isBeingRead).toBe(false);
-    return { client, said };
+    return { client, said: sentFrames };
   }
 
   test('the broker stops reading from the client until the client reads', () => {
-    const { client, said } = unread();
+    const { client, said: sentFrames } = unread();
     client.read();
     expect(client.isBeingRead).toBe(true);
     const answered = client.received.flatMap(({ publishAck }) => publishAck);
     expect(answered.map(({ batch }) => Number(batch))).toEqual(
-      Array.from({ length: said }, (_, index) => index + 1),
+      Array.from({ length: sentFrames }, (_, index) => index + 1),
     );
   });
 
@@ -312,11 +318,11 @@ describe('a client that does not read its responses', () => {
 
 test('a client that was told to finish its tasks during a drain reconnects when the drain is cancelled', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const client = edge!.connect({ hello: { incarnation: 1 } });
-  edge!.broker.evacuate('this broker is draining', 20_000);
+  const [gateway] = world.start('a');
+  const client = gateway!.connect({ hello: { incarnation: 1 } });
+  gateway!.broker.evacuate('this broker is draining', 20_000);
   world.clock.advance(100);
-  edge!.broker.undrain();
+  gateway!.broker.undrain();
   world.clock.advance(100);
   expect(client.received.flatMap(({ goAway }) => goAway ?? [])).toMatchObject([
     { draining: true, address: '', deadlineMs: 20_000 },
@@ -326,10 +332,10 @@ test('a client that was told to finish its tasks during a drain reconnects when 
 
 test('no session times out because the clock was set forward', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const client = edge!.connect({ hello: { incarnation: 1 } });
+  const [gateway] = world.start('a');
+  const client = gateway!.connect({ hello: { incarnation: 1 } });
   world.clock.advance(100);
-  const session = edge!.broker.sessions.getLocal(client.welcome!.sessionId)!;
+  const session = gateway!.broker.sessions.getLocal(client.welcome!.sessionId)!;
   for (let hour = 0; hour < 5; hour++) {
     world.clock.set(3_600_000);
     session.checkAlive(world.clock.now());
@@ -340,10 +346,10 @@ test('no session times out because the clock was set forward', () => {
 
 test('a session without heartbeats times out, even if the clock was set back', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const client = edge!.connect({ hello: { incarnation: 1 } });
+  const [gateway] = world.start('a');
+  const client = gateway!.connect({ hello: { incarnation: 1 } });
   world.clock.advance(100);
-  const session = edge!.broker.sessions.getLocal(client.welcome!.sessionId)!;
+  const session = gateway!.broker.sessions.getLocal(client.welcome!.sessionId)!;
   world.clock.set(-3_600_000);
   for (const [passed, ended] of [
     [0, false],
@@ -358,8 +364,8 @@ test('a session without heartbeats times out, even if the clock was set back', (
 
 test('progress above the task size limit is dropped, whichever field is large', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const client = edge!.connect({
+  const [gateway] = world.start('a');
+  const client = gateway!.connect({
     hello: { incarnation: 1 },
     attach: [{ attachment: 1, mailbox: 'clerk', window: 1 }],
   });
@@ -397,8 +403,8 @@ test('a session resumes at another broker even if its namespace is at its sessio
 
 test('a session does not retain a buffer for the headers of a result', () => {
   const world = new SimBrokers(1);
-  const [edge] = world.start('a');
-  const clients = Array.from({ length: 30 }, () => edge!.connect({ hello: { incarnation: 1 } }));
+  const [gateway] = world.start('a');
+  const clients = Array.from({ length: 30 }, () => gateway!.connect({ hello: { incarnation: 1 } }));
   const completed = part(2, Buffer.alloc(200_000, Buffer.of(0x1a, 0)));
   const settlement = Buffer.concat([part(1, Buffer.alloc(24)), completed]);
   const frame = part(5, part(2, settlement));

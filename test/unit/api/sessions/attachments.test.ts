@@ -7,9 +7,9 @@ import { Attachments } from '../../../../src/api/sessions/attachments.ts';
 import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
 test('a delivery in flight during a placement change reaches its original attachment', () => {
-  let lanes = ['type:ocr~0', 'type:ocr~1'];
+  let partitions = ['type:ocr~0', 'type:ocr~1'];
   const broker = {
-    shardMap: { partitions: () => lanes },
+    shardMap: { partitions: () => partitions },
     shardOf: () => 0,
     binder: { attach() {}, detach() {} },
   } as unknown as Broker;
@@ -19,7 +19,7 @@ test('a delivery in flight during a placement change reaches its original attach
   const attach = create(AttachSchema, { attachment: 7, mailbox: 'type:ocr', window: 4 });
   attachments.add(attach, 0, () => {});
   const numbers = [...attachments.values()].map(({ spec }) => spec.number);
-  lanes = ['type:ocr'];
+  partitions = ['type:ocr'];
   attachments.rebind();
   expect(numbers.map((number) => attachments.numberOf(number))).toEqual([7, 7]);
   attachments.remove(7);
@@ -27,11 +27,11 @@ test('a delivery in flight during a placement change reaches its original attach
 });
 
 test('an attachment that is repeated before an owner serves it is confirmed once', () => {
-  const seats: Binding[] = [];
+  const bindings: Binding[] = [];
   const broker = {
     shardMap: { partitions: (mailbox: string) => [mailbox] },
     shardOf: () => 0,
-    binder: { attach: (seat: Binding) => seats.push(seat), resize() {} },
+    binder: { attach: (binding: Binding) => bindings.push(binding), resize() {} },
   } as unknown as Broker;
   const session = { session: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };
@@ -41,7 +41,7 @@ test('an attachment that is repeated before an owner serves it is confirmed once
   attachments.add(attach, 0, () => answers.push('first'));
   attachments.add(attach, 0, () => answers.push('again'));
   expect(answers).toEqual([]);
-  for (const seat of seats) attachments.served(seat);
+  for (const binding of bindings) attachments.served(binding);
   expect(answers).toEqual(['again']);
   attachments.add(attach, 0, () => answers.push('and again'));
   expect(answers).toEqual(['again', 'and again']);

@@ -98,6 +98,6 @@ test('an unsent frame is not shared with another session, and a dropped frame is
   turn();
   slow.transport.busy = false;
   slow.outbound.drained();
-  const heard = sessions.map(({ sent }) => sent.flatMap(({ text }) => text.match(/for [a-z]+/g)));
-  expect(heard).toEqual([['for slow'], [], ['for quick']]);
+  const received = sessions.map(({ sent }) => sent.flatMap(({ text }) => text.match(/for [a-z]+/g)));
+  expect(received).toEqual([['for slow'], [], ['for quick']]);
 });

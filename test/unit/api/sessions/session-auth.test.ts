@@ -7,15 +7,15 @@ import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
  */
 function admitted() {
   let valid = true;
-  const clearance = new SessionAuth({ ...UNRESTRICTED_CALLER, isStillValid: () => valid }, 10_000);
+  const auth = new SessionAuth({ ...UNRESTRICTED_CALLER, isStillValid: () => valid }, 10_000);
   const stands = (now: boolean): void => {
     valid = now;
-    clearance.reauthorize();
+    auth.reauthorize();
   };
   const look = (now: number): string[] => {
-    const said: string[] = [];
-    clearance.check(now, { goAway: () => said.push('asked'), close: () => said.push('closed') });
-    return said;
+    const messages: string[] = [];
+    auth.check(now, { goAway: () => messages.push('asked'), close: () => messages.push('closed') });
+    return messages;
   };
   return { stands, look };
 }

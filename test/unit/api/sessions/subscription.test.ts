@@ -59,9 +59,9 @@ class SubscriptionFixture {
   }
 
   /** Delivers for as long as the subscription is ready. */
-  fill(text = 'x', most = 1000): number {
+  fill(text = 'x', max = 1000): number {
     let count = 0;
-    while (count < most && this.subscription.ready()) {
+    while (count < max && this.subscription.ready()) {
       this.deliver(text);
       count++;
     }
@@ -106,12 +106,12 @@ describe('a subscription', () => {
 
   test('the window grows to 100 for a client that keeps up', () => {
     const fixture = new SubscriptionFixture();
-    let most = 0;
+    let max = 0;
     for (let round = 0; round < 3000; round++) {
-      most = Math.max(most, fixture.fill());
+      max = Math.max(max, fixture.fill());
       fixture.take();
     }
-    expect(most).toBe(100);
+    expect(max).toBe(100);
   });
 
   test('up to 1,000 best-effort messages are buffered, and further ones are reported as dropped', () => {

@@ -113,8 +113,8 @@ describe('permissions in a namespace', () => {
   });
 
   test('an administrator of a namespace may administer that namespace', () => {
-    const boss = Permissions.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
-    for (const one of [permissions, boss])
+    const admin = Permissions.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
+    for (const one of [permissions, admin])
       expect(one.may({ verb: 'admin', resource: 'listMailboxes' })).toBe(true);
   });
 });

@@ -88,11 +88,11 @@ describe('permissions under a policy', () => {
     expect(refusal?.message).toBe(
       'token:planner may not be the agent boss: no rule of the policy allows it; rules that name token:planner: 1',
     );
-    const stranger = Permissions.of(principal('token', 'x'), POLICY).refusal(
+    const refused = Permissions.of(principal('token', 'x'), POLICY).refusal(
       publish('planner', 'ocr'),
       'task.to',
     );
-    expect(stranger?.message).toBe(
+    expect(refused?.message).toBe(
       'token:x may not publish tasks of type ocr to planner: no rule of the policy names token:x',
     );
     const idle = Permissions.of(principal('token', 'x'), undefined).refusal(
@@ -135,9 +135,9 @@ test('the cached publish check always agrees with the full decision', () => {
   const type = fc.constantFrom('', 'ocr', 'sum', 'delete');
   const requester = fc.constantFrom('', 'planner', 'planner-3', 'worker-1');
   fc.assert(
-    fc.property(fc.array(fc.tuple(mailbox, type, requester), { maxLength: 30 }), (asked) => {
+    fc.property(fc.array(fc.tuple(mailbox, type, requester), { maxLength: 30 }), (requests) => {
       const permissions = Permissions.of(principal('token', 'planner'), POLICY);
-      for (const [resource, kind, from] of asked) {
+      for (const [resource, kind, from] of requests) {
         expect(permissions.mayPublish(resource, kind, from)).toBe(
           permissions.decide(publish(resource, kind, from)).allowed,
         );

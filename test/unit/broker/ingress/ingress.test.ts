@@ -18,8 +18,8 @@ import { SeededRandom } from '../../../support/random.ts';
 import { batchOf, taskBytes } from '../../../support/tasks.ts';
 
 // With two shards, these mailboxes live in different ones.
-const HERE = 'planner';
-const THERE = 'coder';
+const LOCAL_MAILBOX = 'planner';
+const REMOTE_MAILBOX = 'coder';
 
 class IngressHarness {
   readonly clock = new VirtualClock();
@@ -129,7 +129,7 @@ describe('publishing', () => {
 
   test('a batch is acknowledged only after all of its shards have stored their tasks', () => {
     const fixture = new IngressHarness();
-    const both = fixture.publish({ id: 'a', to: HERE }, { id: 'b', to: THERE });
+    const both = fixture.publish({ id: 'a', to: LOCAL_MAILBOX }, { id: 'b', to: REMOTE_MAILBOX });
     expect(new Set(fixture.log.appends.map(({ shard }) => shard))).toEqual(new Set([0, 1]));
     fixture.log.store();
     expect(both.refused).toBeUndefined();
@@ -234,14 +234,14 @@ test('a task that the guard refuses never reaches the log, even if its id is kno
   fixture.recipients = [1, 1];
   fixture.guard = (mailbox, type, requester) => {
     checked.push(`${mailbox} ${type} ${requester}`);
-    return mailbox === HERE ? undefined : new HubError('permission', 'not allowed');
+    return mailbox === LOCAL_MAILBOX ? undefined : new HubError('permission', 'not allowed');
   };
   const outcome = fixture.publish(
-    { id: 'forbidden', to: THERE, type: 'ocr', requester: 'asker' },
-    { id: 'allowed', to: HERE, type: 'sum', requester: 'asker' },
+    { id: 'forbidden', to: REMOTE_MAILBOX, type: 'ocr', requester: 'asker' },
+    { id: 'allowed', to: LOCAL_MAILBOX, type: 'sum', requester: 'asker' },
     { id: 'broadcast', to: '*', type: 'news', requester: 'boss' },
   );
-  expect(checked).toEqual([`${THERE} ocr asker`, `${HERE} sum asker`, '* news boss']);
+  expect(checked).toEqual([`${REMOTE_MAILBOX} ocr asker`, `${LOCAL_MAILBOX} sum asker`, '* news boss']);
   expect(fixture.appended).toEqual([expect.stringMatching(/: allowed$/)]);
   fixture.log.store();
   expect(outcome.refused).toEqual(['0 permission ', '2 permission ']);
@@ -250,8 +250,12 @@ test('a task that the guard refuses never reaches the log, even if its id is kno
 test('a full mailbox refuses its tasks of a batch, and other mailboxes accept theirs', () => {
   const fixture = new IngressHarness();
   fixture.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
-  fixture.fullMailbox = HERE;
-  const known = fixture.publish({ id: 'a', to: THERE }, { id: 'b', to: HERE }, { id: 'c', to: THERE });
+  fixture.fullMailbox = LOCAL_MAILBOX;
+  const known = fixture.publish(
+    { id: 'a', to: REMOTE_MAILBOX },
+    { id: 'b', to: LOCAL_MAILBOX },
+    { id: 'c', to: REMOTE_MAILBOX },
+  );
   fixture.log.store();
   expect(known.refused).toEqual(['1 exhausted limits.mailboxDepth']);
   expect(fixture.appended).toEqual([expect.stringContaining('a c')]);
@@ -413,7 +417,7 @@ describe('broadcasts', () => {
 test('outbox messages from another shard are batched with tasks, and acknowledged when stored', () => {
   const fixture = new IngressHarness();
   const errors: unknown[] = [];
-  fixture.publish({ id: 'a', to: HERE });
+  fixture.publish({ id: 'a', to: LOCAL_MAILBOX });
   const { shard } = fixture.log.appends[0]!;
   const entry = Buffer.alloc(36);
   entry.writeUInt32LE(36);
@@ -432,7 +436,7 @@ test('an imported entry is refused if it is much larger than the task size limit
     const ack = new BatchAck(1, (outcome) =>
       refused.push(...outcome.refused.map(({ error }) => error.limit)),
     );
-    fixture.ingress.import({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ack);
+    fixture.ingress.import({ mailbox: LOCAL_MAILBOX, type: '', entry: Buffer.alloc(bytes) }, 0, ack);
   };
   importEntry(10_000 + 10_000);
   importEntry(10_000 + 100_000);

@@ -1,11 +1,11 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
-import { Workforce } from '../../../support/workforce.ts';
+import { WorkersFixture } from '../../../support/workforce.ts';
 
 describe('leases of a removed attachment', () => {
   test('a lease of a removed attachment counts in another window of its session, and keeps its executor', () => {
-    const program = new Workforce();
+    const program = new WorkersFixture();
     program.attach(1, 'ann');
     program.publish(1);
     program.attach(1, 'bob');
@@ -17,7 +17,7 @@ describe('leases of a removed attachment', () => {
   });
 
   test('detaching thousands of busy workers scans the leases of their session only once', () => {
-    const program = new Workforce();
+    const program = new WorkersFixture();
     for (let worker = 0; worker < 2000; worker++) program.attach(1);
     program.publish(2000);
     const scans = jest.spyOn(program.owner.leaseTable, 'heldBy');
@@ -30,7 +30,7 @@ describe('leases of a removed attachment', () => {
 
 describe('leases from a former owner', () => {
   test('inherited leases fill the windows of all workers of their session', () => {
-    const program = new Workforce();
+    const program = new WorkersFixture();
     for (const agent of ['ann', 'bob', 'cat']) program.attach(2, agent);
     program.publish(10);
     program.changeOwner();
@@ -39,7 +39,7 @@ describe('leases from a former owner', () => {
   });
 
   test('inherited leases beyond the window keep their executor, and block new deliveries', () => {
-    const program = new Workforce();
+    const program = new WorkersFixture();
     program.attach(3);
     program.publish(10);
     program.workers[0]!.resize(1);
@@ -55,7 +55,7 @@ test('a session gets tasks exactly until its windows are full, under random atta
   const step = fc.tuple(fc.constantFrom('attach', 'detach', 'complete', 'change owner'), fc.nat(11));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {
-      const program = new Workforce();
+      const program = new WorkersFixture();
       program.publish(200);
       for (const [what, pick] of steps) {
         const before = program.leases.length - Number(what === 'complete' && pick < program.leases.length);

@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
 import { acceptsType } from '../../../../src/core/shard/subscription.ts';
-import { Workforce } from '../../../support/workforce.ts';
+import { WorkersFixture } from '../../../support/workforce.ts';
 
 describe('workers with type filters', () => {
   test('no task waits while a worker could accept it, and tasks of one type keep their order', () => {
@@ -10,7 +10,7 @@ describe('workers with type filters', () => {
     const steps = fc.array(fc.tuple(what, fc.nat(5), fc.subarray(types)), { maxLength: 80, size: 'max' });
     fc.assert(
       fc.property(steps, (steps) => {
-        const program = new Workforce();
+        const program = new WorkersFixture();
         const published: string[] = [];
         for (const [what, pick, some] of steps) {
           if (what === 'attach') program.attach(1 + (pick % 2), 'ann', some);
@@ -33,14 +33,14 @@ describe('workers with type filters', () => {
   });
 
   test('parked tasks of a thousand types cost other deliveries nothing', () => {
-    const program = new Workforce();
+    const program = new WorkersFixture();
     program.attach(1, 'ann', ['ocr']);
     program.publish(1000, (index) => `other-${index}`);
-    const asked = jest.spyOn(program.owner.subscriptions, 'choose');
+    const choose = jest.spyOn(program.owner.subscriptions, 'choose');
     program.publish(1, () => 'ocr');
     program.complete(0);
     program.attach(1, 'bob', ['other-7']);
     expect(program.delivered.map(({ type }) => type)).toEqual(['ocr', 'other-7']);
-    expect(asked).toHaveBeenCalledTimes(2);
+    expect(choose).toHaveBeenCalledTimes(2);
   });
 });

@@ -21,7 +21,7 @@ describe('migration', () => {
     pools.publish(...ids.map((id) => ({ to: 'planner', id })));
     pools.publish({ to: 'planner', id: 'urgent', deadlineMs: 60_000 + pools.clock.now() });
     pools.deadLetter('t7');
-    pools.place([{ pool: 'other', agents: 'planner' }], true);
+    pools.applyRules([{ pool: 'other', agents: 'planner' }], true);
     pools.settle();
     const moved = pools.tasks;
     expect(new Set(moved.map(({ shard }) => shard)).size).toBe(1);
@@ -35,7 +35,7 @@ describe('migration', () => {
     pools.gatewayMap.change({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
     pools.publish(...ids.map((id) => ({ to: 'planner', id })));
     pools.settle();
-    pools.place([{ pool: 'other', agents: 'planner' }], true);
+    pools.applyRules([{ pool: 'other', agents: 'planner' }], true);
     pools.publish(...ids.map((id) => ({ to: 'planner', id })));
     pools.settle();
     expect(pools.tasks).toHaveLength(51);
@@ -51,7 +51,7 @@ describe('migration', () => {
     pools.complete('a');
     expect(kept()).toMatchObject([{ id: 'a', mailbox: 'dead:reply:type:ocr', dead: true }]);
     for (const rules of [RULES[3]!, RULES[4]!, RULES[0]!]) {
-      pools.place(rules, true);
+      pools.applyRules(rules, true);
       pools.settle();
       pools.publish(task);
       pools.settle();
@@ -66,7 +66,7 @@ describe('migration', () => {
     for (let steps = 0; steps < 50; steps++) {
       const pools = new PoolsFixture();
       pools.publish({ to: 'type:ocr', id: 'a' });
-      pools.place(rules, true);
+      pools.applyRules(rules, true);
       let left = steps;
       pools.clock.run(() => left-- === 0);
       expect([steps, pools.cancel('type:ocr', 'a')]).toEqual([steps, CancelOutcome.CANCELLED]);
@@ -103,7 +103,8 @@ describe('migration', () => {
         for (const one of steps) {
           if ('publish' in one) publish(one.publish);
           else if ('kill' in one) pools.deadLetter(`t${one.kill}`);
-          else if ('rules' in one) pools.place(RULES[one.rules]!, one.edgeFirst, () => publish('type:ocr'));
+          else if ('rules' in one)
+            pools.applyRules(RULES[one.rules]!, one.edgeFirst, () => publish('type:ocr'));
           else if ('restart' in one) pools.start(one.restart);
           else pools.clock.advance(one.advance);
         }

@@ -103,12 +103,12 @@ describe('replay', () => {
     replayer.apply(1, 'tasks', tasks('a'));
     const name = { order: lost * 8192, tag: TAG + 1, slot: 0, mailbox: 'dead:reply:planner', type: 'ocr' };
     const past = { accepted: 1000, attempts: 0, deliveries: 1, notBefore: 0, deadline: 0, flags: 0 };
-    const death = { reason: 'retention', error: '', at: 1000 } as const;
+    const deadLetter = { reason: 'retention', error: '', at: 1000 } as const;
     const entry = encodeEntry(head('a', Kind.result), Buffer.from('a'));
     replayer.apply(
       2,
       'owner',
-      ownerRecord((record) => record.copy({ ...name, ...past, session: '', death }, entry)),
+      ownerRecord((record) => record.copy({ ...name, ...past, session: '', deadLetter }, entry)),
     );
     expect([state.tasks.count, state.find(1 * 8192, TAG)]).toEqual([1, 0]);
     expect(reader.events.at(-1)).toBe(`duplicate ${name.order} ${name.tag}`);

@@ -17,12 +17,12 @@ function setUp(where: 'owner' | 'gateway') {
   world.clock.advance(100);
   const tasks = ['1', '2'].map((id) => ({ id, to: 'clerk', requester: 'ann' }));
   requester.send({ publish: [{ batch: 1n, tasks }] });
-  const clerk = owner.connect({
+  const worker = owner.connect({
     hello: { incarnation: 1 },
     attach: [{ attachment: 1, mailbox: 'clerk', window: 10 }],
   });
   world.clock.advance(100);
-  clerk.send({ settle: [{ batch: 1n, settlements: clerk.deliveries.map(({ lease }) => ({ lease })) }] });
+  worker.send({ settle: [{ batch: 1n, settlements: worker.deliveries.map(({ lease }) => ({ lease })) }] });
   world.clock.advance(100);
   const other = owner.connect({
     hello: { incarnation: 1 },

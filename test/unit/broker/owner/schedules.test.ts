@@ -113,7 +113,7 @@ describe('schedules', () => {
   test('a schedule migrates with its mailbox, and can be cancelled there', () => {
     const daily = { ...DAILY, to: 'type:ocr' };
     pools.publish(daily);
-    pools.place([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
+    pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
     pools.settle();
     expect(pools.tasks[0]!.mailbox).toMatch(/^type:ocr~/);
     pools.publish(daily);
@@ -124,7 +124,7 @@ describe('schedules', () => {
   });
 
   test('a schedule on a partitioned capability has one live run at a time', () => {
-    pools.place([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
+    pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
     const schedules = Array.from({ length: 9 }, (_, index) => `daily-${index}`);
     pools.publish(...schedules.map((id) => ({ ...DAILY, id, to: 'type:ocr' })));
     pools.clock.advance(72 * HOUR);

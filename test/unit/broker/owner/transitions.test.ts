@@ -25,7 +25,7 @@ import type { OutboxMessageFields } from '../../../../src/wire/records/owner-rec
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { HeldLog, operations, postings } from '../../../support/held-log.ts';
+import { HeldLog, operations, outboxMessages } from '../../../support/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';
 import {
   partitionRecord,
@@ -152,9 +152,9 @@ class TransitionsFixture {
 }
 
 /** The results in the outbox messages of these records. */
-function posted(records: readonly Uint8Array[]): { posting: OutboxMessageFields; result: Result }[] {
+function outboxResults(records: readonly Uint8Array[]): { posting: OutboxMessageFields; result: Result }[] {
   return records
-    .flatMap(postings)
+    .flatMap(outboxMessages)
     .map((posting) => ({ posting, result: fromBinary(ResultSchema, entryBody(posting.entry, 0)) }));
 }
 
@@ -168,7 +168,7 @@ describe('delivery numbers', () => {
     fixture.uncommitted.clear(slot);
     fixture.state.tasks.deliveries[slot] = 0xffff;
     fixture.transitions.requeue(slot, NOW);
-    const [posting] = posted(fixture.written());
+    const [posting] = outboxResults(fixture.written());
     expect(posting?.result).toMatchObject({
       outcome: Outcome.failed,
       error: expect.stringContaining('65535'),
@@ -201,7 +201,7 @@ describe('completion', () => {
     expect(records.map((record) => operations(record).map((one) => one.split(' ')[0]))).toEqual([
       ['finish', 'post'],
     ]);
-    const [{ posting, result }] = posted(records) as [ReturnType<typeof posted>[0]];
+    const [{ posting, result }] = outboxResults(records) as [ReturnType<typeof outboxResults>[0]];
     expect(posting).toMatchObject({ mailbox: 'reply:asker', type: 'ocr' });
     expect(result).toMatchObject({
       taskId: 'a',
@@ -230,7 +230,7 @@ describe('completion', () => {
       const records = fixture.written();
       expect(Math.max(...records.map((record) => record.length))).toBeLessThan(7 * 1024 * 1024);
       const said = records.flatMap(operations).map((one) => one.split(' ')[0]!);
-      return { said, result: posted(records)[0]?.result };
+      return { said, result: outboxResults(records)[0]?.result };
     };
     expect(succeed(3_000_000)).toMatchObject({
       said: ['finish', 'post', 'copy'],
@@ -260,7 +260,7 @@ describe('completion', () => {
         NOW,
       );
     }
-    const results = posted(fixture.written()).map(({ posting }) => posting);
+    const results = outboxResults(fixture.written()).map(({ posting }) => posting);
     expect(results.map(({ destination }) => destination)).toEqual([0, 1]);
     expect(results[0]!.number).toBe(results[1]!.number);
     const [one, other] = results.map(({ entry }) => entryHash(entry, 0).join(' '));
@@ -270,7 +270,7 @@ describe('completion', () => {
   test('a result names the capability, not the partition, even before this broker knows of the split', () => {
     const fixture = new TransitionsFixture();
     fixture.transitions.succeed(fixture.taskIn('type:ocr~1', 'type:ocr'), 'worker', undefined, NOW);
-    expect(posted(fixture.written())[0]?.result.to).toBe('type:ocr');
+    expect(outboxResults(fixture.written())[0]?.result.to).toBe('type:ocr');
   });
 
   test('a task without a requester ends without a result', () => {
@@ -287,7 +287,11 @@ describe('completion', () => {
     for (const id of ['a', 'b'])
       fixture.transitions.cancel(fixture.task({ id, requester: 'asker' }), 'why', NOW);
     expect(
-      posted(fixture.written()).map(({ posting, result }) => [posting.number, result.taskId, result.error]),
+      outboxResults(fixture.written()).map(({ posting, result }) => [
+        posting.number,
+        result.taskId,
+        result.error,
+      ]),
     ).toEqual([
       [known + 1, 'a', 'why'],
       [known + 2, 'b', 'why'],
@@ -298,7 +302,7 @@ describe('completion', () => {
     const fixture = new TransitionsFixture();
     const numberAt = (id: string, now: number): number => {
       fixture.transitions.cancel(fixture.task({ id, requester: 'asker' }), 'why', now);
-      return posted(fixture.written()).at(-1)!.posting.number;
+      return outboxResults(fixture.written()).at(-1)!.posting.number;
     };
     expect(numberAt('a', NOW)).toBe(NOW * 1000 + 1);
     expect(numberAt('b', NOW + 900)).toBe(NOW * 1000 + 2);
@@ -316,7 +320,9 @@ describe.each([
   test('the result of a leased task is addressed to that recipient', () => {
     const fixture = new TransitionsFixture();
     fixture.transitions.succeed(fixture.taskFrom(SESSION, flags), 'worker', undefined, NOW);
-    expect(posted(fixture.written()).map(({ posting }) => posting.mailbox)).toEqual([`reply:${recipient}`]);
+    expect(outboxResults(fixture.written()).map(({ posting }) => posting.mailbox)).toEqual([
+      `reply:${recipient}`,
+    ]);
   });
 
   test('the pending reply of a task that only listeners received has that recipient', () => {
@@ -351,7 +357,7 @@ describe('failed attempts', () => {
     const records = fixture.written();
     expect(operations(records[0]!)[0]).toContain('attempts it broke');
     expect(records).toHaveLength(1);
-    expect(posted(records)[0]!.result).toMatchObject({
+    expect(outboxResults(records)[0]!.result).toMatchObject({
       outcome: Outcome.failed,
       error: 'it broke',
       attempts: 2,
@@ -419,7 +425,7 @@ describe('expiry', () => {
   test('an expired task is dead-lettered, and its result shows no attempts', () => {
     const fixture = new TransitionsFixture();
     fixture.transitions.deadLetter(fixture.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
-    const [{ result }] = posted(fixture.written()) as [ReturnType<typeof posted>[0]];
+    const [{ result }] = outboxResults(fixture.written()) as [ReturnType<typeof outboxResults>[0]];
     expect(result).toMatchObject({ outcome: Outcome.expired, attempts: 0, error: 'too late' });
     expect(fixture.metrics.taskTypes.of('ocr').expired.value).toBe(1);
   });
@@ -431,7 +437,7 @@ describe('expiry', () => {
     fixture.written();
     fixture.uncommitted.transition[slot] = PendingTransition.none;
     fixture.transitions.overdue(slot, true, NOW);
-    expect(posted(fixture.written()).map(({ result }) => result.error)).toEqual([
+    expect(outboxResults(fixture.written()).map(({ result }) => result.error)).toEqual([
       'the deadline passed after an attempt that failed: the model was busy',
     ]);
   });

@@ -291,12 +291,12 @@ test('deliveries before the owner has answered the latest reconcile call are ign
   fixture.serves('b');
   owner.receive();
   const [first, last] = owner.reconciles as [number, number];
-  const give = (order: number) =>
+  const deliver = (order: number) =>
     owner.send((ops) => ops.deliver(1, Object.assign(new Delivery(), { lease: { ...lease, order } })));
   owner.send((ops) => ops.reconciled(1, 0, first));
-  give(6);
+  deliver(6);
   owner.send((ops) => ops.reconciled(1, 0, last));
-  give(7);
+  deliver(7);
   expect(got).toEqual([7]);
 });
 

@@ -48,7 +48,7 @@ test('while a batch is in flight, the next one collects only the latest progress
   }
   clock.run();
   expect(b.received).toEqual(['requester  x 1', 'requester  x 49', 'requester  y 49']);
-  expect(network.neighbours.get('b')!.heard).toHaveLength(2);
+  expect(network.neighbours.get('b')!.calls).toHaveLength(2);
 });
 
 test('a broker without listeners is skipped for a second, or until it announces one', () => {

@@ -72,7 +72,7 @@ test('a scatter-gather call covers each shard once', () => {
   first.callAll('x', all.done);
   clock.run(() => all.times > 0);
   expect([...all.value!].sort()).toEqual(['a x 0,1', 'b x 2,3', 'c x 4,5']);
-  expect(['b', 'c'].map((id) => network.neighbours.get(id)!.heard)).toEqual([['Who'], ['Who']]);
+  expect(['b', 'c'].map((id) => network.neighbours.get(id)!.calls)).toEqual([['Who'], ['Who']]);
   clock.run();
   expect(all.times).toBe(1);
 });
@@ -146,7 +146,7 @@ test('a pool without brokers is named in the error, and in a partial result', ()
   const served = new CallOutcome<PartialResponses<string>>();
   first.callAvailable('x', served.done);
   clock.advance(1);
-  expect(served.value).toEqual({ answers: ['a x 0,1', 'b x 2,3'], missingPools: ['eu'] });
+  expect(served.value).toEqual({ responses: ['a x 0,1', 'b x 2,3'], missingPools: ['eu'] });
   const all = new CallOutcome<readonly string[]>();
   first.callAll('x', all.done);
   clock.run(() => all.times > 0);
@@ -173,7 +173,7 @@ test('a pool that loses its last broker during a call is omitted and named', () 
   network.neighbours.get('c')!.live = false;
   for (const shard of [4, 5]) network.release(shard);
   clock.run(() => served.times > 0);
-  expect(served.value).toEqual({ answers: ['a x 0,1', 'b x 2,3'], missingPools: ['eu'] });
+  expect(served.value).toEqual({ responses: ['a x 0,1', 'b x 2,3'], missingPools: ['eu'] });
 });
 
 test('a call to a former owner is routed again', () => {
@@ -211,7 +211,7 @@ test('a call that is not idempotent is not retried if its outcome is unknown', (
   network.serve(4, 'b');
   clock.advance(1000);
   expect(one.error?.code).toBe('unavailable');
-  expect(network.neighbours.get('b')!.heard).toEqual([]);
+  expect(network.neighbours.get('b')!.calls).toEqual([]);
 });
 
 test('a live broker that does not respond makes the call unavailable', () => {

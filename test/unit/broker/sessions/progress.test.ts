@@ -24,8 +24,8 @@ class ProgressFixture {
     new Metrics({ clock: this.clock, taskTypes: 10 }),
   );
 
-  private recorderFor(who: string): (progress: Progress) => void {
-    return ({ percent }) => this.notified.push(`${who} ${percent}`);
+  private recorderFor(name: string): (progress: Progress) => void {
+    return ({ percent }) => this.notified.push(`${name} ${percent}`);
   }
 
   publisher(session: string, connected: boolean): void {

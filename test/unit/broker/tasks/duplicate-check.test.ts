@@ -37,7 +37,7 @@ test('a local owner is queried without an RPC', () => {
   check(0, 7, 8);
   clock.run();
   expect(results).toEqual([[true, false]]);
-  expect(network.neighbours.get('b')!.heard).toEqual([]);
+  expect(network.neighbours.get('b')!.calls).toEqual([]);
 });
 
 test('the queries of one tick to a remote owner are batched into one RPC', () => {
@@ -48,7 +48,7 @@ test('the queries of one tick to a remote owner are batched into one RPC', () =>
   expect(results).toEqual([]);
   clock.run();
   expect(results).toEqual([[true], [false, true], [false]]);
-  expect(network.neighbours.get('b')!.heard).toEqual(['KnownTasks']);
+  expect(network.neighbours.get('b')!.calls).toEqual(['KnownTasks']);
 });
 
 test('a query fails as unavailable while the shard has no owner', () => {

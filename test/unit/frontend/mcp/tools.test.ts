@@ -15,8 +15,8 @@ test('ask_agent refers to get_result within its wait time, even while the broker
   const app = new Client({ name: 'test', version: '1' });
   await Promise.all([server.connect(far), app.connect(near)]);
   let answer: unknown;
-  const asked = app.callTool({ name: 'ask_agent', arguments: { agent: 'slow', task: 'think' } });
-  void asked.then(({ content }) => (answer = content));
+  const pending = app.callTool({ name: 'ask_agent', arguments: { agent: 'slow', task: 'think' } });
+  void pending.then(({ content }) => (answer = content));
   while (broker.clock.pending < 3) await new Promise((resolve) => setImmediate(resolve));
   broker.autoReplies.welcome = false;
   await broker.settle();

@@ -21,7 +21,7 @@ const HOLDER = `
   }
 `;
 /** An unprivileged user, because root ignores file modes. */
-const ANYBODY = process.getuid?.() === 0 ? { uid: 65_534 } : {};
+const UNPRIVILEGED_USER = process.getuid?.() === 0 ? { uid: 65_534 } : {};
 
 describe('the lock of a folder', () => {
   let folder = '';
@@ -70,7 +70,9 @@ describe('the lock of a folder', () => {
     await other.kill();
     await chmod(folder, 0o777);
     await chmod(join(folder, (await readdir(folder))[0]!), 0);
-    expect((await contender(ANYBODY)).says).toContain('if none runs, change the owner of its files');
+    expect((await contender(UNPRIVILEGED_USER)).says).toContain(
+      'if none runs, change the owner of its files',
+    );
   });
 
   test('the lock is released when its holder dies', async () => {
@@ -104,10 +106,10 @@ describe('the lock of a folder', () => {
   test('the lock is released even if a probing client never disconnects', async () => {
     const lock = await lockFolder(folder);
     const [name] = await readdir(folder);
-    const asking = connect({ path: join(folder, name!), allowHalfOpen: true }).resume();
-    await once(asking, 'end');
+    const probe = connect({ path: join(folder, name!), allowHalfOpen: true }).resume();
+    await once(probe, 'end');
     await lock.release();
-    asking.destroy();
+    probe.destroy();
   });
 
   test('an unresponsive holder keeps the lock', async () => {

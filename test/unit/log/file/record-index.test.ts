@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { RecordIndex } from '../../../../src/log/file/record-index.ts';
 
-interface Place {
+interface Position {
   readonly segment: number;
   readonly offset: number;
   readonly length: number;
@@ -10,20 +10,20 @@ interface Place {
 
 describe('RecordIndex', () => {
   test('the index agrees with a Map under any sequence of puts, moves and drops', () => {
-    const place = fc.record({
+    const position = fc.record({
       segment: fc.integer({ min: 1, max: 5 }),
       offset: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
       length: fc.integer({ min: 0, max: 2 ** 31 - 1 }),
     });
     const step = fc.oneof(
-      { weight: 4, arbitrary: fc.record({ add: place, times: fc.integer({ min: 1, max: 700 }) }) },
-      { weight: 2, arbitrary: fc.record({ move: place, at: fc.float({ min: 0, max: 1, noNaN: true }) }) },
+      { weight: 4, arbitrary: fc.record({ add: position, times: fc.integer({ min: 1, max: 700 }) }) },
+      { weight: 2, arbitrary: fc.record({ move: position, at: fc.float({ min: 0, max: 1, noNaN: true }) }) },
       { weight: 2, arbitrary: fc.record({ drop: fc.float({ min: 0, max: 1, noNaN: true }) }) },
     );
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 2 ** 40 }), fc.array(step, { maxLength: 30 }), (start, steps) => {
         const catalog = new RecordIndex(start);
-        const model = new Map<number, Place>();
+        const model = new Map<number, Position>();
         let first = start;
         let next = start;
         for (const step of steps) {

@@ -22,18 +22,18 @@ class Stream {
   /** Delivered records have been replaced by others. */
   lost = false;
   /** Called when the reader looks for a record. */
-  onLook = (): void => {};
+  onGetMessage = (): void => {};
   private readonly before: StreamReaderOptions['lastDelivered'] = { last: undefined };
   reader!: StreamReader;
   private delivered = 0;
-  private give: ((error: null, message: Msg) => void) | undefined;
+  private deliver: ((error: null, message: Msg) => void) | undefined;
 
   async read(from: number): Promise<void> {
     const nats = {
-      subscribe: (_inbox: string, { callback }: { callback: NonNullable<Stream['give']> }) => {
-        this.give = callback;
+      subscribe: (_inbox: string, { callback }: { callback: NonNullable<Stream['deliver']> }) => {
+        this.deliver = callback;
         this.delivered = 0;
-        return { unsubscribe: () => (this.give = undefined) };
+        return { unsubscribe: () => (this.deliver = undefined) };
       },
     };
     const dropped = new Promise<never>(() => {});
@@ -48,7 +48,7 @@ class Stream {
               : Promise.resolve({ state: { first_seq: this.first, last_seq: this.last, bytes: 1 } }),
         getMessage: (_stream: string, { seq }: { seq: number }) => {
           if (this.electing === 'stream') return dropped;
-          this.onLook();
+          this.onGetMessage();
           return seq < this.first
             ? Promise.reject(Object.assign(new Error('none'), { api_error: { err_code: API.noMessage } }))
             : Promise.resolve({ time: new Date((this.lost ? 99 : seq) * 1000), timestamp: `x.000000000Z` });
@@ -90,7 +90,7 @@ class Stream {
 
   async record(sequence: number): Promise<void> {
     const reply = `$JS.ACK.s.c.1.${sequence}.${++this.delivered}.${sequence}000000000.0`;
-    this.give?.(null, { subject: 'q', data: new Uint8Array(1), reply } as unknown as Msg);
+    this.deliver?.(null, { subject: 'q', data: new Uint8Array(1), reply } as unknown as Msg);
     await this.settle();
   }
 
@@ -170,7 +170,7 @@ test('a record that is truncated while a reader looks for it is not reported as 
   await stream.record(2);
   stream.reader.stop();
   stream.last = 5;
-  stream.onLook = () => (stream.first = 4);
+  stream.onGetMessage = () => (stream.first = 4);
   await stream.read(1);
   await stream.record(4);
   await stream.record(5);

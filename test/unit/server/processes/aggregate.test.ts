@@ -10,27 +10,27 @@ import {
 } from '../../../../src/server/processes/aggregate.ts';
 import type { ChildHealth } from '../../../../src/server/processes/aggregate.ts';
 
-function capacity(figure: number, shards: readonly number[]): Capacity {
+function capacity(value: number, shards: readonly number[]): Capacity {
   return {
-    broker: `hub.w${figure}`,
+    broker: `hub.w${value}`,
     version: '1.0.0',
-    time: 1000 + figure,
-    activeAgents: figure,
-    activeTasks: figure,
-    tasksPerSecond: figure,
-    resultsPerSecond: figure,
-    progressPerSecond: figure,
-    messagesPerSecond: figure,
-    cpu: figure / 10,
-    memory: figure,
+    time: 1000 + value,
+    activeAgents: value,
+    activeTasks: value,
+    tasksPerSecond: value,
+    resultsPerSecond: value,
+    progressPerSecond: value,
+    messagesPerSecond: value,
+    cpu: value / 10,
+    memory: value,
     memoryHighWater: 100,
-    eventLoopUtilization: figure / 10,
-    openConnections: figure,
-    backlog: figure,
-    oldestTaskAgeSeconds: figure,
+    eventLoopUtilization: value / 10,
+    openConnections: value,
+    backlog: value,
+    oldestTaskAgeSeconds: value,
     draining: false,
-    loadScore: figure / 10,
-    shards: shards.map((shard) => ({ shard, queued: figure, bytes: figure, tasksPerSecond: figure })),
+    loadScore: value / 10,
+    shards: shards.map((shard) => ({ shard, queued: value, bytes: value, tasksPerSecond: value })),
   };
 }
 
@@ -72,7 +72,7 @@ describe('the capacity of several processes', () => {
   });
 
   test('the NATS user is reported only if all processes have the same one', () => {
-    const as = (natsUser: string, figure: number): Capacity => ({ ...capacity(figure, []), natsUser });
+    const as = (natsUser: string, value: number): Capacity => ({ ...capacity(value, []), natsUser });
     const user = (...documents: Capacity[]): string | undefined =>
       aggregateCapacity(
         'hub',
@@ -121,22 +121,22 @@ describe('the health of several processes', () => {
       durationMs: 0,
     })),
   };
-  const verdicts = (...workers: ChildHealth[]) => {
-    const said = workers.map((worker, at) => [at + 1, worker] as const);
-    const health = aggregateHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, said);
+  const probeResults = (...workers: ChildHealth[]) => {
+    const reports = workers.map((worker, at) => [at + 1, worker] as const);
+    const health = aggregateHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, reports);
     return [healthDocument(health, 'life').status, healthDocument(health, 'readiness').status];
   };
   const ready: ChildHealth = { state: 'ready', health: fit };
 
   test('the aggregate contains the checks of every process', () => {
-    expect(verdicts(ready, ready)).toEqual(['healthy', 'healthy']);
+    expect(probeResults(ready, ready)).toEqual(['healthy', 'healthy']);
   });
 
   test('a restarting process does not fail liveness', () => {
-    expect(verdicts(ready, { state: 'away', message: 'down' })).toEqual(['healthy', 'unhealthy']);
+    expect(probeResults(ready, { state: 'away', message: 'down' })).toEqual(['healthy', 'unhealthy']);
   });
 
   test('an unresponsive process fails liveness', () => {
-    expect(verdicts(ready, { state: 'mute' })).toEqual(['unhealthy', 'unhealthy']);
+    expect(probeResults(ready, { state: 'mute' })).toEqual(['unhealthy', 'unhealthy']);
   });
 });

@@ -11,41 +11,41 @@ import { SeededRandom } from '../../../support/random.ts';
 /** A scripted child process. */
 class FakeProcess {
   readonly pid = 1;
-  readonly told: ToChild[] = [];
+  readonly received: ToChild[] = [];
   killed = false;
   /** Whether it exits as soon as it is killed. */
-  mortal = true;
-  readonly said: (message: FromChild) => void;
+  exitsWhenKilled = true;
+  readonly onMessage: (message: FromChild) => void;
   readonly ended: (how: string) => void;
 
-  constructor(said: (message: FromChild) => void, ended: (how: string) => void) {
-    this.said = said;
+  constructor(onMessage: (message: FromChild) => void, ended: (how: string) => void) {
+    this.onMessage = onMessage;
     this.ended = ended;
   }
 
   send(message: ToChild): void {
-    this.told.push(message);
+    this.received.push(message);
   }
 
   kill(): void {
     this.killed = true;
-    if (this.mortal) this.ended('was killed by SIGKILL');
+    if (this.exitsWhenKilled) this.ended('was killed by SIGKILL');
   }
 
   serve(): void {
     const ready: Ready = { kind: 'ready', broker: 'b', grpcPort: 1, durability: 'stored' };
-    this.said(ready);
+    this.onMessage(ready);
   }
 
   /** Responds to all pending requests. */
   answer(value: unknown): void {
-    for (const message of this.told.splice(0)) {
-      if (message.kind === 'ask') this.said({ kind: 'answer', id: message.id, value });
+    for (const message of this.received.splice(0)) {
+      if (message.kind === 'ask') this.onMessage({ kind: 'answer', id: message.id, value });
     }
   }
 
   get last(): ToChild | undefined {
-    return this.told.at(-1);
+    return this.received.at(-1);
   }
 }
 
@@ -60,8 +60,8 @@ beforeEach(() => {
   restarts = 0;
   supervisor = new Supervisor({
     config: configSchema(2 ** 30).parse({ workers: '2', data: { log: 'jetstream' } }),
-    spawn: (said, ended) => {
-      const process = new FakeProcess(said, ended);
+    spawn: (onMessage, ended) => {
+      const process = new FakeProcess(onMessage, ended);
       made.push(process);
       return process;
     },
@@ -82,7 +82,7 @@ async function start(): Promise<void> {
 describe('starting', () => {
   test('start resolves when all children are ready, each with its own index', async () => {
     const started = supervisor.start();
-    expect(made.map(({ told }) => told[0])).toMatchObject([
+    expect(made.map(({ received }) => received[0])).toMatchObject([
       { kind: 'start', index: 1, level: 'warn' },
       { kind: 'start', index: 2, level: 'warn' },
     ]);
@@ -99,7 +99,7 @@ describe('starting', () => {
     const started = supervisor.start();
     made[0]!.serve();
     const error = new HubError('conflict', 'the port is taken', { field: 'grpc.port' });
-    made[1]!.said({ kind: 'failed', error: serializeError(error) });
+    made[1]!.onMessage({ kind: 'failed', error: serializeError(error) });
     made[1]!.ended('exited with code 1');
     await expect(started).rejects.toMatchObject({ code: 'conflict', field: 'grpc.port' });
     expect(made[0]!.killed).toBe(true);
@@ -108,7 +108,7 @@ describe('starting', () => {
 
   test('a failed start rejects only after all children have exited', async () => {
     const started = supervisor.start();
-    made[0]!.mortal = false;
+    made[0]!.exitsWhenKilled = false;
     made[1]!.ended('exited with code 1');
     const over = started.catch(() => 'over');
     await Promise.resolve();
@@ -138,9 +138,9 @@ describe('a child that exits', () => {
 
   test('pending requests to an exited child fail as unavailable', async () => {
     await start();
-    const asked = supervisor.request(1, 'capacity');
+    const pending = supervisor.request(1, 'capacity');
     made[0]!.ended('was killed by SIGKILL');
-    await expect(asked).rejects.toMatchObject({ code: 'unavailable' });
+    await expect(pending).rejects.toMatchObject({ code: 'unavailable' });
     await expect(supervisor.request(1, 'capacity')).rejects.toMatchObject({ code: 'unavailable' });
     expect(supervisor.anyReady()).toBe(2);
   });
@@ -174,9 +174,9 @@ describe('a child that exits', () => {
 
 test('a request to an unresponsive child times out', async () => {
   await start();
-  const asked = supervisor.request(2, 'health');
+  const pending = supervisor.request(2, 'health');
   clock.advance(5000);
-  await expect(asked).rejects.toMatchObject({
+  await expect(pending).rejects.toMatchObject({
     code: 'unavailable',
     message: expect.stringContaining('worker 2'),
   });
@@ -193,19 +193,19 @@ test('a request to all children can leave out those that do not respond', async 
 
 test('the error of a child is passed to the caller', async () => {
   await start();
-  const asked = supervisor.request(1, 'place', { version: 1, defaultPool: 'default', rules: [] });
-  const question = made[0]!.last as { id: number };
-  made[0]!.said({
+  const pending = supervisor.request(1, 'place', { version: 1, defaultPool: 'default', rules: [] });
+  const request = made[0]!.last as { id: number };
+  made[0]!.onMessage({
     kind: 'refusal',
-    id: question.id,
+    id: request.id,
     error: serializeError(new HubError('aborted', 'later rules')),
   });
-  await expect(asked).rejects.toMatchObject({ code: 'aborted' });
+  await expect(pending).rejects.toMatchObject({ code: 'aborted' });
 });
 
 test('all children drain when a client drains one of them', async () => {
   await start();
-  made[1]!.said({ kind: 'drains', draining: true });
+  made[1]!.onMessage({ kind: 'drains', draining: true });
   expect(made.map(({ last }) => last)).toMatchObject([
     { kind: 'ask', question: 'drain' },
     { kind: 'ask', question: 'drain' },

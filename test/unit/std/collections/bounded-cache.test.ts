@@ -6,13 +6,14 @@ describe('BoundedCache', () => {
   test('the cache keeps the most recent keys, and at most twice its capacity', () => {
     const keys = fc.array(fc.integer({ min: 0, max: 30 }), { maxLength: 100 });
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 10 }), keys, (least, said) => {
-        const recent = new BoundedCache<number>(least);
-        said.forEach((key, index) => recent.set(key, index));
-        const distinct = [...new Set(said.toReversed())];
-        for (const key of distinct.slice(0, least)) expect(recent.get(key)).toBe(said.lastIndexOf(key));
+      fc.property(fc.integer({ min: 1, max: 10 }), keys, (capacity, inserted) => {
+        const recent = new BoundedCache<number>(capacity);
+        inserted.forEach((key, index) => recent.set(key, index));
+        const distinct = [...new Set(inserted.toReversed())];
+        for (const key of distinct.slice(0, capacity))
+          expect(recent.get(key)).toBe(inserted.lastIndexOf(key));
         const held = distinct.filter((key) => recent.get(key) !== undefined);
-        expect(held.length).toBeLessThanOrEqual(2 * least);
+        expect(held.length).toBeLessThanOrEqual(2 * capacity);
       }),
     );
   });

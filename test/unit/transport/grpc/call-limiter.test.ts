@@ -50,12 +50,12 @@ describe('memory', () => {
   test('when the budget of the port is full, a call of the fullest connection is refused', async () => {
     await using echo = await EchoService.start({ maxBufferBytes: 2 * MIB });
     echo.handlers.unary = (_call, respond) => respond(null, SMALL);
-    const hoarder = echo.connect();
-    await sendIncomplete(echo.open('unary', {}, hoarder));
-    const newest = outcomeOf(await sendIncomplete(echo.open('unary', {}, hoarder)));
+    const greedy = echo.connect();
+    await sendIncomplete(echo.open('unary', {}, greedy));
+    const newest = outcomeOf(await sendIncomplete(echo.open('unary', {}, greedy)));
     expect((await outcomeOf(echo.open('unary').end(LARGE))).status).toBe(status.OK);
     expect(await newest).toMatchObject({ status: status.RESOURCE_EXHAUSTED, limit: 'grpc.maxBufferBytes' });
-    hoarder.destroy();
+    greedy.destroy();
   });
 
   test('a request that is being executed is not refused to make room', async () => {

@@ -7,11 +7,11 @@ import { TestCall } from '../../../support/call.ts';
 test('reflection reads no further request until the client has read the last response', () => {
   for (const { implementation } of reflection([Broker])) {
     const call = new TestCall().to(implementation['ServerReflectionInfo'] as Handler<unknown, unknown>);
-    const ask = (): void => call.send({ messageRequest: 'listServices', listServices: '*' });
-    for (let times = 0; times < 10; times++) ask();
+    const listServices = (): void => call.send({ messageRequest: 'listServices', listServices: '*' });
+    for (let times = 0; times < 10; times++) listServices();
     expect(call.written).toHaveLength(1);
     call.written[0]!.taken!();
-    ask();
+    listServices();
     expect(call.written).toHaveLength(2);
   }
 });

@@ -75,7 +75,7 @@ describe('a batch of settlements', () => {
     headers: fc.option(headers, { nil: undefined }),
   });
   const wait = fc.integer({ min: 0, max: 0xffff_ffff });
-  const said = fc.oneof(
+  const anySettlement = fc.oneof(
     fc.record({ kind: fc.constant('empty' as const), lease }),
     fc.record({ kind: fc.constant('completed' as const), lease, answer }),
     fc.record({
@@ -87,9 +87,9 @@ describe('a batch of settlements', () => {
     }),
     fc.record({ kind: fc.constant('released' as const), lease, afterMs: wait }),
   );
-  type Said = typeof said extends fc.Arbitrary<infer S> ? S : never;
+  type SettlementInput = typeof anySettlement extends fc.Arbitrary<infer S> ? S : never;
 
-  function say(writer: SettleWriter, one: Said): void {
+  function writeSettlement(writer: SettleWriter, one: SettlementInput): void {
     const frame = Buffer.concat([Buffer.from([1, 2, 3]), one.lease]);
     if (one.kind === 'empty') writer.completed(frame, 3, undefined);
     else if (one.kind === 'completed') writer.completed(frame, 3, one.answer);
@@ -97,7 +97,7 @@ describe('a batch of settlements', () => {
     else writer.released(frame, 3, one.afterMs);
   }
 
-  function expected(one: Said): Settlement['verdict'] {
+  function expected(one: SettlementInput): Settlement['verdict'] {
     if (one.kind === 'empty') return { case: undefined };
     if (one.kind === 'completed') {
       const { payload, contentType } = one.answer;
@@ -115,9 +115,9 @@ describe('a batch of settlements', () => {
   test('settlements decode to the leases and verdicts that were written', () => {
     const writer = new SettleWriter();
     fc.assert(
-      fc.property(batch, fc.array(said, { maxLength: 6 }), (number, items) => {
+      fc.property(batch, fc.array(anySettlement, { maxLength: 6 }), (number, items) => {
         writer.open(number);
-        for (const one of items) say(writer, one);
+        for (const one of items) writeSettlement(writer, one);
         expect(writer.count).toBe(items.length);
         const { settle } = read(writer.take());
         expect(settle).toMatchObject([{ batch: BigInt(number) }]);

@@ -15,7 +15,7 @@ const details = fc.record(
   { requiredKeys: [] },
 );
 
-function facts({ code, message, field, limit, retryAfterMs }: HubError): object {
+function fieldsOf({ code, message, field, limit, retryAfterMs }: HubError): object {
   return { code, message, field, limit, retryAfterMs };
 }
 
@@ -30,9 +30,9 @@ describe('errors over gRPC', () => {
         fc.constantFrom(...codes),
         fc.string({ maxLength: 300 }),
         details,
-        (code, message, facts_) => {
-          const error = new HubError(code, message, facts_);
-          expect(facts(errorOf(statusOf(error)))).toEqual(facts(error));
+        (code, message, errorDetails) => {
+          const error = new HubError(code, message, errorDetails);
+          expect(fieldsOf(errorOf(statusOf(error)))).toEqual(fieldsOf(error));
         },
       ),
     );
@@ -40,11 +40,11 @@ describe('errors over gRPC', () => {
 
   test('the refusal of a batch item survives the round trip', () => {
     fc.assert(
-      fc.property(fc.constantFrom(...codes), fc.string(), details, (code, message, facts_) => {
-        const error = new HubError(code, message, facts_);
+      fc.property(fc.constantFrom(...codes), fc.string(), details, (code, message, errorDetails) => {
+        const error = new HubError(code, message, errorDetails);
         const refusal = refusalOf(7, error);
         expect(refusal.index).toBe(7);
-        expect(facts(errorOfRefusal(refusal))).toEqual(facts(error));
+        expect(fieldsOf(errorOfRefusal(refusal))).toEqual(fieldsOf(error));
       }),
     );
   });

@@ -238,7 +238,7 @@ describe('the rarely used fields of a task', () => {
 
 describe('a result', () => {
   test('protobuf-es decodes an encoded result', () => {
-    const facts = fc.record({
+    const resultFields = fc.record({
       taskId: text,
       to: text,
       type: text,
@@ -251,9 +251,9 @@ describe('a result', () => {
       contextId: text,
     });
     fc.assert(
-      fc.property(facts, (said) => {
-        const { finishedAtMs, ...rest } = said;
-        const read = fromBinary(ResultSchema, encodeResult(said, undefined));
+      fc.property(resultFields, (input) => {
+        const { finishedAtMs, ...rest } = input;
+        const read = fromBinary(ResultSchema, encodeResult(input, undefined));
         expect(read).toEqual(
           create(ResultSchema, { ...rest, outcome: rest.outcome as 0, finishedAtMs: BigInt(finishedAtMs) }),
         );
@@ -273,15 +273,15 @@ describe('a result', () => {
         const ending = { to: 'x', outcome: 1, executor, error: '', attempts: 1, finishedAtMs: 1 };
         const writer = new ByteWriter();
         writeResult(writer, around, echo, ending, undefined);
-        const facts = { ...ending, taskId: id, type, requester, contextId };
+        const resultFields = { ...ending, taskId: id, type, requester, contextId };
         const read = fromBinary(ResultSchema, writer.take());
-        expect(read).toEqual(fromBinary(ResultSchema, encodeResult(facts, undefined)));
+        expect(read).toEqual(fromBinary(ResultSchema, encodeResult(resultFields, undefined)));
       }),
     );
   });
 
   test('a result carries the output of its worker byte for byte', () => {
-    const facts = {
+    const resultFields = {
       taskId: 't',
       to: 'x',
       type: '',
@@ -297,10 +297,10 @@ describe('a result', () => {
     fc.assert(
       fc.property(bytes, text, headers, (payload, contentType, sent) => {
         const value = { payload, contentType, headers: sent };
-        const said = create(SettlementSchema, { verdict: { case: 'completed', value } });
-        const frame = toBinary(SettlementSchema, said);
+        const input = create(SettlementSchema, { verdict: { case: 'completed', value } });
+        const frame = toBinary(SettlementSchema, input);
         scan.read(frame, 0, frame.length);
-        const read = fromBinary(ResultSchema, encodeResult(facts, { bytes: frame, ...scan }));
+        const read = fromBinary(ResultSchema, encodeResult(resultFields, { bytes: frame, ...scan }));
         expect(read).toMatchObject({ taskId: 't', contentType, headers: sent });
         expect(Buffer.from(read.payload)).toEqual(Buffer.from(payload));
       }),

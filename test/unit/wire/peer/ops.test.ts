@@ -83,10 +83,10 @@ function op<T extends unknown[]>(
   name: string,
   ...values: { [K in keyof T]: fc.Arbitrary<T[K]> }
 ): fc.Arbitrary<Operation> {
-  return fc.tuple(...(values as fc.Arbitrary<unknown>[])).map((said) => [name, ...said] as const);
+  return fc.tuple(...(values as fc.Arbitrary<unknown>[])).map((inputs) => [name, ...inputs] as const);
 }
 
-const edgeSaid = fc.array(
+const gatewayOperations = fc.array(
   fc.oneof(
     op('session', uint32, session),
     op('attach', uint32, attachment),
@@ -104,7 +104,7 @@ const edgeSaid = fc.array(
   ),
   { maxLength: 12 },
 );
-const ownerSaid = fc.array(
+const ownerOperations = fc.array(
   fc.oneof(
     op('deliver', uint32, delivery),
     op('reconciled', uint32, uint16, uint32),
@@ -121,8 +121,8 @@ const ownerSaid = fc.array(
 );
 
 /** Calls the writer like production code: embedded messages are ranges within larger buffers. */
-function write(said: readonly Operation[], ops: object): void {
-  for (const [name, ...values] of said) {
+function write(inputs: readonly Operation[], ops: object): void {
+  for (const [name, ...values] of inputs) {
     const last = values.at(-1);
     const call =
       last instanceof Uint8Array
@@ -168,18 +168,18 @@ function plain(value: unknown): unknown {
 
 interface Side {
   readonly name: string;
-  readonly said: fc.Arbitrary<Operation[]>;
-  readonly encode: (said: readonly Operation[]) => Buffer;
+  readonly inputs: fc.Arbitrary<Operation[]>;
+  readonly encode: (inputs: readonly Operation[]) => Buffer;
   readonly decode: (bytes: Uint8Array, start: number, end: number, into: Operation[]) => void;
 }
 
 const SIDES: readonly Side[] = [
   {
     name: 'a gateway broker',
-    said: edgeSaid,
-    encode(said) {
+    inputs: gatewayOperations,
+    encode(inputs) {
       const writer = new ByteWriter(64);
-      write(said, new GatewayOps({ writer, touch() {} }));
+      write(inputs, new GatewayOps({ writer, touch() {} }));
       return writer.take();
     },
     decode(from, start, end, into) {
@@ -188,10 +188,10 @@ const SIDES: readonly Side[] = [
   },
   {
     name: 'an owner',
-    said: ownerSaid,
-    encode(said) {
+    inputs: ownerOperations,
+    encode(inputs) {
       const writer = new ByteWriter(64);
-      write(said, new OwnerOps({ writer, touch() {} }));
+      write(inputs, new OwnerOps({ writer, touch() {} }));
       return writer.take();
     },
     decode(from, start, end, into) {
@@ -210,10 +210,10 @@ function attempt(reading: () => void): string {
   }
 }
 
-describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
+describe.each(SIDES)('the operations of $name', ({ inputs, encode, decode }) => {
   test('operations survive the round trip at any offset', () => {
     fc.assert(
-      fc.property(said, bytes, bytes, (ops, before, after) => {
+      fc.property(inputs, bytes, bytes, (ops, before, after) => {
         const encoded = encode(ops);
         const around = Buffer.concat([before, encoded, after]);
         const read: Operation[] = [];
@@ -225,7 +225,7 @@ describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
 
   test('truncated input is refused after its complete operations, and nothing beyond its end is read', () => {
     fc.assert(
-      fc.property(said, (ops) => {
+      fc.property(inputs, (ops) => {
         const encoded = encode(ops);
         fc.pre(encoded.length < 600);
         const whole = new Set(ops.map((_, count) => encode(ops.slice(0, count)).length));
@@ -245,7 +245,7 @@ describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
   test('corrupted input is refused, or read as other operations', () => {
     const damaged = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
-      fc.tuple(said, fc.nat(), fc.nat(255)).map(([ops, at, byte]) => {
+      fc.tuple(inputs, fc.nat(), fc.nat(255)).map(([ops, at, byte]) => {
         const encoded = encode(ops);
         if (encoded.length > 0) encoded[at % encoded.length] = byte;
         return encoded;

@@ -68,7 +68,7 @@ const ENTRY = encodeEntry(HEAD, BODY);
 const SESSION = '0102030405060708';
 const FIRST = orderOf(7, 1);
 const SECOND = orderOf(8, 0);
-const DEATH = { reason: 'attempts', error: 'no luck', at: 1_800_000_000_000 } as const;
+const DEAD_LETTER = { reason: 'attempts', error: 'no luck', at: 1_800_000_000_000 } as const;
 const COPIED = {
   order: SECOND,
   tag: 9,
@@ -82,7 +82,7 @@ const COPIED = {
   deadline: 0,
   flags: 1,
   session: SESSION,
-  death: DEATH,
+  deadLetter: DEAD_LETTER,
 };
 
 /** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
@@ -192,7 +192,7 @@ describe('records of feature level 2', () => {
       owner.reset();
       return joint.finishRecord(1, { revision: 1, counter: 1 }, 1, false)[1]!;
     };
-    const moved = movedEntry({ ...COPIED, ...schedule, death: undefined }, HEAD.hash, entry);
+    const moved = movedEntry({ ...COPIED, ...schedule, deadLetter: undefined }, HEAD.hash, entry);
     expect(byOwner((to) => to.repeat(FIRST, 9, 4, 1, 2))).toBe(2);
     expect(byOwner((to) => to.copy(COPIED, entry))).toBe(2);
     expect(byOwner((to) => to.post({ destination: 2, number: 1, mailbox: '', type: '', entry: moved }))).toBe(

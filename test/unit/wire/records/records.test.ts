@@ -156,12 +156,12 @@ describe('a record of tasks', () => {
           const expected: Seen[] = [];
           for (const part of parts) {
             if ('items' in part) {
-              const parcels = part.items.map(({ mailbox, type, head, body }) => ({
+              const outboxMessages = part.items.map(({ mailbox, type, head, body }) => ({
                 mailbox,
                 type,
                 entry: encodeEntry(head, body),
               }));
-              writer.forward(part.source, part.number, parcels);
+              writer.forward(part.source, part.number, outboxMessages);
               for (const [index, one] of part.items.entries())
                 expected.push(seen(one, part.source, part.number + index));
             } else {
@@ -226,7 +226,7 @@ type Call = {
 
 const reason = fc.constantFrom(...DEAD_LETTER_REASONS);
 const entry = item.map(({ head, body }) => encodeEntry(head, body));
-const death = fc.option(fc.record({ reason, error: text, at: time }), { nil: undefined });
+const deadLetter = fc.option(fc.record({ reason, error: text, at: time }), { nil: undefined });
 const copied = fc.record({
   order,
   tag: uint32,
@@ -240,9 +240,9 @@ const copied = fc.record({
   deadline: time,
   flags: uint8,
   session,
-  death,
+  deadLetter: deadLetter,
 });
-const posting = fc.record({ destination: uint16, number: time, mailbox: text, type: text, entry });
+const outboxMessage = fc.record({ destination: uint16, number: time, mailbox: text, type: text, entry });
 
 /** Any operation of an owner. Runs of the same operation are frequent, as in production. */
 const call: fc.Arbitrary<Call> = fc.oneof(
@@ -283,7 +283,7 @@ const call: fc.Arbitrary<Call> = fc.oneof(
   fc.tuple(fc.constant('repeat' as const), order, uint32, uint32, time, time),
   fc.tuple(fc.constant('fanout' as const), fc.array(text, { maxLength: 4 }), text, entry),
   fc.tuple(fc.constant('copy' as const), copied, entry),
-  fc.tuple(fc.constant('post' as const), posting),
+  fc.tuple(fc.constant('post' as const), outboxMessage),
   fc.tuple(fc.constant('forwarded' as const), uint16, time),
   fc.tuple(fc.constant('expect' as const), text, text, text, text),
   fc.tuple(fc.constant('resolved' as const), text, text, fc.integer({ min: 0, max: 5 })),
@@ -297,8 +297,8 @@ function recorder(): { calls: unknown[]; operations: OwnerOperations } {
   const operations = new Proxy({} as OwnerOperations, {
     get:
       (_target, operation) =>
-      (...said: unknown[]) => {
-        calls.push([operation, ...said.map(plain)]);
+      (...args: unknown[]) => {
+        calls.push([operation, ...args.map(plain)]);
       },
   });
   return { calls, operations };
@@ -311,8 +311,8 @@ function plain(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, plain(inner)]));
 }
 
-function tell(to: OwnerOperations, [operation, ...said]: Call): void {
-  (to[operation] as (...values: unknown[]) => void).apply(to, said);
+function invoke(to: OwnerOperations, [operation, ...args]: Call): void {
+  (to[operation] as (...values: unknown[]) => void).apply(to, args);
 }
 
 describe("an owner's record", () => {
@@ -328,12 +328,12 @@ describe("an owner's record", () => {
         fc.boolean(),
         (calls, tag, at, now, beginsEpoch) => {
           expect(writer.empty).toBe(true);
-          for (const one of calls) tell(writer, one);
+          for (const one of calls) invoke(writer, one);
           const record = writer.finishRecord(tag, at, now, beginsEpoch);
           expect(readOwnerHead(record)).toEqual({ tag, epoch: at, now, beginsEpoch });
           const { calls: decoded, operations } = recorder();
           readOwner(record, cache, operations);
-          expect(decoded).toEqual(calls.map(([operation, ...said]) => [operation, ...said.map(plain)]));
+          expect(decoded).toEqual(calls.map(([operation, ...args]) => [operation, ...args.map(plain)]));
         },
       ),
       { numRuns: 500 },
@@ -356,7 +356,7 @@ describe("an owner's record", () => {
     const writer = new OwnerRecordWriter();
     fc.assert(
       fc.property(fc.array(call, { minLength: 1, maxLength: 5 }), fc.nat(), (calls, cut) => {
-        for (const one of calls) tell(writer, one);
+        for (const one of calls) invoke(writer, one);
         const record = writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
         const { calls: decoded, operations } = recorder();
         const head = record.length - (cut % record.length);
@@ -365,7 +365,7 @@ describe("an owner's record", () => {
         } catch {
           // Truncated in the middle of an operation.
         }
-        const whole = calls.map(([operation, ...said]) => [operation, ...said.map(plain)]);
+        const whole = calls.map(([operation, ...args]) => [operation, ...args.map(plain)]);
         expect(whole.slice(0, decoded.length)).toEqual(decoded);
       }),
     );
