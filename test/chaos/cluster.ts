@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { AgentGroup } from '../support/crew.ts';
+import { AgentGroup } from '../support/agent-group.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { AgentGroup } from '../support/crew.ts';
+import { AgentGroup } from '../support/agent-group.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort } from '../support/nats-server.ts';

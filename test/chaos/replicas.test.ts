@@ -5,7 +5,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import type { JetStreamManager, NatsConnection } from 'nats';
 import { connect as connectNats } from 'nats';
 import { connect } from '../../src/client/index.ts';
-import { AgentGroup } from '../support/crew.ts';
+import { AgentGroup } from '../support/agent-group.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { NatsServer } from '../support/nats-server.ts';

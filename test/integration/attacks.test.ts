@@ -11,7 +11,7 @@ import type { Hub, PublishOutcome } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import type { Flood } from '../support/floods.ts';
 import { flood, floods, sendPartialMessages } from '../support/floods.ts';
-import { BackgroundClients } from '../support/honest.ts';
+import { BackgroundClients } from '../support/background-clients.ts';
 import {
   callHeaders,
   END_HEADERS,

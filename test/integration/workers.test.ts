@@ -10,7 +10,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin, connect } from '../../src/client/index.ts';
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { readCapacity } from '../../src/wire/documents/capacity.ts';
-import { AgentGroup } from '../support/crew.ts';
+import { AgentGroup } from '../support/agent-group.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TlsOptions } from '../../src/client/index.ts';
-import { AgentGroup } from './crew.ts';
+import { AgentGroup } from './agent-group.ts';
 import { until } from './inbox.ts';
 import type { KubeCluster } from './kube.ts';
 import { NATS_IMAGE } from './kube/images.ts';
