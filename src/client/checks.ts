@@ -72,7 +72,7 @@ export function checkHeaders(headers: unknown, field: string): void {
 export function mailboxFor(capability: unknown, field: string): string {
   const word = name(capability, field);
   if (capabilityOf(word) !== '')
-    throw invalidField(field, `must not have the prefix type: ${capabilityOf(word)}`);
+    throw invalidField(field, `must not start with "type:"; use ${capabilityOf(word)}`);
   return capabilityMailbox(word);
 }
 

@@ -138,7 +138,7 @@ export class PoolsFixture {
       const { tasks } = owner.state;
       for (const slot of [...tasks.slots()])
         if (fieldsOf(owner.state, slot).id === id)
-          owner.transitions.expire(slot, 'retention', 'nobody took it', this.clock.now());
+          owner.transitions.expire(slot, 'retention', 'not delivered', this.clock.now());
     }
     this.clock.advance(5);
   }

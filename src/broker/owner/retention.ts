@@ -65,7 +65,7 @@ export class RetentionSweeper {
     } else if (tasks.kind[slot] !== Kind.schedule) {
       const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
       if (since + this.retention.taskMs <= now)
-        transitions.expire(slot, 'retention', 'nobody took it within its retention time', now);
+        transitions.expire(slot, 'retention', 'the task was not delivered within its retention time', now);
     }
     return undefined;
   }

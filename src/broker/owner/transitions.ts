@@ -159,7 +159,7 @@ export class Transitions {
   /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
   overdue(slot: number, isServed: boolean, now: number): void {
     const failure = this.failureOf(slot);
-    const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
+    const wait = isServed ? 'before it was delivered' : 'while the mailbox had no worker';
     const when = failure === '' ? wait : `after an attempt that failed: ${failure}`;
     this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
   }

@@ -42,6 +42,9 @@ const CHUNK_OVERHEAD_BYTES = 200;
 const MAX_INFLATION = 1032;
 /** grpc-js keeps decompressing after a call has ended, so the memory stays charged for this long. */
 const INFLATION_MS = 1000;
+/** A call that has not read its first message after this long gives its place at the gate to the next call. */
+const GATE_MS = 1000;
+const NOT_PRINTABLE_ASCII = /[^ -~]/g;
 const RETRY_AFTER_MS = 1000;
 const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
@@ -64,6 +67,9 @@ export class CallLimiter {
   onStream(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const { 'grpc-timeout': timeout, 'grpc-encoding': encoding = 'identity' } = headers;
     if (timeout !== undefined && overflows(String(timeout))) delete headers['grpc-timeout'];
+    // grpc-js drops such headers silently, which would let a client hide the header that reveals its proxy.
+    for (const [name, value] of Object.entries(headers))
+      if (typeof value === 'string') headers[name] = value.replace(NOT_PRINTABLE_ASCII, '?');
     this.#newStream = { connection, stream, compressed: encoding !== 'identity' };
   }
 
@@ -113,6 +119,8 @@ class LimitedCall implements BudgetedCall {
   readonly #call: ServerInterceptingCallInterface;
   readonly #openedAt: number;
   #gate: Gate | undefined;
+  /** When the call passed its gate. */
+  #admittedAt = Infinity;
   /** Request bytes that grpc-js or the handler holds. */
   #requestBytes = 0;
   /** Whether grpc-js may be decompressing a message. */
@@ -161,8 +169,11 @@ class LimitedCall implements BudgetedCall {
           onReceiveMetadata: (metadata, next) => {
             this.#measure();
             if (this.#released) return;
-            if (gate) gate.enter(this, () => next(metadata));
-            else next(metadata);
+            if (!gate) return next(metadata);
+            gate.enter(this, () => {
+              this.#admittedAt = this.#context.clock.elapsed();
+              next(metadata);
+            });
           },
           onReceiveMessage: (message: Buffer, next) => {
             this.#onMessage(message);
@@ -176,6 +187,8 @@ class LimitedCall implements BudgetedCall {
         }),
       sendMessage: (message, next) => {
         next(message);
+        // The request has been executed. Its size must not get the response refused.
+        if (!this.#method.requestStream) this.#requestBytes = 0;
         this.#measure();
       },
     });
@@ -187,6 +200,7 @@ class LimitedCall implements BudgetedCall {
     const { writableLength, readableEnded } = this.#stream;
     if (writableLength === 0 || writableLength !== this.#unsentBytes) this.#stalledSince = now;
     this.#unsentBytes = writableLength;
+    if (now - this.#admittedAt > GATE_MS) this.#leaveGate();
     const hasRequest = requestStream ? this.#hasMessage : readableEnded;
     if (!hasRequest && now - this.#openedAt > requestTimeoutMs) {
       this.refuse('grpc.requestTimeoutMs', 'the request did not arrive in time');
@@ -221,17 +235,29 @@ class LimitedCall implements BudgetedCall {
     this.#inflating = false;
     this.#requestBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
     this.#measure();
-    this.#inflating = this.#compressed;
+    this.#inflating = this.#mayInflate;
   }
 
   #onMessage(message: Buffer): void {
     this.#hasMessage = true;
     if (!this.#compressed) return;
     this.#inflating = false;
-    if (!this.#method.requestStream) this.#requestBytes = message.length;
+    this.#requestBytes = message.length + (this.#method.requestStream ? this.#requestBytes : 0);
     this.#measure();
+    this.#leaveGate();
+  }
+
+  #leaveGate(): void {
     this.#gate?.leave(this);
     this.#gate = undefined;
+  }
+
+  /**
+   * Whether the call is charged for the size to which its request could inflate. An established stream is
+   * authenticated, and is charged for each message after decompression instead.
+   */
+  get #mayInflate(): boolean {
+    return this.#compressed && (this.#method.requestStream ? !this.isEstablished : !this.#hasMessage);
   }
 
   /** grpc-js resumes a streaming request when the handler has received all complete messages. */
@@ -244,8 +270,9 @@ class LimitedCall implements BudgetedCall {
     if (this.#released) return;
     const { budget, limits } = this.#context;
     const { readableLength, writableLength } = this.#stream;
-    const mayInflate = this.#compressed && (this.#method.requestStream || !this.#hasMessage);
-    const inflated = mayInflate ? Math.min(this.#requestBytes * MAX_INFLATION, limits.maxMessageBytes) : 0;
+    const inflated = this.#mayInflate
+      ? Math.min(this.#requestBytes * MAX_INFLATION, limits.maxMessageBytes)
+      : 0;
     budget.charge(this, CALL_BYTES + this.#requestBytes + inflated + readableLength + writableLength);
   }
 
@@ -255,8 +282,8 @@ class LimitedCall implements BudgetedCall {
    */
   #stopRequest(): void {
     const stream = this.#stream;
-    // Node sends trailers in an immediate, and they must go first.
-    if (!stream.closed && !stream.readableEnded) this.#context.clock.soon(() => stream.close());
+    // eslint-disable-next-line no-restricted-globals -- Node sends the trailers in an immediate, and they must go first
+    if (!stream.closed && !stream.readableEnded) setImmediate(() => stream.close());
   }
 }
 

@@ -41,7 +41,8 @@ export class MemoryBudget {
 
   /**
    * Sets the memory of a call. If it grows beyond a limit, the newest large calls are refused, which may include this
-   * one. If that is not enough, a new call is refused whatever its size.
+   * one. If that is not enough, or would end an established stream of the same connection, a new call is refused
+   * whatever its size.
    */
   charge(call: BudgetedCall, bytes: number): void {
     const { connection, bytes: before } = call;
@@ -59,7 +60,9 @@ export class MemoryBudget {
     while (call.bytes > 0) {
       const connectionFull = connection.bytes > maxConnectionBytes;
       if (!connectionFull && this.#total <= maxBufferBytes) return;
-      const victim = this.#victim(connectionFull ? connection : undefined) ?? (isNew ? call : undefined);
+      const large = this.#victim(connectionFull ? connection : undefined);
+      const sparesStream = connectionFull && large?.isEstablished && !call.isEstablished && call.isRefusable;
+      const victim = sparesStream ? call : (large ?? (isNew ? call : undefined));
       if (victim === undefined) return;
       if (connectionFull) victim.refuse('grpc.maxConnectionBytes', 'the buffers of the connection are full');
       else victim.refuse('grpc.maxBufferBytes', 'the buffers of the gRPC port are full');

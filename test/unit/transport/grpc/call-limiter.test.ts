@@ -70,6 +70,37 @@ describe('memory', () => {
     expect((await executing).status).toBe(status.OK);
   });
 
+  test('a request that has been executed is not reset while its response is sent', async () => {
+    await using echo = await EchoService.start({ maxConnectionBytes: MIB });
+    const responders: (() => void)[] = [];
+    echo.handlers.unary = (_call, respond) => void responders.push(() => respond(null, SMALL));
+    const executing = outcomeOf(echo.open('unary').end(LARGE));
+    await until(() => responders.length === 1);
+    // This response alone fits the budget, but not together with the executed request.
+    echo.handlers.stream = (call) => {
+      responders[0]!();
+      call.write(Buffer.alloc(500_000));
+      call.end();
+    };
+    await outcomeOf(echo.open('stream').end());
+    expect((await executing).status).toBe(status.OK);
+    expect(echo.limitsHit).toEqual([]);
+  });
+
+  test('new calls are refused before an established stream on the same connection', async () => {
+    await using echo = await EchoService.start({ maxConnectionBytes: MIB });
+    const session = echo.open('stream');
+    await expectEcho(session);
+    await sendIncomplete(session);
+    await echo.roundTrip();
+    const streams = Array.from({ length: 20 }, () => echo.open('stream'));
+    const refused = outcomeOf(streams.at(-1)!);
+    await until(() => echo.limitsHit.length > 0);
+    await echo.roundTrip();
+    expect(session.closed).toBe(false);
+    expect((await refused).limit).toBe('grpc.maxConnectionBytes');
+  });
+
   test('calls that send nothing count against the budget', async () => {
     await using echo = await EchoService.start({ maxConnectionBytes: MIB });
     const streams = Array.from({ length: 50 }, () => echo.open('stream'));
@@ -114,10 +145,40 @@ describe('compression', () => {
     expect(new Set(outcomes.map((outcome) => outcome.status))).toEqual(new Set([status.OK]));
   });
 
+  test('established compressed streams can all send at once', async () => {
+    await using echo = await EchoService.start({ maxMessageBytes: MIB, maxConnectionBytes: 4 * MIB });
+    const streams = Array.from({ length: 12 }, () => echo.open('stream', GZIP));
+    for (const stream of streams) await expectEcho(stream);
+    const message = grpcMessage(gzipSync(randomBytes(10_000)), { compressed: true });
+    const outcomes = await Promise.all(streams.map((stream) => outcomeOf(stream.end(message))));
+    expect(outcomes.map((outcome) => outcome.status)).toEqual(streams.map(() => status.OK));
+  });
+
+  test('stalled compressed requests do not block the other compressed calls of their connection', async () => {
+    const clock = new VirtualClock();
+    await using echo = await EchoService.start(
+      { maxMessageBytes: MIB, maxConnectionBytes: 2 * MIB },
+      { clock },
+    );
+    echo.open('unary', GZIP).write(Buffer.of(1));
+    const waiting = echo.call(gzipSync(SMALL), GZIP);
+    await echo.roundTrip();
+    clock.advance(3000);
+    expect(await waiting).toMatchObject({ status: status.OK });
+  });
+
   test('a compressed request is charged for the size to which it could inflate', async () => {
     await using echo = await EchoService.start({ maxMessageBytes: 2 * MIB, maxBufferBytes: MIB });
     expect((await echo.call(gzipSync(Buffer.alloc(2 * MIB)), GZIP)).limit).toBe('grpc.maxBufferBytes');
   });
+});
+
+test('a header with a character that gRPC does not allow still reaches the handler', async () => {
+  await using echo = await EchoService.start();
+  echo.handlers.unary = ({ metadata }, respond) =>
+    respond(null, Buffer.from(metadata.get('x-forwarded-for').join()));
+  const { body } = await echo.call(SMALL, { 'x-forwarded-for': 'a\tb\xe9, 192.0.2.1' });
+  expect(body.subarray(5).toString()).toBe('a?b?, 192.0.2.1');
 });
 
 describe('time', () => {
