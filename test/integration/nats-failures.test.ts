@@ -397,7 +397,7 @@ test('without a NATS quorum a broker stays ready, and reports which shards are s
     await until(async () => {
       const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
       expect(ready.status).toBe(200);
-      return (await ready.text()).includes('does not answer');
+      return (await ready.text()).includes('does not respond');
     });
     await Promise.all(servers.slice(1).map((server) => server.start()));
   } finally {
