@@ -227,9 +227,9 @@ export class History {
 
   /** Truncates the log as far as the state allows, after one more owner record. */
   private truncate(): void {
-    const truncate = this.owner.state.truncationPoint();
+    const point = this.owner.state.truncationPoint();
     this.appendOwnerRecord();
-    this.retained = this.retained.filter(({ sequence }) => sequence >= truncate);
+    this.retained = this.retained.filter(({ sequence }) => sequence >= point);
   }
 
   /** A new owner replays the retained log and continues. The former owner may still append a record, which is void. */

@@ -468,12 +468,12 @@ export class ClusterWorld implements ClientEnvironment {
 
   private cutFor(ms: number, ...ways: (readonly [string, string] | undefined)[]): void {
     const cuts = ways.filter((way) => way !== undefined);
-    for (const breakConnection of cuts) this.cuts.add(breakConnection);
+    for (const cut of cuts) this.cuts.add(cut);
     this.applyPartitions();
     for (const id of cuts.flat()) this.lastFaultAt.set(id, Infinity);
     this.ledger.forgetRecipients();
     this.clock.after(ms, () => {
-      for (const breakConnection of cuts) this.cuts.delete(breakConnection);
+      for (const cut of cuts) this.cuts.delete(cut);
       this.applyPartitions();
       for (const id of cuts.flat()) this.faultEnded(id);
     });

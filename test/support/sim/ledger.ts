@@ -337,16 +337,17 @@ export class Ledger implements Observer {
       this.applyEarly(ops, frame.ops);
       return;
     }
-    const sessionOf = this.sessions.get(connection.session);
-    if (!sessionOf) return;
+    const sessionState = this.sessions.get(connection.session);
+    if (!sessionState) return;
     // Frames from a replaced connection are ignored, except for operations that a lagging broker may still apply.
-    if (sessionOf.connection !== connection) return this.applyLate(connection.session, sessionOf, frame.ops);
-    for (const op of frame.ops) this.apply(connection.session, sessionOf, op);
+    if (sessionState.connection !== connection)
+      return this.applyLate(connection.session, sessionState, frame.ops);
+    for (const op of frame.ops) this.apply(connection.session, sessionState, op);
   }
 
-  private applyLate(session: string, sessionOf: SessionState, ops: readonly ClientOp[]): void {
+  private applyLate(session: string, sessionState: SessionState, ops: readonly ClientOp[]): void {
     if (this.cluster.lagMs === 0) return;
-    for (const op of ops) if (LATE_OPS.has(op.kind)) this.apply(session, sessionOf, op);
+    for (const op of ops) if (LATE_OPS.has(op.kind)) this.apply(session, sessionState, op);
   }
 
   /**
@@ -355,10 +356,10 @@ export class Ledger implements Observer {
    */
   private applyEarly(all: readonly ClientOp[], ops: readonly ClientOp[]): void {
     const hello = all.find((op) => op.kind === 'hello');
-    const sessionOf = hello && this.sessions.get(hello.sessionId);
+    const sessionState = hello && this.sessions.get(hello.sessionId);
     for (const op of ops) {
-      if (sessionOf && (op.kind === 'settle' || op.kind === 'cancel'))
-        this.apply(hello.sessionId, sessionOf, op);
+      if (sessionState && (op.kind === 'settle' || op.kind === 'cancel'))
+        this.apply(hello.sessionId, sessionState, op);
       // A new session may complete what a former one of the same client was given.
       else if (op.kind === 'settle') for (const item of op.items) this.settling(item);
     }
@@ -372,17 +373,17 @@ export class Ledger implements Observer {
     }
   }
 
-  private apply(session: string, sessionOf: SessionState, op: ClientOp): void {
+  private apply(session: string, sessionState: SessionState, op: ClientOp): void {
     switch (op.kind) {
       case 'attach': {
         const { attachment, mailbox, window, listener, filtered } = op;
-        sessionOf.mailboxes.set(attachment, mailbox);
+        sessionState.mailboxes.set(attachment, mailbox);
         if (listener) this.listened.add(mailbox);
-        if (sessionOf.attachments.has(attachment)) {
-          this.resized(sessionOf, attachment, window);
+        if (sessionState.attachments.has(attachment)) {
+          this.resized(sessionState, attachment, window);
           return;
         }
-        sessionOf.attachments.set(attachment, {
+        sessionState.attachments.set(attachment, {
           listener,
           filtered,
           window,
@@ -397,42 +398,45 @@ export class Ledger implements Observer {
         return;
       }
       case 'detach':
-        sessionOf.attachments.delete(op.attachment);
+        sessionState.attachments.delete(op.attachment);
         for (const heldLease of this.heldLeases.values()) {
           if (heldLease.session === session && heldLease.attachment === op.attachment)
             heldLease.attachment = 0;
         }
         return;
       case 'window':
-        this.resized(sessionOf, op.attachment, op.window);
+        this.resized(sessionState, op.attachment, op.window);
         return;
       case 'publish':
-        sessionOf.publishes.set(op.batch, op.nonces);
+        sessionState.publishes.set(op.batch, op.nonces);
         for (const nonce of op.nonces) {
           const history = this.history(nonce);
-          history.open.add(`${sessionOf.broker} ${session} ${op.batch}`);
+          history.open.add(`${sessionState.broker} ${session} ${op.batch}`);
         }
         return;
       case 'settle':
-        if (!sessionOf.settles.has(op.batch))
-          sessionOf.settles.set(op.batch, { items: op.items, at: this.now });
+        if (!sessionState.settles.has(op.batch))
+          sessionState.settles.set(op.batch, { items: op.items, at: this.now });
         for (const item of op.items) this.settling(item);
         return;
       case 'cancel': {
         const history = this.cancelled(op);
-        sessionOf.cancels.set(op.call, { history, acked: this.now - history.ackedAt >= this.cluster.lagMs });
+        sessionState.cancels.set(op.call, {
+          history,
+          acked: this.now - history.ackedAt >= this.cluster.lagMs,
+        });
         return;
       }
       case 'inFlight': {
         const listed = new Set(op.leases);
         for (const [name, { session: holder, lease, since }] of this.heldLeases) {
-          if (holder === session && since < sessionOf.listAskedAt && !listed.has(lease))
+          if (holder === session && since < sessionState.listAskedAt && !listed.has(lease))
             this.heldLeases.delete(name);
         }
         return;
       }
       case 'goodbye':
-        sessionOf.attachments.clear();
+        sessionState.attachments.clear();
         for (const [name, heldLease] of this.heldLeases)
           if (heldLease.session === session) this.heldLeases.delete(name);
         return;
@@ -444,8 +448,8 @@ export class Ledger implements Observer {
     return must(this.histories.get(keyOf(to, id)), 'cancelled tasks are known');
   }
 
-  private resized(sessionOf: SessionState, number: number, window: number): void {
-    const attachment = sessionOf.attachments.get(number);
+  private resized(sessionState: SessionState, number: number, window: number): void {
+    const attachment = sessionState.attachments.get(number);
     if (!attachment || attachment.window === window) return;
     const before = attachment.window || Infinity;
     const recent = this.now - attachment.changedAt <= this.cluster.lagMs;
@@ -479,7 +483,7 @@ export class Ledger implements Observer {
         if (Number(durability) !== this.options.durability)
           throw new InvariantViolation(`an ack of durability ${durability}`);
         refuseInternal(refused);
-        const nonces = this.sessionOf(connection).publishes.get(Number(batch));
+        const nonces = this.sessionState(connection).publishes.get(Number(batch));
         if (!nonces) throw new InvariantViolation(`an ack for batch ${batch}, which was not published`);
         nonces.forEach((nonce, index) => {
           const history = this.history(nonce);
@@ -493,7 +497,7 @@ export class Ledger implements Observer {
       } else {
         const { batch, refused } = event.ack;
         refuseInternal(refused);
-        const settle = this.sessionOf(connection).settles.get(Number(batch));
+        const settle = this.sessionState(connection).settles.get(Number(batch));
         if (!settle) throw new InvariantViolation(`an ack for settlement batch ${batch}, which was not sent`);
         settle.items.forEach((item, index) => {
           if (!refused.some((refusal) => refusal.index === index)) this.settled(item, settle.at);
@@ -527,18 +531,18 @@ export class Ledger implements Observer {
   private control(connection: SimConnection, frame: ServerFrame): void {
     const { now } = this;
     if (frame.welcome) this.welcomed(connection, frame.welcome);
-    const sessionOf = this.sessionOf(connection);
+    const sessionState = this.sessionState(connection);
     for (const { lease } of frame.abort) this.aborted(connection, leaseText(lease));
     for (const { call, outcome } of frame.cancel) {
       const cancel = must(
-        sessionOf.cancels.get(Number(call)),
+        sessionState.cancels.get(Number(call)),
         'an answer to a cancel call that was not made',
       );
       this.cancelAnswered(cancel, outcome);
     }
     for (const { attachment, refusal } of frame.attached)
-      if (refusal) sessionOf.attachments.delete(attachment);
-    if (frame.listInFlight) sessionOf.listAskedAt = now;
+      if (refusal) sessionState.attachments.delete(attachment);
+    if (frame.listInFlight) sessionState.listAskedAt = now;
   }
 
   private welcomed(connection: SimConnection, welcome: Welcome): void {
@@ -551,9 +555,9 @@ export class Ledger implements Observer {
     connection.session = welcome.sessionId;
     if (welcome.resumed && welcome.sessionId !== hello.sessionId)
       throw new InvariantViolation('another session was resumed');
-    let sessionOf = this.sessions.get(welcome.sessionId);
-    if (!sessionOf) {
-      sessionOf = {
+    let sessionState = this.sessions.get(welcome.sessionId);
+    if (!sessionState) {
+      sessionState = {
         attachments: new Map(),
         mailboxes: new Map(),
         settles: new Map(),
@@ -565,20 +569,22 @@ export class Ledger implements Observer {
         lostAt: Infinity,
         broker: connection.broker,
       };
-      this.sessions.set(welcome.sessionId, sessionOf);
+      this.sessions.set(welcome.sessionId, sessionState);
     }
-    if (hello.incarnation <= sessionOf.incarnation) {
+    if (hello.incarnation <= sessionState.incarnation) {
       // Another broker may not have seen the later incarnation yet.
-      if (connection.broker !== sessionOf.broker) return this.applyLate(welcome.sessionId, sessionOf, ops);
+      if (connection.broker !== sessionState.broker)
+        return this.applyLate(welcome.sessionId, sessionState, ops);
       throw new InvariantViolation('an incarnation that was replaced is accepted');
     }
     // A session that has expired meanwhile has no attachments any more.
-    const isLate = this.now - sessionOf.lostAt >= welcome.graceMs;
-    if (isLate || connection.broker !== sessionOf.broker) this.clearAttachments(welcome.sessionId, sessionOf);
-    sessionOf.broker = connection.broker;
-    sessionOf.lostAt = Infinity;
-    sessionOf.incarnation = hello.incarnation;
-    sessionOf.connection = connection;
+    const isLate = this.now - sessionState.lostAt >= welcome.graceMs;
+    if (isLate || connection.broker !== sessionState.broker)
+      this.clearAttachments(welcome.sessionId, sessionState);
+    sessionState.broker = connection.broker;
+    sessionState.lostAt = Infinity;
+    sessionState.incarnation = hello.incarnation;
+    sessionState.connection = connection;
     const listed = new Set(hello.inFlight);
     for (const [name, heldLease] of this.heldLeases) {
       if (heldLease.session !== welcome.sessionId) continue;
@@ -587,7 +593,7 @@ export class Ledger implements Observer {
         heldLease.listedAt = this.now;
       } else this.heldLeases.delete(name);
     }
-    for (const op of ops) this.apply(welcome.sessionId, sessionOf, op);
+    for (const op of ops) this.apply(welcome.sessionId, sessionState, op);
   }
 
   /** A broker that is new to the session, or was restarted, does not know its attachments. */
@@ -599,9 +605,9 @@ export class Ledger implements Observer {
 
   private delivered(connection: SimConnection, delivered: Delivered): void {
     this.count(delivered.result ? 'results' : 'tasks');
-    const sessionOf = this.sessionOf(connection);
-    const attachment = sessionOf.attachments.get(delivered.attachment);
-    const mailbox = must(sessionOf.mailboxes.get(delivered.attachment), 'deliveries name an attachment');
+    const sessionState = this.sessionState(connection);
+    const attachment = sessionState.attachments.get(delivered.attachment);
+    const mailbox = must(sessionState.mailboxes.get(delivered.attachment), 'deliveries name an attachment');
     const { task, result, lease, name } = delivered;
     this.issued.add(lease);
     if (lease === '') {
@@ -622,7 +628,7 @@ export class Ledger implements Observer {
       this.resultSeen(result, name).received = true;
     }
     // The session has moved to another connection, or the lease came from a former owner.
-    if (sessionOf.connection !== connection || this.voids.has(lease)) return;
+    if (sessionState.connection !== connection || this.voids.has(lease)) return;
     const heldLease = this.heldLeases.get(name);
     // The broker may have voided a lease that was just reported. And a task that has run for too long may go to another
     // worker before its holder, at another broker, is notified.
@@ -752,10 +758,10 @@ export class Ledger implements Observer {
   /** An attachment that has just received something must not hold more than its window. */
   private checkCredits({ session }: SimConnection): void {
     for (const attachment of this.crediting) {
-      const sessionOf = this.sessions.get(session);
-      const attached = sessionOf?.attachments.get(attachment);
+      const sessionState = this.sessions.get(session);
+      const attached = sessionState?.attachments.get(attachment);
       // Each partition gets at least one task, whatever the window.
-      const partitioned = this.scattered.has(sessionOf?.mailboxes.get(attachment) ?? '');
+      const partitioned = this.scattered.has(sessionState?.mailboxes.get(attachment) ?? '');
       if (attached && !partitioned) this.checkCredit(session, attachment, attached);
     }
     this.crediting.clear();
@@ -784,7 +790,7 @@ export class Ledger implements Observer {
     const history = this.named.get(name);
     if (!this.issued.has(lease))
       throw new InvariantViolation(`an abort of a lease that nobody was given (${name})`);
-    if (heldLease?.session !== connection.session || this.sessionOf(connection).connection !== connection)
+    if (heldLease?.session !== connection.session || this.sessionState(connection).connection !== connection)
       return;
     this.heldLeases.delete(name);
     const reason =
@@ -919,8 +925,8 @@ export class Ledger implements Observer {
   ended(connection: SimConnection): void {
     this.options.trace(() => `${connection.client} ⊣ ${connection.broker}`);
     this.hellos.delete(connection);
-    const sessionOf = this.sessions.get(connection.session);
-    if (sessionOf?.connection === connection) sessionOf.lostAt = this.now;
+    const sessionState = this.sessions.get(connection.session);
+    if (sessionState?.connection === connection) sessionState.lostAt = this.now;
     for (const heldLease of this.heldLeases.values())
       if (heldLease.connection === connection) heldLease.connection = undefined;
   }
@@ -1055,8 +1061,8 @@ export class Ledger implements Observer {
 
   /** Call when a broker of a cluster has stopped. The others may still receive what it has sent. */
   left(broker: string): void {
-    for (const [session, sessionOf] of this.sessions)
-      if (sessionOf.broker === broker) this.clearAttachments(session, sessionOf);
+    for (const [session, sessionState] of this.sessions)
+      if (sessionState.broker === broker) this.clearAttachments(session, sessionState);
     for (const history of this.histories.values()) {
       for (const open of history.open) {
         if (!open.startsWith(`${broker} `)) continue;
@@ -1130,7 +1136,7 @@ export class Ledger implements Observer {
     return this.options.clock.now();
   }
 
-  private sessionOf(connection: SimConnection): SessionState {
+  private sessionState(connection: SimConnection): SessionState {
     return must(this.sessions.get(connection.session), 'the broker says welcome first');
   }
 
