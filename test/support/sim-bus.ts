@@ -102,7 +102,7 @@ export class SimBusEnd implements Bus {
   }
 
   subscribe(subject: string, onMessage: (bytes: Buffer) => void): BusSubscription {
-    const subscription = { subject, onMessage: onMessage };
+    const subscription = { subject, onMessage };
     this.#subscriptions.add(subscription);
     return { stop: () => void this.#subscriptions.delete(subscription) };
   }

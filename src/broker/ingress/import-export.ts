@@ -172,7 +172,7 @@ function entryOf(
     accepted: Number(task.acceptedAtMs),
     notBefore: Number(task.notBeforeMs),
     deadline,
-    deadLetter: deadLetter,
+    deadLetter,
   };
   return movedEntry(moved, hash, encodeEntry(head, body));
 }

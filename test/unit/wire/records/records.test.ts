@@ -240,7 +240,7 @@ const copied = fc.record({
   deadline: time,
   flags: uint8,
   session,
-  deadLetter: deadLetter,
+  deadLetter,
 });
 const outboxMessage = fc.record({ destination: uint16, number: time, mailbox: text, type: text, entry });
 
