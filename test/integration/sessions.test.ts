@@ -624,7 +624,7 @@ describe('publishing', () => {
     ]);
     const { result } = await requester.delivery();
     expect(result).toMatchObject({ taskId: 'a', outcome: Outcome.EXPIRED, attempts: 0 });
-    expect(result?.error).toBe('the deadline passed while the mailbox had no worker');
+    expect(result?.error).toBe('the deadline passed while nobody was there to work on it');
     expect(await taskOf(broker, 'a', 'worker')).toMatchObject({
       state: TaskState.DEAD,
       deadReason: 'deadline',

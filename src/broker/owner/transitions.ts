@@ -159,7 +159,8 @@ export class Transitions {
   /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
   overdue(slot: number, isServed: boolean, now: number): void {
     const failure = this.failureOf(slot);
-    const wait = isServed ? 'before it was delivered' : 'while the mailbox had no worker';
+    // The SDK manual of release 0.1.0 shows this text as program output, so the text must not change.
+    const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
     const when = failure === '' ? wait : `after an attempt that failed: ${failure}`;
     this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
   }
