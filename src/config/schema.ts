@@ -1,6 +1,5 @@
 import { z } from 'zod';
 import {
-  advice,
   count,
   countOrCores,
   duration,
@@ -25,22 +24,9 @@ import { natsServers, natsServersProblem } from './nats-servers.ts';
 import { requiredClaims } from './required-claims.ts';
 import { throttles } from './throttle.ts';
 import { formatDuration, formatSize } from './units.ts';
-import type { AnyKind, Kind } from './kinds.ts';
-
-declare module 'zod' {
-  interface GlobalMeta {
-    /** How the values of a configuration key are read and printed. */
-    kind?: AnyKind;
-  }
-}
-
-const KIB = 2 ** 10;
-const MIB = 2 ** 20;
-const GIB = 2 ** 30;
-const SECOND = 1000;
-const HOUR = 3600 * SECOND;
-const DAY = 24 * HOUR;
-const YEAR = 365 * DAY;
+import { DAY, GIB, HOUR, key, KIB, MIB, optional, SECOND, section, YEAR } from './sections/builders.ts';
+import { historySection } from './sections/history.ts';
+import { httpSection } from './sections/http.ts';
 
 /** Allowance for the fields of a message other than its largest task. */
 const ENVELOPE = 64 * KIB;
@@ -144,27 +130,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
           'Time for a new connection to complete its TLS handshake and start HTTP/2.',
         ),
       }),
-      http: section('Health, metrics, capacity and drain over HTTP.', {
-        host: key(
-          text,
-          '127.0.0.1',
-          'Address to listen on. An address other than loopback needs tokens, or `insecure`.',
-        ),
-        port: key(port, '8080', 'Port to listen on.'),
-        privateHost: key(
-          text,
-          '127.0.0.1',
-          'Address of `privatePort`. An address other than loopback needs tokens, or `insecure`.',
-        ),
-        privatePort: optional(
-          port,
-          'Port for all routes except health checks; `port` then serves only health checks. Default: `port` serves all routes.',
-        ),
-        maxConnections: key(count(1, 100_000), '1000', 'Maximum number of open connections.'),
-        maxBodyBytes: key(size(0, MIB), '64KiB', 'Largest request body.'),
-        requestTimeoutMs: key(duration(100, HOUR), '10s', 'Time for a request to arrive completely.'),
-        idleTimeoutMs: key(duration(100, HOUR), '5s', 'Time that a connection stays open between requests.'),
-      }),
+      http: httpSection(),
       tls: section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
         certFile: optional(text, 'Certificate chain, PEM.'),
         keyFile: optional(text, 'Private key of the certificate, PEM.'),
@@ -407,6 +373,23 @@ export function configSchema(memoryBytes: number, cores = 1) {
             '4MiB',
             'Largest task, result or progress report. At most a quarter of `data.maxBytes` or `nats.maxBytesPerShard`.',
           ),
+          chunkBytes: key(
+            size(KIB, MIB),
+            '256KiB',
+            'Largest chunk of output, question, input or saved state.',
+          ),
+          streamBytes: key(
+            size(KIB, 6 * MIB),
+            '3MiB',
+            'Bytes of all events of one task, including those of earlier attempts. At most 7 MiB minus `limits.taskBytes`.',
+          ),
+          shardStreamBytes: key(
+            size(KIB, UNBOUNDED),
+            '256MiB',
+            'Bytes of events that one shard holds, and of ended tasks that the history has not stored yet. At most a quarter of its share of `data.maxBytes` or `nats.maxBytesPerShard`.',
+          ),
+          inputsPerTask: key(count(0, 10_000), '100', 'Questions that one task may ask.'),
+          readers: key(count(1, 1_000_000), '10000', 'Readers of task events at this broker.'),
           batchTasks: key(count(1, 100_000), '10000', 'Tasks in one batch.'),
           sessions: key(count(1, 1_000_000), '20000', 'Client sessions.'),
           agentsPerSession: key(count(1, 1_000_000), '10000', 'Agents in one session.'),
@@ -510,6 +493,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
           'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first.',
         ),
       }),
+      history: historySection(),
       stop: section('Graceful shutdown.', {
         deadlineMs: key(
           duration(0, HOUR),
@@ -602,32 +586,6 @@ export function configSchema(memoryBytes: number, cores = 1) {
         message: `must be at least limits.taskBytes + ${formatSize(ENVELOPE)}`,
       });
     });
-}
-
-/** A key with a default, given in its written form, such as `30s`. */
-function key<T>(kind: Kind<T>, fallback: string, description: string) {
-  return parsed(kind).prefault(fallback).describe(description).meta({ kind });
-}
-
-/** An optional key. */
-function optional<T>(kind: Kind<T>, description: string) {
-  return parsed(kind).optional().describe(description).meta({ kind });
-}
-
-function parsed<T>(kind: Kind<T>) {
-  return z.unknown().transform((input, check): T => {
-    const value = kind.parse(input);
-    if (value !== undefined) return value;
-    check.addIssue(`is not accepted; ${advice(kind)}`);
-    return z.NEVER;
-  });
-}
-
-function section<S extends z.core.$ZodShape>(description: string, shape: S) {
-  return z
-    .strictObject(shape)
-    .prefault({} as z.input<z.ZodObject<S>>)
-    .describe(description);
 }
 
 /** The port at the end of `host:port`. */

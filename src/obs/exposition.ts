@@ -26,6 +26,7 @@ const COUNTERS = [
   'appendBytes',
   'replayBytes',
   'stalls',
+  'streamBytes',
 ] as const;
 const LABELLED_COUNTERS = [
   'refused',
@@ -36,6 +37,10 @@ const LABELLED_COUNTERS = [
   'ownership',
   'sessionEvents',
   'connectionsBroken',
+  'streamEvents',
+  'historyRecords',
+  'historySummaries',
+  'httpResponses',
 ] as const;
 const HISTOGRAMS = [
   'routing',
@@ -44,6 +49,7 @@ const HISTOGRAMS = [
   'decisionSeconds',
   'appendTasks',
   'replaySeconds',
+  'searchSeconds',
 ] as const;
 const RATES = ['tasksPerSecond', 'resultsPerSecond', 'progressPerSecond', 'messagesPerSecond'] as const;
 /** Counters of any process that authenticates callers. */

@@ -113,6 +113,16 @@ export class Metrics {
     () => new Counter(),
   );
   readonly stalls = new Counter();
+  /** Stored events of tasks, by kind. */
+  readonly streamEvents = preallocated(['output', 'attempt', 'question', 'input'], () => new Counter());
+  readonly streamBytes = new Counter();
+  /** Task records that were passed to the history: `stored`, `failed`. */
+  readonly historyRecords = preallocated(['stored', 'failed'], () => new Counter());
+  /** Ended tasks for the search index: `added`, `skipped`. */
+  readonly historySummaries = preallocated(['added', 'skipped'], () => new Counter());
+  readonly searchSeconds = new Histogram(LATENCY_BOUNDS);
+  /** Responses of the HTTP API, by status code. */
+  readonly httpResponses = new Labelled(MAX_LABEL_VALUES, () => new Counter());
 
   /** By task type; those beyond the limit share `other`. */
   readonly taskTypes: Labelled<TaskTypeMetrics>;

@@ -40,7 +40,9 @@ type MailboxView struct {
 	Credit uint32 `protobuf:"varint,9,opt,name=credit,proto3" json:"credit,omitempty"`
 	// Milliseconds since the task at the head of the queue was accepted. For dead letters, since the first one was
 	// dead-lettered.
-	OldestMs      uint64 `protobuf:"varint,10,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`
+	OldestMs uint64 `protobuf:"varint,10,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`
+	// Tasks that wait for input. They are not counted as queued.
+	Suspended     uint64 `protobuf:"varint,11,opt,name=suspended,proto3" json:"suspended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +143,13 @@ func (x *MailboxView) GetCredit() uint32 {
 func (x *MailboxView) GetOldestMs() uint64 {
 	if x != nil {
 		return x.OldestMs
+	}
+	return 0
+}
+
+func (x *MailboxView) GetSuspended() uint64 {
+	if x != nil {
+		return x.Suspended
 	}
 	return 0
 }
@@ -749,8 +758,10 @@ type ImportedTask struct {
 	DeadError  string `protobuf:"bytes,11,opt,name=dead_error,json=deadError,proto3" json:"dead_error,omitempty"`
 	DeadAtMs   int64  `protobuf:"varint,12,opt,name=dead_at_ms,json=deadAtMs,proto3" json:"dead_at_ms,omitempty"`
 	// For dead letters: the agent that made the last attempt, without its namespace, and the stack trace of its error.
-	DeadExecutor  string `protobuf:"bytes,13,opt,name=dead_executor,json=deadExecutor,proto3" json:"dead_executor,omitempty"`
-	DeadStack     string `protobuf:"bytes,14,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
+	DeadExecutor string `protobuf:"bytes,13,opt,name=dead_executor,json=deadExecutor,proto3" json:"dead_executor,omitempty"`
+	DeadStack    string `protobuf:"bytes,14,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
+	// The task's events, saved state and suspension, in the format of the log.
+	Extensions    []byte `protobuf:"bytes,15,opt,name=extensions,proto3" json:"extensions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -892,6 +903,13 @@ func (x *ImportedTask) GetDeadStack() string {
 		return x.DeadStack
 	}
 	return ""
+}
+
+func (x *ImportedTask) GetExtensions() []byte {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
 }
 
 type isImportedTask_Content interface {
@@ -2501,7 +2519,7 @@ var File_agenthub_v1_admin_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\x8c\x02\n" +
+	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\xaa\x02\n" +
 	"\vMailboxView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -2513,7 +2531,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\tlisteners\x18\b \x01(\rR\tlisteners\x12\x16\n" +
 	"\x06credit\x18\t \x01(\rR\x06credit\x12\x1b\n" +
 	"\toldest_ms\x18\n" +
-	" \x01(\x04R\boldestMs\"\x8f\x01\n" +
+	" \x01(\x04R\boldestMs\x12\x1c\n" +
+	"\tsuspended\x18\v \x01(\x04R\tsuspended\"\x8f\x01\n" +
 	"\x14ListMailboxesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -2558,7 +2577,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\".\n" +
 	"\x14PurgeMailboxResponse\x12\x16\n" +
-	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\xc8\x03\n" +
+	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\xe8\x03\n" +
 	"\fImportedTask\x12\x14\n" +
 	"\x04task\x18\x01 \x01(\fH\x00R\x04task\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x12\x18\n" +
@@ -2580,7 +2599,10 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"dead_at_ms\x18\f \x01(\x03R\bdeadAtMs\x12#\n" +
 	"\rdead_executor\x18\r \x01(\tR\fdeadExecutor\x12\x1d\n" +
 	"\n" +
-	"dead_stack\x18\x0e \x01(\tR\tdeadStackB\t\n" +
+	"dead_stack\x18\x0e \x01(\tR\tdeadStack\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x0f \x01(\fR\n" +
+	"extensionsB\t\n" +
 	"\acontent\"E\n" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +

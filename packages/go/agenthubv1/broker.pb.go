@@ -43,6 +43,8 @@ const (
 	TaskState_TASK_STATE_DELIVERED TaskState = 9
 	// Finished, but the broker has discarded the outcome.
 	TaskState_TASK_STATE_FINISHED TaskState = 10
+	// It waits for the answer to a question. No worker holds it.
+	TaskState_TASK_STATE_SUSPENDED TaskState = 11
 )
 
 // Enum value maps for TaskState.
@@ -59,6 +61,7 @@ var (
 		8:  "TASK_STATE_DEAD",
 		9:  "TASK_STATE_DELIVERED",
 		10: "TASK_STATE_FINISHED",
+		11: "TASK_STATE_SUSPENDED",
 	}
 	TaskState_value = map[string]int32{
 		"TASK_STATE_UNSPECIFIED": 0,
@@ -72,6 +75,7 @@ var (
 		"TASK_STATE_DEAD":        8,
 		"TASK_STATE_DELIVERED":   9,
 		"TASK_STATE_FINISHED":    10,
+		"TASK_STATE_SUSPENDED":   11,
 	}
 )
 
@@ -133,6 +137,8 @@ const (
 	// It is a suspected poison message, because two workers died while holding it. A worker gets one suspect at a time,
 	// and every eligible worker already holds one.
 	WaitCause_WAIT_CAUSE_SUSPECT WaitCause = 12
+	// It is suspended until its question is answered.
+	WaitCause_WAIT_CAUSE_INPUT WaitCause = 13
 )
 
 // Enum value maps for WaitCause.
@@ -151,6 +157,7 @@ var (
 		10: "WAIT_CAUSE_ENDING",
 		11: "WAIT_CAUSE_THROTTLE",
 		12: "WAIT_CAUSE_SUSPECT",
+		13: "WAIT_CAUSE_INPUT",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -166,6 +173,7 @@ var (
 		"WAIT_CAUSE_ENDING":      10,
 		"WAIT_CAUSE_THROTTLE":    11,
 		"WAIT_CAUSE_SUSPECT":     12,
+		"WAIT_CAUSE_INPUT":       13,
 	}
 )
 
@@ -339,9 +347,13 @@ type TaskView struct {
 	// Set for a schedule. `not_before_ms` is then its next occurrence, and `accepted_at_ms` its previous one.
 	Repeat *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	// For dead letters: the stack trace of the last error, if the worker sent one.
-	DeadStack     string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeadStack string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
+	// If it is suspended: the question and its event number. The content is set only if the caller may read the task's
+	// events.
+	Question       *Question `protobuf:"bytes,25,opt,name=question,proto3" json:"question,omitempty"`
+	QuestionNumber uint32    `protobuf:"varint,26,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -542,6 +554,20 @@ func (x *TaskView) GetDeadStack() string {
 	return ""
 }
 
+func (x *TaskView) GetQuestion() *Question {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *TaskView) GetQuestionNumber() uint32 {
+	if x != nil {
+		return x.QuestionNumber
+	}
+	return 0
+}
+
 type GetTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -553,8 +579,10 @@ type GetTaskRequest struct {
 	Explain bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
 	// Return the result, if it is kept.
 	IncludeResult bool `protobuf:"varint,5,opt,name=include_result,json=includeResult,proto3" json:"include_result,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Return the record of an ended task from the history. Needs `mailbox`.
+	IncludeHistory bool `protobuf:"varint,6,opt,name=include_history,json=includeHistory,proto3" json:"include_history,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetTaskRequest) Reset() {
@@ -622,14 +650,23 @@ func (x *GetTaskRequest) GetIncludeResult() bool {
 	return false
 }
 
+func (x *GetTaskRequest) GetIncludeHistory() bool {
+	if x != nil {
+		return x.IncludeHistory
+	}
+	return false
+}
+
 type GetTaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Task  *TaskView              `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
-	// Set if it was requested and the task is queued, delayed or running.
+	// Set if it was requested and the task is queued, delayed, running or suspended.
 	Wait *TaskWait `protobuf:"bytes,2,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Set if it was requested, the caller may read the requester's results, and the result is stored: because of
 	// `Task.keep_result`, or because the task is a dead letter. The result of a dead letter has no payload.
-	Result        *Result `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	Result *Result `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// Set if it was requested, the task has ended, the history has it, and the caller may read the task's events.
+	Record        *TaskRecord `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -681,6 +718,13 @@ func (x *GetTaskResponse) GetWait() *TaskWait {
 func (x *GetTaskResponse) GetResult() *Result {
 	if x != nil {
 		return x.Result
+	}
+	return nil
+}
+
+func (x *GetTaskResponse) GetRecord() *TaskRecord {
+	if x != nil {
+		return x.Record
 	}
 	return nil
 }
@@ -927,8 +971,8 @@ type ListTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Includes its dead letters. Empty means all mailboxes.
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
-	// Empty means all unfinished tasks and dead letters: queued, delayed, running and dead. `SUCCEEDED` and `CANCELLED` list
-	// the tasks whose results are kept.
+	// Empty means all unfinished tasks and dead letters: queued, delayed, running, suspended and dead. `SUCCEEDED` and
+	// `CANCELLED` list the tasks whose results are kept.
 	States    []TaskState `protobuf:"varint,2,rep,packed,name=states,proto3,enum=agenthub.v1.TaskState" json:"states,omitempty"`
 	Type      string      `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	Requester string      `protobuf:"bytes,4,opt,name=requester,proto3" json:"requester,omitempty"`
@@ -1332,6 +1376,520 @@ func (x *TaskEvent) GetTask() *Task {
 	return nil
 }
 
+type ReadEventsRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId  string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The number of the last event that the reader has. 0 reads from the start.
+	After         uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadEventsRequest) Reset() {
+	*x = ReadEventsRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadEventsRequest) ProtoMessage() {}
+
+func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
+func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ReadEventsRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *ReadEventsRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *ReadEventsRequest) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+type ReadEventsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consecutive events.
+	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// The number of the first one.
+	FirstNumber   uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadEventsResponse) Reset() {
+	*x = ReadEventsResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadEventsResponse) ProtoMessage() {}
+
+func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
+func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ReadEventsResponse) GetEvents() []*StreamEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ReadEventsResponse) GetFirstNumber() uint32 {
+	if x != nil {
+		return x.FirstNumber
+	}
+	return 0
+}
+
+type SendInputRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId  string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The idempotency key of the input, at most 256 bytes: sending it to the task again has no effect. If empty, the
+	// broker generates one.
+	InputId string `protobuf:"bytes,3,opt,name=input_id,json=inputId,proto3" json:"input_id,omitempty"`
+	// Required.
+	Content *Content `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"`
+	// The event number of the question that this answers. If set, the input is refused while the task waits for the
+	// answer to another question.
+	QuestionNumber uint32 `protobuf:"varint,5,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SendInputRequest) Reset() {
+	*x = SendInputRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendInputRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendInputRequest) ProtoMessage() {}
+
+func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendInputRequest.ProtoReflect.Descriptor instead.
+func (*SendInputRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SendInputRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *SendInputRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *SendInputRequest) GetInputId() string {
+	if x != nil {
+		return x.InputId
+	}
+	return ""
+}
+
+func (x *SendInputRequest) GetContent() *Content {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *SendInputRequest) GetQuestionNumber() uint32 {
+	if x != nil {
+		return x.QuestionNumber
+	}
+	return 0
+}
+
+type SendInputResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The event number of the input.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The task already had an input with this id.
+	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendInputResponse) Reset() {
+	*x = SendInputResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendInputResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendInputResponse) ProtoMessage() {}
+
+func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendInputResponse.ProtoReflect.Descriptor instead.
+func (*SendInputResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SendInputResponse) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SendInputResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
+// A task must match all filters that are set.
+type SearchTasksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mailbox that the publisher named.
+	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Type    string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// Any of `SUCCEEDED`, `FAILED`, `CANCELLED`, `EXPIRED` and `DELIVERED`.
+	States []TaskState `protobuf:"varint,3,rep,packed,name=states,proto3,enum=agenthub.v1.TaskState" json:"states,omitempty"`
+	// The task ended at or after `since_ms`, and before `until_ms`, in Unix milliseconds.
+	SinceMs   int64  `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs   int64  `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	Requester string `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
+	Executor  string `protobuf:"bytes,7,opt,name=executor,proto3" json:"executor,omitempty"`
+	ContextId string `protobuf:"bytes,8,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
+	// The task has all of these headers, with these values.
+	Headers  map[string]string `protobuf:"bytes,9,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	IdPrefix string            `protobuf:"bytes,10,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// Occurs in the error, or in the first 16 KiB of the task's payload or result.
+	Text string `protobuf:"bytes,11,opt,name=text,proto3" json:"text,omitempty"`
+	// At most 1000. 0 means 100.
+	PageSize uint32 `protobuf:"varint,12,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The token from the previous response. The other fields must be the same as before.
+	PageToken     string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchTasksRequest) Reset() {
+	*x = SearchTasksRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchTasksRequest) ProtoMessage() {}
+
+func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
+func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SearchTasksRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetStates() []TaskState {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *SearchTasksRequest) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *SearchTasksRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *SearchTasksRequest) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetExecutor() string {
+	if x != nil {
+		return x.Executor
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetContextId() string {
+	if x != nil {
+		return x.ContextId
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetHeaders() map[string]string {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *SearchTasksRequest) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *SearchTasksRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type SearchTasksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Payloads are truncated to 16 KiB.
+	Records []*TaskRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Empty if there are no more tasks. A page may be short or empty although there are more.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Periods that overlap the searched time, in which the index lacks tasks.
+	Gaps          []*HistoryGap `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchTasksResponse) Reset() {
+	*x = SearchTasksResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchTasksResponse) ProtoMessage() {}
+
+func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
+func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *SearchTasksResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *SearchTasksResponse) GetGaps() []*HistoryGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+type HistoryGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unix milliseconds.
+	SinceMs       int64 `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs       int64 `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryGap) Reset() {
+	*x = HistoryGap{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryGap) ProtoMessage() {}
+
+func (x *HistoryGap) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
+func (*HistoryGap) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *HistoryGap) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *HistoryGap) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type LocateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
@@ -1341,7 +1899,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1911,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1924,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -1391,7 +1949,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1961,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1974,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -1466,7 +2024,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +2036,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +2049,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -1530,7 +2088,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +2100,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +2113,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
 }
 
 type DescribeClusterResponse struct {
@@ -1573,7 +2131,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +2143,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +2156,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -1665,7 +2223,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +2235,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +2248,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BrokerView) GetId() string {
@@ -1795,7 +2353,7 @@ var File_agenthub_v1_broker_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
-	"\x18agenthub/v1/broker.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x16agenthub/v1/task.proto\"\x9d\x01\n" +
+	"\x18agenthub/v1/broker.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x18agenthub/v1/stream.proto\x1a\x16agenthub/v1/task.proto\"\x9d\x01\n" +
 	"\x0ePublishRequest\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.agenthub.v1.TaskR\x05tasks\x127\n" +
 	"\n" +
@@ -1803,7 +2361,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xc4\x06\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xa0\a\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -1835,17 +2393,21 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\twaits_for\x18\x16 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\bwaitsFor\x12+\n" +
 	"\x06repeat\x18\x17 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\x12\x1d\n" +
 	"\n" +
-	"dead_stack\x18\x18 \x01(\tR\tdeadStack\"\xa7\x01\n" +
+	"dead_stack\x18\x18 \x01(\tR\tdeadStack\x121\n" +
+	"\bquestion\x18\x19 \x01(\v2\x15.agenthub.v1.QuestionR\bquestion\x12'\n" +
+	"\x0fquestion_number\x18\x1a \x01(\rR\x0equestionNumber\"\xd0\x01\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
 	"\finclude_task\x18\x03 \x01(\bR\vincludeTask\x12\x18\n" +
 	"\aexplain\x18\x04 \x01(\bR\aexplain\x12%\n" +
-	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\"\x94\x01\n" +
+	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
+	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\"\xc5\x01\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
-	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\"\xc2\x02\n" +
+	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
+	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"\xc2\x02\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -1900,7 +2462,51 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\aattempt\x18\b \x01(\rR\aattempt\x12\x14\n" +
 	"\x05error\x18\t \x01(\tR\x05error\x12%\n" +
 	"\x04task\x18\n" +
-	" \x01(\v2\x11.agenthub.v1.TaskR\x04task\")\n" +
+	" \x01(\v2\x11.agenthub.v1.TaskR\x04task\"\\\n" +
+	"\x11ReadEventsRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\rR\x05after\"i\n" +
+	"\x12ReadEventsResponse\x120\n" +
+	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
+	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\"\xb9\x01\n" +
+	"\x10SendInputRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
+	"\binput_id\x18\x03 \x01(\tR\ainputId\x12.\n" +
+	"\acontent\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12'\n" +
+	"\x0fquestion_number\x18\x05 \x01(\rR\x0equestionNumber\"I\n" +
+	"\x11SendInputResponse\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xf2\x03\n" +
+	"\x12SearchTasksRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12.\n" +
+	"\x06states\x18\x03 \x03(\x0e2\x16.agenthub.v1.TaskStateR\x06states\x12\x19\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12\x1c\n" +
+	"\trequester\x18\x06 \x01(\tR\trequester\x12\x1a\n" +
+	"\bexecutor\x18\a \x01(\tR\bexecutor\x12\x1d\n" +
+	"\n" +
+	"context_id\x18\b \x01(\tR\tcontextId\x12F\n" +
+	"\aheaders\x18\t \x03(\v2,.agenthub.v1.SearchTasksRequest.HeadersEntryR\aheaders\x12\x1b\n" +
+	"\tid_prefix\x18\n" +
+	" \x01(\tR\bidPrefix\x12\x12\n" +
+	"\x04text\x18\v \x01(\tR\x04text\x12\x1b\n" +
+	"\tpage_size\x18\f \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\r \x01(\tR\tpageToken\x1a:\n" +
+	"\fHeadersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x01\n" +
+	"\x13SearchTasksResponse\x121\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x04gaps\x18\x03 \x03(\v2\x17.agenthub.v1.HistoryGapR\x04gaps\"B\n" +
+	"\n" +
+	"HistoryGap\x12\x19\n" +
+	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\")\n" +
 	"\rLocateRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\"\x9c\x01\n" +
 	"\x0eLocateResponse\x12\x12\n" +
@@ -1939,7 +2545,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\rstarted_at_ms\x18\v \x01(\x03R\vstartedAtMs\x12\x12\n" +
 	"\x04pool\x18\f \x01(\tR\x04pool\x12\x17\n" +
 	"\acut_off\x18\r \x01(\bR\x06cutOff\x12%\n" +
-	"\x0estalled_shards\x18\x0e \x01(\rR\rstalledShards*\x99\x02\n" +
+	"\x0estalled_shards\x18\x0e \x01(\rR\rstalledShards*\xb3\x02\n" +
 	"\tTaskState\x12\x1a\n" +
 	"\x16TASK_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11TASK_STATE_QUEUED\x10\x01\x12\x16\n" +
@@ -1952,7 +2558,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0fTASK_STATE_DEAD\x10\b\x12\x18\n" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
-	"*\xb7\x02\n" +
+	"\x12\x18\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\xcd\x02\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -1967,7 +2574,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x11WAIT_CAUSE_ENDING\x10\n" +
 	"\x12\x17\n" +
 	"\x13WAIT_CAUSE_THROTTLE\x10\v\x12\x16\n" +
-	"\x12WAIT_CAUSE_SUSPECT\x10\f2\xe2\x04\n" +
+	"\x12WAIT_CAUSE_SUSPECT\x10\f\x12\x14\n" +
+	"\x10WAIT_CAUSE_INPUT\x10\r2\xd1\x06\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -1976,7 +2584,11 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"CancelTask\x12\x1e.agenthub.v1.CancelTaskRequest\x1a\x1f.agenthub.v1.CancelTaskResponse\x12J\n" +
 	"\tListTasks\x12\x1d.agenthub.v1.ListTasksRequest\x1a\x1e.agenthub.v1.ListTasksResponse\x12M\n" +
 	"\n" +
-	"WatchTasks\x12\x1e.agenthub.v1.WatchTasksRequest\x1a\x1f.agenthub.v1.WatchTasksResponse\x12A\n" +
+	"WatchTasks\x12\x1e.agenthub.v1.WatchTasksRequest\x1a\x1f.agenthub.v1.WatchTasksResponse\x12O\n" +
+	"\n" +
+	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12J\n" +
+	"\tSendInput\x12\x1d.agenthub.v1.SendInputRequest\x1a\x1e.agenthub.v1.SendInputResponse\x12P\n" +
+	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12A\n" +
 	"\x06Locate\x12\x1a.agenthub.v1.LocateRequest\x1a\x1b.agenthub.v1.LocateResponse\x12\\\n" +
 	"\x0fDescribeCluster\x12#.agenthub.v1.DescribeClusterRequest\x1a$.agenthub.v1.DescribeClusterResponseB\x80\x01\n" +
 	"\x0fcom.agenthub.v1B\vBrokerProtoP\x01Z\x13agenthub/agenthubv1\xa2\x02\x03AXX\xaa\x02\vAgenthub.V1\xca\x02\vAgenthub\\V1\xe2\x02\x17Agenthub\\V1\\GPBMetadata\xea\x02\fAgenthub::V1b\x06proto3"
@@ -1994,7 +2606,7 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                  // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                  // 1: agenthub.v1.WaitCause
@@ -2011,67 +2623,93 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*WatchTasksRequest)(nil),       // 12: agenthub.v1.WatchTasksRequest
 	(*WatchTasksResponse)(nil),      // 13: agenthub.v1.WatchTasksResponse
 	(*TaskEvent)(nil),               // 14: agenthub.v1.TaskEvent
-	(*LocateRequest)(nil),           // 15: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),          // 16: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),             // 17: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),  // 18: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 19: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),              // 20: agenthub.v1.BrokerView
-	(*Task)(nil),                    // 21: agenthub.v1.Task
-	(Durability)(0),                 // 22: agenthub.v1.Durability
-	(*PublishAck)(nil),              // 23: agenthub.v1.PublishAck
-	(Priority)(0),                   // 24: agenthub.v1.Priority
-	(*Progress)(nil),                // 25: agenthub.v1.Progress
-	(*Repeat)(nil),                  // 26: agenthub.v1.Repeat
-	(*Result)(nil),                  // 27: agenthub.v1.Result
-	(CancelOutcome)(0),              // 28: agenthub.v1.CancelOutcome
-	(*ClientFrame)(nil),             // 29: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 30: agenthub.v1.ServerFrame
+	(*ReadEventsRequest)(nil),       // 15: agenthub.v1.ReadEventsRequest
+	(*ReadEventsResponse)(nil),      // 16: agenthub.v1.ReadEventsResponse
+	(*SendInputRequest)(nil),        // 17: agenthub.v1.SendInputRequest
+	(*SendInputResponse)(nil),       // 18: agenthub.v1.SendInputResponse
+	(*SearchTasksRequest)(nil),      // 19: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),     // 20: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),              // 21: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),           // 22: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),          // 23: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),             // 24: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),  // 25: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil), // 26: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),              // 27: agenthub.v1.BrokerView
+	nil,                             // 28: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                    // 29: agenthub.v1.Task
+	(Durability)(0),                 // 30: agenthub.v1.Durability
+	(*PublishAck)(nil),              // 31: agenthub.v1.PublishAck
+	(Priority)(0),                   // 32: agenthub.v1.Priority
+	(*Progress)(nil),                // 33: agenthub.v1.Progress
+	(*Repeat)(nil),                  // 34: agenthub.v1.Repeat
+	(*Question)(nil),                // 35: agenthub.v1.Question
+	(*Result)(nil),                  // 36: agenthub.v1.Result
+	(*TaskRecord)(nil),              // 37: agenthub.v1.TaskRecord
+	(CancelOutcome)(0),              // 38: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),             // 39: agenthub.v1.StreamEvent
+	(*Content)(nil),                 // 40: agenthub.v1.Content
+	(*ClientFrame)(nil),             // 41: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 42: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	21, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	22, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	23, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	29, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	30, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	31, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	24, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	25, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	21, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	32, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	33, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	29, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	26, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	4,  // 9: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	7,  // 10: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	27, // 11: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	1,  // 12: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	28, // 13: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 14: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 15: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	14, // 16: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 17: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	21, // 18: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	17, // 19: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	22, // 20: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	20, // 21: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	29, // 22: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 23: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	5,  // 24: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 25: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	10, // 26: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	12, // 27: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	15, // 28: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	18, // 29: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	30, // 30: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 31: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	6,  // 32: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 33: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	11, // 34: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	13, // 35: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	16, // 36: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	19, // 37: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	30, // [30:38] is the sub-list for method output_type
-	22, // [22:30] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	34, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	35, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	4,  // 10: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
+	7,  // 11: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	36, // 12: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	37, // 13: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	1,  // 14: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	38, // 15: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 16: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 17: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	14, // 18: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 19: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	29, // 20: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	39, // 21: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	40, // 22: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	0,  // 23: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	28, // 24: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	37, // 25: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	21, // 26: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	24, // 27: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	30, // 28: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	27, // 29: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	41, // 30: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 31: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	5,  // 32: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 33: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	10, // 34: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	12, // 35: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	15, // 36: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	17, // 37: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	19, // 38: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	22, // 39: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	25, // 40: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	42, // 41: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 42: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	6,  // 43: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 44: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	11, // 45: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	13, // 46: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	16, // 47: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	18, // 48: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	20, // 49: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	23, // 50: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	26, // 51: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	41, // [41:52] is the sub-list for method output_type
+	30, // [30:41] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -2080,6 +2718,7 @@ func file_agenthub_v1_broker_proto_init() {
 		return
 	}
 	file_agenthub_v1_session_proto_init()
+	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2087,7 +2726,7 @@ func file_agenthub_v1_broker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,9 @@ const (
 	Broker_CancelTask_FullMethodName      = "/agenthub.v1.Broker/CancelTask"
 	Broker_ListTasks_FullMethodName       = "/agenthub.v1.Broker/ListTasks"
 	Broker_WatchTasks_FullMethodName      = "/agenthub.v1.Broker/WatchTasks"
+	Broker_ReadEvents_FullMethodName      = "/agenthub.v1.Broker/ReadEvents"
+	Broker_SendInput_FullMethodName       = "/agenthub.v1.Broker/SendInput"
+	Broker_SearchTasks_FullMethodName     = "/agenthub.v1.Broker/SearchTasks"
 	Broker_Locate_FullMethodName          = "/agenthub.v1.Broker/Locate"
 	Broker_DescribeCluster_FullMethodName = "/agenthub.v1.Broker/DescribeCluster"
 )
@@ -50,6 +53,15 @@ type BrokerClient interface {
 	// Returns the task events of a mailbox since the previous call, without affecting delivery. Poll it a few times per
 	// second.
 	WatchTasks(ctx context.Context, in *WatchTasksRequest, opts ...grpc.CallOption) (*WatchTasksResponse, error)
+	// Streams the events of a task from a cursor, while the task runs or after it has ended. The first response comes at
+	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
+	// call any broker again with the number of the last event received.
+	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
+	// Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
+	// wait for input.
+	SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error)
+	// Searches the history of ended tasks, newest first.
+	SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
 	// Describes the brokers of the cluster.
@@ -127,6 +139,45 @@ func (c *brokerClient) WatchTasks(ctx context.Context, in *WatchTasksRequest, op
 	return out, nil
 }
 
+func (c *brokerClient) ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Broker_ServiceDesc.Streams[1], Broker_ReadEvents_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadEventsRequest, ReadEventsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Broker_ReadEventsClient = grpc.ServerStreamingClient[ReadEventsResponse]
+
+func (c *brokerClient) SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendInputResponse)
+	err := c.cc.Invoke(ctx, Broker_SendInput_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *brokerClient) SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchTasksResponse)
+	err := c.cc.Invoke(ctx, Broker_SearchTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LocateResponse)
@@ -166,6 +217,15 @@ type BrokerServer interface {
 	// Returns the task events of a mailbox since the previous call, without affecting delivery. Poll it a few times per
 	// second.
 	WatchTasks(context.Context, *WatchTasksRequest) (*WatchTasksResponse, error)
+	// Streams the events of a task from a cursor, while the task runs or after it has ended. The first response comes at
+	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
+	// call any broker again with the number of the last event received.
+	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
+	// Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
+	// wait for input.
+	SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error)
+	// Searches the history of ended tasks, newest first.
+	SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
 	// Describes the brokers of the cluster.
@@ -197,6 +257,15 @@ func (UnimplementedBrokerServer) ListTasks(context.Context, *ListTasksRequest) (
 }
 func (UnimplementedBrokerServer) WatchTasks(context.Context, *WatchTasksRequest) (*WatchTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WatchTasks not implemented")
+}
+func (UnimplementedBrokerServer) ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadEvents not implemented")
+}
+func (UnimplementedBrokerServer) SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendInput not implemented")
+}
+func (UnimplementedBrokerServer) SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchTasks not implemented")
 }
 func (UnimplementedBrokerServer) Locate(context.Context, *LocateRequest) (*LocateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Locate not implemented")
@@ -322,6 +391,53 @@ func _Broker_WatchTasks_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Broker_ReadEvents_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadEventsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(BrokerServer).ReadEvents(m, &grpc.GenericServerStream[ReadEventsRequest, ReadEventsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Broker_ReadEventsServer = grpc.ServerStreamingServer[ReadEventsResponse]
+
+func _Broker_SendInput_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendInputRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).SendInput(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_SendInput_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).SendInput(ctx, req.(*SendInputRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Broker_SearchTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).SearchTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_SearchTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).SearchTasks(ctx, req.(*SearchTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Broker_Locate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LocateRequest)
 	if err := dec(in); err != nil {
@@ -386,6 +502,14 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Broker_WatchTasks_Handler,
 		},
 		{
+			MethodName: "SendInput",
+			Handler:    _Broker_SendInput_Handler,
+		},
+		{
+			MethodName: "SearchTasks",
+			Handler:    _Broker_SearchTasks_Handler,
+		},
+		{
 			MethodName: "Locate",
 			Handler:    _Broker_Locate_Handler,
 		},
@@ -400,6 +524,11 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Broker_Connect_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "ReadEvents",
+			Handler:       _Broker_ReadEvents_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "agenthub/v1/broker.proto",

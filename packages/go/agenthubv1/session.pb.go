@@ -1088,7 +1088,10 @@ func (x *Failed) GetStack() string {
 type Released struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Milliseconds before the task may be delivered again, for example because a model or a site is busy.
-	AfterMs       uint32 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
+	AfterMs uint32 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
+	// Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
+	// suspension, it fails the attempt with an error that names the cause. Needs `Welcome.level` 3.
+	Suspension    *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1130,6 +1133,248 @@ func (x *Released) GetAfterMs() uint32 {
 	return 0
 }
 
+func (x *Released) GetSuspension() *Suspension {
+	if x != nil {
+		return x.Suspension
+	}
+	return nil
+}
+
+type Suspension struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required.
+	Question *Content `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
+	// Replaces the saved state. If unset, the saved state stays.
+	State         *Content `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspension) Reset() {
+	*x = Suspension{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspension) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspension) ProtoMessage() {}
+
+func (x *Suspension) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
+func (*Suspension) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Suspension) GetQuestion() *Content {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *Suspension) GetState() *Content {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// Appends output to a leased task, saves its state, or both. Needs `Welcome.level` 3.
+//
+// A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
+// reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
+type Write struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lease []byte                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// 1 for the first write of the lease, and incremented after each acknowledged one.
+	Number uint32     `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Chunks []*Content `protobuf:"bytes,3,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	// Replaces the saved state, which later deliveries get in `Task.continuation`.
+	State         *Content `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Write) Reset() {
+	*x = Write{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Write) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Write) ProtoMessage() {}
+
+func (x *Write) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Write.ProtoReflect.Descriptor instead.
+func (*Write) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Write) GetLease() []byte {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *Write) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Write) GetChunks() []*Content {
+	if x != nil {
+		return x.Chunks
+	}
+	return nil
+}
+
+func (x *Write) GetState() *Content {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// Writes to different leases. They are acknowledged when they are as durable as the log.
+type WriteBatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batch         uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	Writes        []*Write               `protobuf:"bytes,2,rep,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteBatch) Reset() {
+	*x = WriteBatch{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteBatch) ProtoMessage() {}
+
+func (x *WriteBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteBatch.ProtoReflect.Descriptor instead.
+func (*WriteBatch) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *WriteBatch) GetBatch() uint64 {
+	if x != nil {
+		return x.Batch
+	}
+	return 0
+}
+
+func (x *WriteBatch) GetWrites() []*Write {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+type WriteAck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Batch uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	// Nothing of a refused write is stored. With `retry_after_ms`, send the write again after that time. ABORTED means
+	// that the lease has ended. After any other refusal, fail the task permanently with the message.
+	Refused       []*Refusal `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteAck) Reset() {
+	*x = WriteAck{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteAck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteAck) ProtoMessage() {}
+
+func (x *WriteAck) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteAck.ProtoReflect.Descriptor instead.
+func (*WriteAck) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *WriteAck) GetBatch() uint64 {
+	if x != nil {
+		return x.Batch
+	}
+	return 0
+}
+
+func (x *WriteAck) GetRefused() []*Refusal {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
 // Settlements. They are acknowledged when they are as durable as the log. After a reconnect, the client sends
 // unacknowledged ones again.
 type Settle struct {
@@ -1142,7 +1387,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[13]
+	mi := &file_agenthub_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1399,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[13]
+	mi := &file_agenthub_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1412,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Settle) GetBatch() uint64 {
@@ -1196,7 +1441,7 @@ type SettleAck struct {
 
 func (x *SettleAck) Reset() {
 	*x = SettleAck{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	mi := &file_agenthub_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1453,7 @@ func (x *SettleAck) String() string {
 func (*SettleAck) ProtoMessage() {}
 
 func (x *SettleAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	mi := &file_agenthub_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1466,7 @@ func (x *SettleAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleAck.ProtoReflect.Descriptor instead.
 func (*SettleAck) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SettleAck) GetBatch() uint64 {
@@ -1251,7 +1496,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	mi := &file_agenthub_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1508,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	mi := &file_agenthub_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1521,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Extend) GetLease() []byte {
@@ -1307,7 +1552,7 @@ type ProgressUpdate struct {
 
 func (x *ProgressUpdate) Reset() {
 	*x = ProgressUpdate{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	mi := &file_agenthub_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1564,7 @@ func (x *ProgressUpdate) String() string {
 func (*ProgressUpdate) ProtoMessage() {}
 
 func (x *ProgressUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	mi := &file_agenthub_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1577,7 @@ func (x *ProgressUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressUpdate.ProtoReflect.Descriptor instead.
 func (*ProgressUpdate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProgressUpdate) GetLease() []byte {
@@ -1383,7 +1628,7 @@ type CancelCall struct {
 
 func (x *CancelCall) Reset() {
 	*x = CancelCall{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[17]
+	mi := &file_agenthub_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1640,7 @@ func (x *CancelCall) String() string {
 func (*CancelCall) ProtoMessage() {}
 
 func (x *CancelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[17]
+	mi := &file_agenthub_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1653,7 @@ func (x *CancelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCall.ProtoReflect.Descriptor instead.
 func (*CancelCall) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CancelCall) GetCall() uint64 {
@@ -1451,7 +1696,7 @@ type CancelAnswer struct {
 
 func (x *CancelAnswer) Reset() {
 	*x = CancelAnswer{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[18]
+	mi := &file_agenthub_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1708,7 @@ func (x *CancelAnswer) String() string {
 func (*CancelAnswer) ProtoMessage() {}
 
 func (x *CancelAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[18]
+	mi := &file_agenthub_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1721,7 @@ func (x *CancelAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAnswer.ProtoReflect.Descriptor instead.
 func (*CancelAnswer) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelAnswer) GetCall() uint64 {
@@ -1512,7 +1757,7 @@ type Window struct {
 
 func (x *Window) Reset() {
 	*x = Window{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[19]
+	mi := &file_agenthub_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1769,7 @@ func (x *Window) String() string {
 func (*Window) ProtoMessage() {}
 
 func (x *Window) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[19]
+	mi := &file_agenthub_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1782,7 @@ func (x *Window) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Window.ProtoReflect.Descriptor instead.
 func (*Window) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Window) GetAttachment() uint32 {
@@ -1568,7 +1813,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[20]
+	mi := &file_agenthub_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1825,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[20]
+	mi := &file_agenthub_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1838,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Heartbeat) GetInFlight() uint32 {
@@ -1620,7 +1865,7 @@ type InFlight struct {
 
 func (x *InFlight) Reset() {
 	*x = InFlight{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[21]
+	mi := &file_agenthub_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1877,7 @@ func (x *InFlight) String() string {
 func (*InFlight) ProtoMessage() {}
 
 func (x *InFlight) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[21]
+	mi := &file_agenthub_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1890,7 @@ func (x *InFlight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InFlight.ProtoReflect.Descriptor instead.
 func (*InFlight) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *InFlight) GetLeases() [][]byte {
@@ -1669,14 +1914,15 @@ type ClientFrame struct {
 	Heartbeat *Heartbeat             `protobuf:"bytes,10,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	InFlight  *InFlight              `protobuf:"bytes,11,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	// Ends the session permanently: its leases are released and its attachments removed.
-	Goodbye       bool `protobuf:"varint,12,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
+	Goodbye       bool          `protobuf:"varint,12,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
+	Write         []*WriteBatch `protobuf:"bytes,13,rep,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[22]
+	mi := &file_agenthub_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1934,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[22]
+	mi := &file_agenthub_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1947,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClientFrame) GetHello() *Hello {
@@ -1788,6 +2034,13 @@ func (x *ClientFrame) GetGoodbye() bool {
 	return false
 }
 
+func (x *ClientFrame) GetWrite() []*WriteBatch {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
 // The response to `Hello`.
 type Welcome struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1812,7 +2065,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[23]
+	mi := &file_agenthub_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +2077,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[23]
+	mi := &file_agenthub_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +2090,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -1905,19 +2158,23 @@ func (x *Welcome) GetLevel() uint32 {
 
 // The broker's limits, so that clients can stay within them.
 type Limits struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskBytes     uint32                 `protobuf:"varint,1,opt,name=task_bytes,json=taskBytes,proto3" json:"task_bytes,omitempty"`
-	BatchTasks    uint32                 `protobuf:"varint,2,opt,name=batch_tasks,json=batchTasks,proto3" json:"batch_tasks,omitempty"`
-	FrameBytes    uint32                 `protobuf:"varint,3,opt,name=frame_bytes,json=frameBytes,proto3" json:"frame_bytes,omitempty"`
-	Window        uint32                 `protobuf:"varint,4,opt,name=window,proto3" json:"window,omitempty"`
-	Attachments   uint32                 `protobuf:"varint,5,opt,name=attachments,proto3" json:"attachments,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	TaskBytes   uint32                 `protobuf:"varint,1,opt,name=task_bytes,json=taskBytes,proto3" json:"task_bytes,omitempty"`
+	BatchTasks  uint32                 `protobuf:"varint,2,opt,name=batch_tasks,json=batchTasks,proto3" json:"batch_tasks,omitempty"`
+	FrameBytes  uint32                 `protobuf:"varint,3,opt,name=frame_bytes,json=frameBytes,proto3" json:"frame_bytes,omitempty"`
+	Window      uint32                 `protobuf:"varint,4,opt,name=window,proto3" json:"window,omitempty"`
+	Attachments uint32                 `protobuf:"varint,5,opt,name=attachments,proto3" json:"attachments,omitempty"`
+	// The largest encoded `Content`: a chunk, a question, an input or a state.
+	ChunkBytes uint32 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
+	// The size of all events of a task, including those of earlier attempts.
+	StreamBytes   uint32 `protobuf:"varint,7,opt,name=stream_bytes,json=streamBytes,proto3" json:"stream_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[24]
+	mi := &file_agenthub_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2186,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[24]
+	mi := &file_agenthub_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2199,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Limits) GetTaskBytes() uint32 {
@@ -1980,6 +2237,20 @@ func (x *Limits) GetAttachments() uint32 {
 	return 0
 }
 
+func (x *Limits) GetChunkBytes() uint32 {
+	if x != nil {
+		return x.ChunkBytes
+	}
+	return 0
+}
+
+func (x *Limits) GetStreamBytes() uint32 {
+	if x != nil {
+		return x.StreamBytes
+	}
+	return 0
+}
+
 type Attached struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Attachment uint32                 `protobuf:"varint,1,opt,name=attachment,proto3" json:"attachment,omitempty"`
@@ -1991,7 +2262,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[25]
+	mi := &file_agenthub_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2274,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[25]
+	mi := &file_agenthub_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2287,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Attached) GetAttachment() uint32 {
@@ -2047,7 +2318,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[26]
+	mi := &file_agenthub_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2330,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[26]
+	mi := &file_agenthub_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2343,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Abort) GetLease() []byte {
@@ -2106,7 +2377,7 @@ type GoAway struct {
 
 func (x *GoAway) Reset() {
 	*x = GoAway{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[27]
+	mi := &file_agenthub_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2389,7 @@ func (x *GoAway) String() string {
 func (*GoAway) ProtoMessage() {}
 
 func (x *GoAway) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[27]
+	mi := &file_agenthub_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2402,7 @@ func (x *GoAway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoAway.ProtoReflect.Descriptor instead.
 func (*GoAway) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GoAway) GetReason() string {
@@ -2175,13 +2446,14 @@ type ServerFrame struct {
 	Heartbeat     *Heartbeat             `protobuf:"bytes,9,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	ListInFlight  bool                   `protobuf:"varint,10,opt,name=list_in_flight,json=listInFlight,proto3" json:"list_in_flight,omitempty"`
 	GoAway        *GoAway                `protobuf:"bytes,11,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
+	WriteAck      []*WriteAck            `protobuf:"bytes,12,rep,name=write_ack,json=writeAck,proto3" json:"write_ack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[28]
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2465,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[28]
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2478,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ServerFrame) GetWelcome() *Welcome {
@@ -2282,6 +2554,13 @@ func (x *ServerFrame) GetListInFlight() bool {
 func (x *ServerFrame) GetGoAway() *GoAway {
 	if x != nil {
 		return x.GoAway
+	}
+	return nil
+}
+
+func (x *ServerFrame) GetWriteAck() []*WriteAck {
+	if x != nil {
+		return x.WriteAck
 	}
 	return nil
 }
@@ -2377,9 +2656,28 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x03 \x01(\rR\fretryAfterMs\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
-	"\x05stack\x18\x06 \x01(\tR\x05stack\"%\n" +
+	"\x05stack\x18\x06 \x01(\tR\x05stack\"^\n" +
 	"\bReleased\x12\x19\n" +
-	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\"Y\n" +
+	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\x127\n" +
+	"\n" +
+	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
+	"suspension\"j\n" +
+	"\n" +
+	"Suspension\x120\n" +
+	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"\x8f\x01\n" +
+	"\x05Write\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\rR\x06number\x12,\n" +
+	"\x06chunks\x18\x03 \x03(\v2\x14.agenthub.v1.ContentR\x06chunks\x12*\n" +
+	"\x05state\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"N\n" +
+	"\n" +
+	"WriteBatch\x12\x14\n" +
+	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12*\n" +
+	"\x06writes\x18\x02 \x03(\v2\x12.agenthub.v1.WriteR\x06writes\"P\n" +
+	"\bWriteAck\x12\x14\n" +
+	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12.\n" +
+	"\arefused\x18\x02 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"Y\n" +
 	"\x06Settle\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x129\n" +
 	"\vsettlements\x18\x02 \x03(\v2\x17.agenthub.v1.SettlementR\vsettlements\"Q\n" +
@@ -2414,7 +2712,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\tin_flight\x18\x01 \x01(\rR\binFlight\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\aR\x04hash\"\"\n" +
 	"\bInFlight\x12\x16\n" +
-	"\x06leases\x18\x01 \x03(\fR\x06leases\"\xb6\x04\n" +
+	"\x06leases\x18\x01 \x03(\fR\x06leases\"\xe5\x04\n" +
 	"\vClientFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.agenthub.v1.HelloR\x05hello\x12+\n" +
 	"\x06attach\x18\x02 \x03(\v2\x13.agenthub.v1.AttachR\x06attach\x12+\n" +
@@ -2428,7 +2726,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\theartbeat\x18\n" +
 	" \x01(\v2\x16.agenthub.v1.HeartbeatR\theartbeat\x122\n" +
 	"\tin_flight\x18\v \x01(\v2\x15.agenthub.v1.InFlightR\binFlight\x12\x18\n" +
-	"\agoodbye\x18\f \x01(\bR\agoodbye\"\xae\x02\n" +
+	"\agoodbye\x18\f \x01(\bR\agoodbye\x12-\n" +
+	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xae\x02\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
@@ -2441,7 +2740,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x06limits\x18\x06 \x01(\v2\x13.agenthub.v1.LimitsR\x06limits\x12\x16\n" +
 	"\x06broker\x18\a \x01(\tR\x06broker\x12\x18\n" +
 	"\aversion\x18\b \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\t \x01(\rR\x05level\"\xa3\x01\n" +
+	"\x05level\x18\t \x01(\rR\x05level\"\xe7\x01\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
 	"task_bytes\x18\x01 \x01(\rR\ttaskBytes\x12\x1f\n" +
@@ -2450,7 +2749,10 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\vframe_bytes\x18\x03 \x01(\rR\n" +
 	"frameBytes\x12\x16\n" +
 	"\x06window\x18\x04 \x01(\rR\x06window\x12 \n" +
-	"\vattachments\x18\x05 \x01(\rR\vattachments\"Z\n" +
+	"\vattachments\x18\x05 \x01(\rR\vattachments\x12\x1f\n" +
+	"\vchunk_bytes\x18\x06 \x01(\rR\n" +
+	"chunkBytes\x12!\n" +
+	"\fstream_bytes\x18\a \x01(\rR\vstreamBytes\"Z\n" +
 	"\bAttached\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
@@ -2464,7 +2766,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\rR\n" +
 	"deadlineMs\x12\x1a\n" +
-	"\bdraining\x18\x04 \x01(\bR\bdraining\"\xae\x04\n" +
+	"\bdraining\x18\x04 \x01(\bR\bdraining\"\xe2\x04\n" +
 	"\vServerFrame\x12.\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.agenthub.v1.WelcomeR\awelcome\x121\n" +
 	"\battached\x18\x02 \x03(\v2\x15.agenthub.v1.AttachedR\battached\x128\n" +
@@ -2479,7 +2781,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\theartbeat\x18\t \x01(\v2\x16.agenthub.v1.HeartbeatR\theartbeat\x12$\n" +
 	"\x0elist_in_flight\x18\n" +
 	" \x01(\bR\flistInFlight\x12,\n" +
-	"\ago_away\x18\v \x01(\v2\x13.agenthub.v1.GoAwayR\x06goAway*\x88\x01\n" +
+	"\ago_away\x18\v \x01(\v2\x13.agenthub.v1.GoAwayR\x06goAway\x122\n" +
+	"\twrite_ack\x18\f \x03(\v2\x15.agenthub.v1.WriteAckR\bwriteAck*\x88\x01\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -2507,7 +2810,7 @@ func file_agenthub_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_agenthub_v1_session_proto_goTypes = []any{
 	(Durability)(0),        // 0: agenthub.v1.Durability
 	(CancelOutcome)(0),     // 1: agenthub.v1.CancelOutcome
@@ -2524,73 +2827,87 @@ var file_agenthub_v1_session_proto_goTypes = []any{
 	(*Completed)(nil),      // 12: agenthub.v1.Completed
 	(*Failed)(nil),         // 13: agenthub.v1.Failed
 	(*Released)(nil),       // 14: agenthub.v1.Released
-	(*Settle)(nil),         // 15: agenthub.v1.Settle
-	(*SettleAck)(nil),      // 16: agenthub.v1.SettleAck
-	(*Extend)(nil),         // 17: agenthub.v1.Extend
-	(*ProgressUpdate)(nil), // 18: agenthub.v1.ProgressUpdate
-	(*CancelCall)(nil),     // 19: agenthub.v1.CancelCall
-	(*CancelAnswer)(nil),   // 20: agenthub.v1.CancelAnswer
-	(*Window)(nil),         // 21: agenthub.v1.Window
-	(*Heartbeat)(nil),      // 22: agenthub.v1.Heartbeat
-	(*InFlight)(nil),       // 23: agenthub.v1.InFlight
-	(*ClientFrame)(nil),    // 24: agenthub.v1.ClientFrame
-	(*Welcome)(nil),        // 25: agenthub.v1.Welcome
-	(*Limits)(nil),         // 26: agenthub.v1.Limits
-	(*Attached)(nil),       // 27: agenthub.v1.Attached
-	(*Abort)(nil),          // 28: agenthub.v1.Abort
-	(*GoAway)(nil),         // 29: agenthub.v1.GoAway
-	(*ServerFrame)(nil),    // 30: agenthub.v1.ServerFrame
-	nil,                    // 31: agenthub.v1.Completed.HeadersEntry
-	(*Task)(nil),           // 32: agenthub.v1.Task
-	(*Result)(nil),         // 33: agenthub.v1.Result
-	(*Progress)(nil),       // 34: agenthub.v1.Progress
+	(*Suspension)(nil),     // 15: agenthub.v1.Suspension
+	(*Write)(nil),          // 16: agenthub.v1.Write
+	(*WriteBatch)(nil),     // 17: agenthub.v1.WriteBatch
+	(*WriteAck)(nil),       // 18: agenthub.v1.WriteAck
+	(*Settle)(nil),         // 19: agenthub.v1.Settle
+	(*SettleAck)(nil),      // 20: agenthub.v1.SettleAck
+	(*Extend)(nil),         // 21: agenthub.v1.Extend
+	(*ProgressUpdate)(nil), // 22: agenthub.v1.ProgressUpdate
+	(*CancelCall)(nil),     // 23: agenthub.v1.CancelCall
+	(*CancelAnswer)(nil),   // 24: agenthub.v1.CancelAnswer
+	(*Window)(nil),         // 25: agenthub.v1.Window
+	(*Heartbeat)(nil),      // 26: agenthub.v1.Heartbeat
+	(*InFlight)(nil),       // 27: agenthub.v1.InFlight
+	(*ClientFrame)(nil),    // 28: agenthub.v1.ClientFrame
+	(*Welcome)(nil),        // 29: agenthub.v1.Welcome
+	(*Limits)(nil),         // 30: agenthub.v1.Limits
+	(*Attached)(nil),       // 31: agenthub.v1.Attached
+	(*Abort)(nil),          // 32: agenthub.v1.Abort
+	(*GoAway)(nil),         // 33: agenthub.v1.GoAway
+	(*ServerFrame)(nil),    // 34: agenthub.v1.ServerFrame
+	nil,                    // 35: agenthub.v1.Completed.HeadersEntry
+	(*Task)(nil),           // 36: agenthub.v1.Task
+	(*Result)(nil),         // 37: agenthub.v1.Result
+	(*Content)(nil),        // 38: agenthub.v1.Content
+	(*Progress)(nil),       // 39: agenthub.v1.Progress
 }
 var file_agenthub_v1_session_proto_depIdxs = []int32{
-	32, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
+	36, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
 	0,  // 1: agenthub.v1.Publish.durability:type_name -> agenthub.v1.Durability
 	0,  // 2: agenthub.v1.PublishAck.durability:type_name -> agenthub.v1.Durability
 	2,  // 3: agenthub.v1.PublishAck.refused:type_name -> agenthub.v1.Refusal
 	8,  // 4: agenthub.v1.PublishAck.assigned:type_name -> agenthub.v1.AssignedId
 	9,  // 5: agenthub.v1.PublishAck.recipients:type_name -> agenthub.v1.Recipients
-	32, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
-	33, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
+	36, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
+	37, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
 	12, // 8: agenthub.v1.Settlement.completed:type_name -> agenthub.v1.Completed
 	13, // 9: agenthub.v1.Settlement.failed:type_name -> agenthub.v1.Failed
 	14, // 10: agenthub.v1.Settlement.released:type_name -> agenthub.v1.Released
-	31, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
-	11, // 12: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
-	2,  // 13: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
-	1,  // 14: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
-	2,  // 15: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
-	3,  // 16: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
-	4,  // 17: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
-	5,  // 18: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
-	6,  // 19: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
-	15, // 20: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
-	17, // 21: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
-	18, // 22: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
-	19, // 23: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
-	21, // 24: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
-	22, // 25: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	23, // 26: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
-	0,  // 27: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
-	26, // 28: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
-	2,  // 29: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
-	25, // 30: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
-	27, // 31: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
-	7,  // 32: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
-	16, // 33: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
-	28, // 34: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
-	10, // 35: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
-	34, // 36: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
-	20, // 37: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
-	22, // 38: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	29, // 39: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	35, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
+	15, // 12: agenthub.v1.Released.suspension:type_name -> agenthub.v1.Suspension
+	38, // 13: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
+	38, // 14: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
+	38, // 15: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
+	38, // 16: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
+	16, // 17: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
+	2,  // 18: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
+	11, // 19: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
+	2,  // 20: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
+	1,  // 21: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
+	2,  // 22: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
+	3,  // 23: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
+	4,  // 24: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
+	5,  // 25: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
+	6,  // 26: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
+	19, // 27: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
+	21, // 28: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
+	22, // 29: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
+	23, // 30: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
+	25, // 31: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
+	26, // 32: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	27, // 33: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
+	17, // 34: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
+	0,  // 35: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
+	30, // 36: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
+	2,  // 37: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
+	29, // 38: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
+	31, // 39: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
+	7,  // 40: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
+	20, // 41: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
+	32, // 42: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
+	10, // 43: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
+	39, // 44: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
+	24, // 45: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
+	26, // 46: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	33, // 47: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
+	18, // 48: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_session_proto_init() }
@@ -2610,7 +2927,7 @@ func file_agenthub_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_session_proto_rawDesc), len(file_agenthub_v1_session_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -199,7 +199,15 @@ type Task struct {
 	// the time in UTC, as in `report@2026-12-24T06:00:00Z`. An occurrence is skipped if the previous run has not ended.
 	// Cancel the schedule to stop it, or publish its id again to change it. The id has at most 200 bytes. `ttl_ms`
 	// applies to each run. The other delay and deadline fields can't be set, and `to` can't be `*`.
-	Repeat        *Repeat `protobuf:"bytes,18,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	Repeat *Repeat `protobuf:"bytes,18,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	// Keeps the task and its whole result in the history, from which `ReadEvents` and `GetTask` return them. A task with
+	// output or a question is retained anyway. `to` can't be `*`.
+	Retain bool `protobuf:"varint,19,opt,name=retain,proto3" json:"retain,omitempty"`
+	// Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
+	// requester then only determines who may do so, and `keep_result` has no effect.
+	NoReply bool `protobuf:"varint,20,opt,name=no_reply,json=noReply,proto3" json:"no_reply,omitempty"`
+	// Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
+	Continuation  *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +368,254 @@ func (x *Task) GetRepeat() *Repeat {
 	return nil
 }
 
+func (x *Task) GetRetain() bool {
+	if x != nil {
+		return x.Retain
+	}
+	return false
+}
+
+func (x *Task) GetNoReply() bool {
+	if x != nil {
+		return x.NoReply
+	}
+	return false
+}
+
+func (x *Task) GetContinuation() *Continuation {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+// A chunk of output, a question, an input or a saved state.
+type Content struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Value:
+	//
+	//	*Content_Text
+	//	*Content_Json
+	//	*Content_Data
+	Value isContent_Value `protobuf_oneof:"value"`
+	// Media type of `data`, at most 256 bytes. Optional.
+	ContentType   string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Content) Reset() {
+	*x = Content{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Content) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Content) ProtoMessage() {}
+
+func (x *Content) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Content.ProtoReflect.Descriptor instead.
+func (*Content) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Content) GetValue() isContent_Value {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Content) GetText() string {
+	if x != nil {
+		if x, ok := x.Value.(*Content_Text); ok {
+			return x.Text
+		}
+	}
+	return ""
+}
+
+func (x *Content) GetJson() string {
+	if x != nil {
+		if x, ok := x.Value.(*Content_Json); ok {
+			return x.Json
+		}
+	}
+	return ""
+}
+
+func (x *Content) GetData() []byte {
+	if x != nil {
+		if x, ok := x.Value.(*Content_Data); ok {
+			return x.Data
+		}
+	}
+	return nil
+}
+
+func (x *Content) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+type isContent_Value interface {
+	isContent_Value()
+}
+
+type Content_Text struct {
+	Text string `protobuf:"bytes,1,opt,name=text,proto3,oneof"`
+}
+
+type Content_Json struct {
+	// A JSON text.
+	Json string `protobuf:"bytes,2,opt,name=json,proto3,oneof"`
+}
+
+type Content_Data struct {
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3,oneof"`
+}
+
+func (*Content_Text) isContent_Value() {}
+
+func (*Content_Json) isContent_Value() {}
+
+func (*Content_Data) isContent_Value() {}
+
+// The answer to a question of a suspended task.
+type Input struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The idempotency key of the input within its task.
+	Id      string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Content *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	// Unix milliseconds.
+	AtMs          int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Input) Reset() {
+	*x = Input{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Input) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Input) ProtoMessage() {}
+
+func (x *Input) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Input.ProtoReflect.Descriptor instead.
+func (*Input) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Input) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Input) GetContent() *Content {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *Input) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+// What earlier deliveries of a task left for the next one.
+type Continuation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state that was saved last, if any.
+	State *Content `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// All inputs so far, oldest first.
+	Inputs        []*Input `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Continuation) Reset() {
+	*x = Continuation{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Continuation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Continuation) ProtoMessage() {}
+
+func (x *Continuation) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Continuation.ProtoReflect.Descriptor instead.
+func (*Continuation) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Continuation) GetState() *Content {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *Continuation) GetInputs() []*Input {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
 // When a schedule runs.
 type Repeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -374,7 +630,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	mi := &file_agenthub_v1_task_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +642,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	mi := &file_agenthub_v1_task_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +655,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Repeat) GetCron() string {
@@ -446,7 +702,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +714,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +727,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{2}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Result) GetTaskId() string {
@@ -586,7 +842,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +854,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +867,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Progress) GetTaskId() string {
@@ -681,7 +937,7 @@ var File_agenthub_v1_task_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\x82\x05\n" +
+	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xf4\x05\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -706,10 +962,26 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x10 \x01(\x03R\x05ttlMs\x12\x1f\n" +
 	"\vkeep_result\x18\x11 \x01(\bR\n" +
 	"keepResult\x12+\n" +
-	"\x06repeat\x18\x12 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\x1a:\n" +
+	"\x06repeat\x18\x12 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\x12\x16\n" +
+	"\x06retain\x18\x13 \x01(\bR\x06retain\x12\x19\n" +
+	"\bno_reply\x18\x14 \x01(\bR\anoReply\x12=\n" +
+	"\fcontinuation\x18\x15 \x01(\v2\x19.agenthub.v1.ContinuationR\fcontinuation\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"9\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
+	"\aContent\x12\x14\n" +
+	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
+	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
+	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12!\n" +
+	"\fcontent_type\x18\x04 \x01(\tR\vcontentTypeB\a\n" +
+	"\x05value\"\\\n" +
+	"\x05Input\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
+	"\acontent\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"f\n" +
+	"\fContinuation\x12*\n" +
+	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
+	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xdb\x03\n" +
@@ -771,28 +1043,35 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_agenthub_v1_task_proto_goTypes = []any{
-	(Priority)(0),    // 0: agenthub.v1.Priority
-	(Outcome)(0),     // 1: agenthub.v1.Outcome
-	(*Task)(nil),     // 2: agenthub.v1.Task
-	(*Repeat)(nil),   // 3: agenthub.v1.Repeat
-	(*Result)(nil),   // 4: agenthub.v1.Result
-	(*Progress)(nil), // 5: agenthub.v1.Progress
-	nil,              // 6: agenthub.v1.Task.HeadersEntry
-	nil,              // 7: agenthub.v1.Result.HeadersEntry
+	(Priority)(0),        // 0: agenthub.v1.Priority
+	(Outcome)(0),         // 1: agenthub.v1.Outcome
+	(*Task)(nil),         // 2: agenthub.v1.Task
+	(*Content)(nil),      // 3: agenthub.v1.Content
+	(*Input)(nil),        // 4: agenthub.v1.Input
+	(*Continuation)(nil), // 5: agenthub.v1.Continuation
+	(*Repeat)(nil),       // 6: agenthub.v1.Repeat
+	(*Result)(nil),       // 7: agenthub.v1.Result
+	(*Progress)(nil),     // 8: agenthub.v1.Progress
+	nil,                  // 9: agenthub.v1.Task.HeadersEntry
+	nil,                  // 10: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
-	0, // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	6, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	3, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
-	1, // 3: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	7, // 4: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
+	9,  // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	6,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	5,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
+	3,  // 4: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
+	3,  // 5: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
+	4,  // 6: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
+	1,  // 7: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
+	10, // 8: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_task_proto_init() }
@@ -800,13 +1079,18 @@ func file_agenthub_v1_task_proto_init() {
 	if File_agenthub_v1_task_proto != nil {
 		return
 	}
+	file_agenthub_v1_task_proto_msgTypes[1].OneofWrappers = []any{
+		(*Content_Text)(nil),
+		(*Content_Json)(nil),
+		(*Content_Data)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   6,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

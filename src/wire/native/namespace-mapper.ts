@@ -10,6 +10,7 @@ import { checkAddress, CheckedText } from './task-scan.ts';
 import { file_agenthub_v1_admin } from '../gen/agenthub/v1/admin_pb.ts';
 import { file_agenthub_v1_broker } from '../gen/agenthub/v1/broker_pb.ts';
 import { file_agenthub_v1_session } from '../gen/agenthub/v1/session_pb.ts';
+import { file_agenthub_v1_stream } from '../gen/agenthub/v1/stream_pb.ts';
 import { file_agenthub_v1_task } from '../gen/agenthub/v1/task_pb.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { TextCache } from '../codec/text-cache.ts';
@@ -29,6 +30,9 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.ListTasksRequest': { mailbox: 'name', requester: 'name' },
   'agenthub.v1.WatchTasksRequest': { mailbox: 'name' },
   'agenthub.v1.TaskEvent': { mailbox: 'name', requester: 'name', executor: 'name', error: 'words' },
+  'agenthub.v1.ReadEventsRequest': { mailbox: 'name' },
+  'agenthub.v1.SendInputRequest': { mailbox: 'name' },
+  'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
   'agenthub.v1.LocateRequest': { mailbox: 'name' },
   'agenthub.v1.MailboxPart': { mailbox: 'name' },
   'agenthub.v1.TaskWait': { mailbox: 'name', error: 'words' },
@@ -54,15 +58,16 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   LocateResponse MoveShardRequest MoveShardResponse Placement PlacementRule Pool ProgressUpdate Publish
   PublishAck PublishRequest PublishResponse PurgeMailboxResponse Recipients Released Repeat
   ReplayDeadLettersResponse ServerFrame SetPlacementRequest SetPlacementResponse Settle SettleAck Settlement
-  ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window`.split(
-    /\s+/,
-  ),
+  ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window
+  AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
+  SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch`.split(/\s+/),
 );
 
 const FILES = [
   file_agenthub_v1_admin,
   file_agenthub_v1_broker,
   file_agenthub_v1_session,
+  file_agenthub_v1_stream,
   file_agenthub_v1_task,
 ];
 const SCHEMAS = new Map<string, DescMessage>(

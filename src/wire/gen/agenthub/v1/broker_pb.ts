@@ -8,7 +8,9 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { CancelOutcome, ClientFrameSchema, Durability, PublishAck, ServerFrameSchema } from "./session_pb.ts";
 import { file_agenthub_v1_session } from "./session_pb.ts";
-import type { Priority, Progress, Repeat, Result, Task } from "./task_pb.ts";
+import type { Question, StreamEvent, TaskRecord } from "./stream_pb.ts";
+import { file_agenthub_v1_stream } from "./stream_pb.ts";
+import type { Content, Priority, Progress, Repeat, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -16,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/broker.proto.
  */
 export const file_agenthub_v1_broker: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrItIECghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJInEKDkdldFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIUCgxpbmNsdWRlX3Rhc2sYAyABKAgSDwoHZXhwbGFpbhgEIAEoCBIWCg5pbmNsdWRlX3Jlc3VsdBgFIAEoCCKAAQoPR2V0VGFza1Jlc3BvbnNlEiMKBHRhc2sYASABKAsyFS5hZ2VudGh1Yi52MS5UYXNrVmlldxIjCgR3YWl0GAIgASgLMhUuYWdlbnRodWIudjEuVGFza1dhaXQSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0IuABCghUYXNrV2FpdBIlCgVjYXVzZRgBIAEoDjIWLmFnZW50aHViLnYxLldhaXRDYXVzZRIOCgZicm9rZXIYAiABKAkSDQoFYWhlYWQYAyABKA0SDwoHd29ya2VycxgEIAEoDRIPCgd3aWxsaW5nGAUgASgNEg4KBmNyZWRpdBgGIAEoDRIQCgh1bnRpbF9tcxgHIAEoAxIVCg1oZWxkX3NpbmNlX21zGAggASgDEhMKC2hvbGRlcl9nb25lGAkgASgIEg8KB21haWxib3gYCiABKAkSDQoFZXJyb3IYCyABKAkiRQoRQ2FuY2VsVGFza1JlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEg4KBnJlYXNvbhgDIAEoCSJBChJDYW5jZWxUYXNrUmVzcG9uc2USKwoHb3V0Y29tZRgBIAEoDjIaLmFnZW50aHViLnYxLkNhbmNlbE91dGNvbWUiqQEKEExpc3RUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRImCgZzdGF0ZXMYAiADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSEQoJcGFnZV9zaXplGAUgASgNEhIKCnBhZ2VfdG9rZW4YBiABKAkSFAoMaW5jbHVkZV90YXNrGAcgASgIImkKEUxpc3RUYXNrc1Jlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhUKDW1pc3NpbmdfcG9vbHMYAyADKAkiQgoRV2F0Y2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRINCgV0eXBlcxgCIAMoCRINCgVhZnRlchgDIAEoCSJeChJXYXRjaFRhc2tzUmVzcG9uc2USJgoGZXZlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuVGFza0V2ZW50EgwKBG5leHQYAiABKAkSEgoKaW5jb21wbGV0ZRgDIAEoCCLSAQoJVGFza0V2ZW50Eg0KBWF0X21zGAEgASgDEiUKBXN0YXRlGAIgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgoKAmlkGAMgASgJEg8KB21haWxib3gYBCABKAkSDAoEdHlwZRgFIAEoCRIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSDwoHYXR0ZW1wdBgIIAEoDRINCgVlcnJvchgJIAEoCRIfCgR0YXNrGAogASgLMhEuYWdlbnRodWIudjEuVGFzayIgCg1Mb2NhdGVSZXF1ZXN0Eg8KB21haWxib3gYASABKAkidwoOTG9jYXRlUmVzcG9uc2USDAoEcG9vbBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCRInCgVwYXJ0cxgFIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hQYXJ0Ik4KC01haWxib3hQYXJ0Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGYnJva2VyGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCKdAQoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USCwoDbG9nGAEgASgJEisKCmR1cmFiaWxpdHkYAiABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5Eg4KBnNoYXJkcxgDIAEoDRIoCgdicm9rZXJzGAQgAygLMhcuYWdlbnRodWIudjEuQnJva2VyVmlldxIOCgZicm9rZXIYBSABKAkigwIKCkJyb2tlclZpZXcSCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWxldmVsGAQgASgNEg4KBnNoYXJkcxgFIAEoDRIQCghzZXNzaW9ucxgGIAEoDRIOCgZhZ2VudHMYByABKA0SGAoQdGFza3NfcGVyX3NlY29uZBgIIAEoARIMCgRsb2FkGAkgASgBEhAKCGRyYWluaW5nGAogASgIEhUKDXN0YXJ0ZWRfYXRfbXMYCyABKAMSDAoEcG9vbBgMIAEoCRIPCgdjdXRfb2ZmGA0gASgIEhYKDnN0YWxsZWRfc2hhcmRzGA4gASgNKpkCCglUYXNrU3RhdGUSGgoWVEFTS19TVEFURV9VTlNQRUNJRklFRBAAEhUKEVRBU0tfU1RBVEVfUVVFVUVEEAESFgoSVEFTS19TVEFURV9ERUxBWUVEEAISFgoSVEFTS19TVEFURV9SVU5OSU5HEAMSGAoUVEFTS19TVEFURV9TVUNDRUVERUQQBBIVChFUQVNLX1NUQVRFX0ZBSUxFRBAFEhgKFFRBU0tfU1RBVEVfQ0FOQ0VMTEVEEAYSFgoSVEFTS19TVEFURV9FWFBJUkVEEAcSEwoPVEFTS19TVEFURV9ERUFEEAgSGAoUVEFTS19TVEFURV9ERUxJVkVSRUQQCRIXChNUQVNLX1NUQVRFX0ZJTklTSEVEEAoqtwIKCVdhaXRDYXVzZRIaChZXQUlUX0NBVVNFX1VOU1BFQ0lGSUVEEAASEwoPV0FJVF9DQVVTRV9UVVJOEAESFAoQV0FJVF9DQVVTRV9ERUxBWRACEhYKEldBSVRfQ0FVU0VfQkFDS09GRhADEhgKFFdBSVRfQ0FVU0VfTk9fV09SS0VSEAQSEwoPV0FJVF9DQVVTRV9UWVBFEAUSFQoRV0FJVF9DQVVTRV9DUkVESVQQBhITCg9XQUlUX0NBVVNFX1dPUksQBxISCg5XQUlUX0NBVVNFX0xPRxAIEhQKEFdBSVRfQ0FVU0VfT1dORVIQCRIVChFXQUlUX0NBVVNFX0VORElORxAKEhcKE1dBSVRfQ0FVU0VfVEhST1RUTEUQCxIWChJXQUlUX0NBVVNFX1NVU1BFQ1QQDDLiBAoGQnJva2VyEkEKB0Nvbm5lY3QSGC5hZ2VudGh1Yi52MS5DbGllbnRGcmFtZRoYLmFnZW50aHViLnYxLlNlcnZlckZyYW1lKAEwARJECgdQdWJsaXNoEhsuYWdlbnRodWIudjEuUHVibGlzaFJlcXVlc3QaHC5hZ2VudGh1Yi52MS5QdWJsaXNoUmVzcG9uc2USRAoHR2V0VGFzaxIbLmFnZW50aHViLnYxLkdldFRhc2tSZXF1ZXN0GhwuYWdlbnRodWIudjEuR2V0VGFza1Jlc3BvbnNlEk0KCkNhbmNlbFRhc2sSHi5hZ2VudGh1Yi52MS5DYW5jZWxUYXNrUmVxdWVzdBofLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXNwb25zZRJKCglMaXN0VGFza3MSHS5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTGlzdFRhc2tzUmVzcG9uc2USTQoKV2F0Y2hUYXNrcxIeLmFnZW50aHViLnYxLldhdGNoVGFza3NSZXF1ZXN0Gh8uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1Jlc3BvbnNlEkEKBkxvY2F0ZRIaLmFnZW50aHViLnYxLkxvY2F0ZVJlcXVlc3QaGy5hZ2VudGh1Yi52MS5Mb2NhdGVSZXNwb25zZRJcCg9EZXNjcmliZUNsdXN0ZXISIy5hZ2VudGh1Yi52MS5EZXNjcmliZUNsdXN0ZXJSZXF1ZXN0GiQuYWdlbnRodWIudjEuRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2ViBnByb3RvMw", [file_agenthub_v1_session, file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIpQFCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNIooBCg5HZXRUYXNrUmVxdWVzdBIPCgd0YXNrX2lkGAEgASgJEg8KB21haWxib3gYAiABKAkSFAoMaW5jbHVkZV90YXNrGAMgASgIEg8KB2V4cGxhaW4YBCABKAgSFgoOaW5jbHVkZV9yZXN1bHQYBSABKAgSFwoPaW5jbHVkZV9oaXN0b3J5GAYgASgIIqkBCg9HZXRUYXNrUmVzcG9uc2USIwoEdGFzaxgBIAEoCzIVLmFnZW50aHViLnYxLlRhc2tWaWV3EiMKBHdhaXQYAiABKAsyFS5hZ2VudGh1Yi52MS5UYXNrV2FpdBIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSJwoGcmVjb3JkGAQgASgLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCLgAQoIVGFza1dhaXQSJQoFY2F1c2UYASABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USDgoGYnJva2VyGAIgASgJEg0KBWFoZWFkGAMgASgNEg8KB3dvcmtlcnMYBCABKA0SDwoHd2lsbGluZxgFIAEoDRIOCgZjcmVkaXQYBiABKA0SEAoIdW50aWxfbXMYByABKAMSFQoNaGVsZF9zaW5jZV9tcxgIIAEoAxITCgtob2xkZXJfZ29uZRgJIAEoCBIPCgdtYWlsYm94GAogASgJEg0KBWVycm9yGAsgASgJIkUKEUNhbmNlbFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIOCgZyZWFzb24YAyABKAkiQQoSQ2FuY2VsVGFza1Jlc3BvbnNlEisKB291dGNvbWUYASABKA4yGi5hZ2VudGh1Yi52MS5DYW5jZWxPdXRjb21lIqkBChBMaXN0VGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJgoGc3RhdGVzGAIgAygOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEhEKCXBhZ2Vfc2l6ZRgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEhQKDGluY2x1ZGVfdGFzaxgHIAEoCCJpChFMaXN0VGFza3NSZXNwb25zZRIkCgV0YXNrcxgBIAMoCzIVLmFnZW50aHViLnYxLlRhc2tWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIkIKEVdhdGNoVGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDQoFdHlwZXMYAiADKAkSDQoFYWZ0ZXIYAyABKAkiXgoSV2F0Y2hUYXNrc1Jlc3BvbnNlEiYKBmV2ZW50cxgBIAMoCzIWLmFnZW50aHViLnYxLlRhc2tFdmVudBIMCgRuZXh0GAIgASgJEhIKCmluY29tcGxldGUYAyABKAgi0gEKCVRhc2tFdmVudBINCgVhdF9tcxgBIAEoAxIlCgVzdGF0ZRgCIAEoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIKCgJpZBgDIAEoCRIPCgdtYWlsYm94GAQgASgJEgwKBHR5cGUYBSABKAkSEQoJcmVxdWVzdGVyGAYgASgJEhAKCGV4ZWN1dG9yGAcgASgJEg8KB2F0dGVtcHQYCCABKA0SDQoFZXJyb3IYCSABKAkSHwoEdGFzaxgKIAEoCzIRLmFnZW50aHViLnYxLlRhc2siRAoRUmVhZEV2ZW50c1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEg0KBWFmdGVyGAMgASgNIlQKElJlYWRFdmVudHNSZXNwb25zZRIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIUCgxmaXJzdF9udW1iZXIYAiABKA0ihgEKEFNlbmRJbnB1dFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEhAKCGlucHV0X2lkGAMgASgJEiUKB2NvbnRlbnQYBCABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EhcKD3F1ZXN0aW9uX251bWJlchgFIAEoDSI2ChFTZW5kSW5wdXRSZXNwb25zZRIOCgZudW1iZXIYASABKA0SEQoJZHVwbGljYXRlGAIgASgIIu8CChJTZWFyY2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIMCgR0eXBlGAIgASgJEiYKBnN0YXRlcxgDIAMoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIQCghzaW5jZV9tcxgEIAEoAxIQCgh1bnRpbF9tcxgFIAEoAxIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSEgoKY29udGV4dF9pZBgIIAEoCRI9CgdoZWFkZXJzGAkgAygLMiwuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0LkhlYWRlcnNFbnRyeRIRCglpZF9wcmVmaXgYCiABKAkSDAoEdGV4dBgLIAEoCRIRCglwYWdlX3NpemUYDCABKA0SEgoKcGFnZV90b2tlbhgNIAEoCRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ/ChNTZWFyY2hUYXNrc1Jlc3BvbnNlEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIlCgRnYXBzGAMgAygLMhcuYWdlbnRodWIudjEuSGlzdG9yeUdhcCIwCgpIaXN0b3J5R2FwEhAKCHNpbmNlX21zGAEgASgDEhAKCHVudGlsX21zGAIgASgDIiAKDUxvY2F0ZVJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSJ3Cg5Mb2NhdGVSZXNwb25zZRIMCgRwb29sGAEgASgJEg0KBXNoYXJkGAIgASgNEg4KBmJyb2tlchgDIAEoCRIPCgdhZGRyZXNzGAQgASgJEicKBXBhcnRzGAUgAygLMhguYWdlbnRodWIudjEuTWFpbGJveFBhcnQiTgoLTWFpbGJveFBhcnQSDwoHbWFpbGJveBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSIYChZEZXNjcmliZUNsdXN0ZXJSZXF1ZXN0Ip0BChdEZXNjcmliZUNsdXN0ZXJSZXNwb25zZRILCgNsb2cYASABKAkSKwoKZHVyYWJpbGl0eRgCIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSDgoGc2hhcmRzGAMgASgNEigKB2Jyb2tlcnMYBCADKAsyFy5hZ2VudGh1Yi52MS5Ccm9rZXJWaWV3Eg4KBmJyb2tlchgFIAEoCSKDAgoKQnJva2VyVmlldxIKCgJpZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSDQoFbGV2ZWwYBCABKA0SDgoGc2hhcmRzGAUgASgNEhAKCHNlc3Npb25zGAYgASgNEg4KBmFnZW50cxgHIAEoDRIYChB0YXNrc19wZXJfc2Vjb25kGAggASgBEgwKBGxvYWQYCSABKAESEAoIZHJhaW5pbmcYCiABKAgSFQoNc3RhcnRlZF9hdF9tcxgLIAEoAxIMCgRwb29sGAwgASgJEg8KB2N1dF9vZmYYDSABKAgSFgoOc3RhbGxlZF9zaGFyZHMYDiABKA0qswIKCVRhc2tTdGF0ZRIaChZUQVNLX1NUQVRFX1VOU1BFQ0lGSUVEEAASFQoRVEFTS19TVEFURV9RVUVVRUQQARIWChJUQVNLX1NUQVRFX0RFTEFZRUQQAhIWChJUQVNLX1NUQVRFX1JVTk5JTkcQAxIYChRUQVNLX1NUQVRFX1NVQ0NFRURFRBAEEhUKEVRBU0tfU1RBVEVfRkFJTEVEEAUSGAoUVEFTS19TVEFURV9DQU5DRUxMRUQQBhIWChJUQVNLX1NUQVRFX0VYUElSRUQQBxITCg9UQVNLX1NUQVRFX0RFQUQQCBIYChRUQVNLX1NUQVRFX0RFTElWRVJFRBAJEhcKE1RBU0tfU1RBVEVfRklOSVNIRUQQChIYChRUQVNLX1NUQVRFX1NVU1BFTkRFRBALKs0CCglXYWl0Q2F1c2USGgoWV0FJVF9DQVVTRV9VTlNQRUNJRklFRBAAEhMKD1dBSVRfQ0FVU0VfVFVSThABEhQKEFdBSVRfQ0FVU0VfREVMQVkQAhIWChJXQUlUX0NBVVNFX0JBQ0tPRkYQAxIYChRXQUlUX0NBVVNFX05PX1dPUktFUhAEEhMKD1dBSVRfQ0FVU0VfVFlQRRAFEhUKEVdBSVRfQ0FVU0VfQ1JFRElUEAYSEwoPV0FJVF9DQVVTRV9XT1JLEAcSEgoOV0FJVF9DQVVTRV9MT0cQCBIUChBXQUlUX0NBVVNFX09XTkVSEAkSFQoRV0FJVF9DQVVTRV9FTkRJTkcQChIXChNXQUlUX0NBVVNFX1RIUk9UVExFEAsSFgoSV0FJVF9DQVVTRV9TVVNQRUNUEAwSFAoQV0FJVF9DQVVTRV9JTlBVVBANMtEGCgZCcm9rZXISQQoHQ29ubmVjdBIYLmFnZW50aHViLnYxLkNsaWVudEZyYW1lGhguYWdlbnRodWIudjEuU2VydmVyRnJhbWUoATABEkQKB1B1Ymxpc2gSGy5hZ2VudGh1Yi52MS5QdWJsaXNoUmVxdWVzdBocLmFnZW50aHViLnYxLlB1Ymxpc2hSZXNwb25zZRJECgdHZXRUYXNrEhsuYWdlbnRodWIudjEuR2V0VGFza1JlcXVlc3QaHC5hZ2VudGh1Yi52MS5HZXRUYXNrUmVzcG9uc2USTQoKQ2FuY2VsVGFzaxIeLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXF1ZXN0Gh8uYWdlbnRodWIudjEuQ2FuY2VsVGFza1Jlc3BvbnNlEkoKCUxpc3RUYXNrcxIdLmFnZW50aHViLnYxLkxpc3RUYXNrc1JlcXVlc3QaHi5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXNwb25zZRJNCgpXYXRjaFRhc2tzEh4uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5XYXRjaFRhc2tzUmVzcG9uc2USTwoKUmVhZEV2ZW50cxIeLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuUmVhZEV2ZW50c1Jlc3BvbnNlMAESSgoJU2VuZElucHV0Eh0uYWdlbnRodWIudjEuU2VuZElucHV0UmVxdWVzdBoeLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlc3BvbnNlElAKC1NlYXJjaFRhc2tzEh8uYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXNwb25zZRJBCgZMb2NhdGUSGi5hZ2VudGh1Yi52MS5Mb2NhdGVSZXF1ZXN0GhsuYWdlbnRodWIudjEuTG9jYXRlUmVzcG9uc2USXAoPRGVzY3JpYmVDbHVzdGVyEiMuYWdlbnRodWIudjEuRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBokLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlc3BvbnNlYgZwcm90bzM", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.PublishRequest
@@ -212,6 +214,19 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
    * @generated from field: string dead_stack = 24;
    */
   deadStack: string;
+
+  /**
+   * If it is suspended: the question and its event number. The content is set only if the caller may read the task's
+   * events.
+   *
+   * @generated from field: agenthub.v1.Question question = 25;
+   */
+  question?: Question | undefined;
+
+  /**
+   * @generated from field: uint32 question_number = 26;
+   */
+  questionNumber: number;
 };
 
 /**
@@ -257,6 +272,13 @@ export type GetTaskRequest = Message<"agenthub.v1.GetTaskRequest"> & {
    * @generated from field: bool include_result = 5;
    */
   includeResult: boolean;
+
+  /**
+   * Return the record of an ended task from the history. Needs `mailbox`.
+   *
+   * @generated from field: bool include_history = 6;
+   */
+  includeHistory: boolean;
 };
 
 /**
@@ -276,7 +298,7 @@ export type GetTaskResponse = Message<"agenthub.v1.GetTaskResponse"> & {
   task?: TaskView | undefined;
 
   /**
-   * Set if it was requested and the task is queued, delayed or running.
+   * Set if it was requested and the task is queued, delayed, running or suspended.
    *
    * @generated from field: agenthub.v1.TaskWait wait = 2;
    */
@@ -289,6 +311,13 @@ export type GetTaskResponse = Message<"agenthub.v1.GetTaskResponse"> & {
    * @generated from field: agenthub.v1.Result result = 3;
    */
   result?: Result | undefined;
+
+  /**
+   * Set if it was requested, the task has ended, the history has it, and the caller may read the task's events.
+   *
+   * @generated from field: agenthub.v1.TaskRecord record = 4;
+   */
+  record?: TaskRecord | undefined;
 };
 
 /**
@@ -440,8 +469,8 @@ export type ListTasksRequest = Message<"agenthub.v1.ListTasksRequest"> & {
   mailbox: string;
 
   /**
-   * Empty means all unfinished tasks and dead letters: queued, delayed, running and dead. `SUCCEEDED` and `CANCELLED` list
-   * the tasks whose results are kept.
+   * Empty means all unfinished tasks and dead letters: queued, delayed, running, suspended and dead. `SUCCEEDED` and
+   * `CANCELLED` list the tasks whose results are kept.
    *
    * @generated from field: repeated agenthub.v1.TaskState states = 2;
    */
@@ -658,6 +687,282 @@ export const TaskEventSchema: GenMessage<TaskEvent> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_broker, 12);
 
 /**
+ * @generated from message agenthub.v1.ReadEventsRequest
+ */
+export type ReadEventsRequest = Message<"agenthub.v1.ReadEventsRequest"> & {
+  /**
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+
+  /**
+   * The number of the last event that the reader has. 0 reads from the start.
+   *
+   * @generated from field: uint32 after = 3;
+   */
+  after: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ReadEventsRequest.
+ * Use `create(ReadEventsRequestSchema)` to create a new message.
+ */
+export const ReadEventsRequestSchema: GenMessage<ReadEventsRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 13);
+
+/**
+ * @generated from message agenthub.v1.ReadEventsResponse
+ */
+export type ReadEventsResponse = Message<"agenthub.v1.ReadEventsResponse"> & {
+  /**
+   * Consecutive events.
+   *
+   * @generated from field: repeated agenthub.v1.StreamEvent events = 1;
+   */
+  events: StreamEvent[];
+
+  /**
+   * The number of the first one.
+   *
+   * @generated from field: uint32 first_number = 2;
+   */
+  firstNumber: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ReadEventsResponse.
+ * Use `create(ReadEventsResponseSchema)` to create a new message.
+ */
+export const ReadEventsResponseSchema: GenMessage<ReadEventsResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 14);
+
+/**
+ * @generated from message agenthub.v1.SendInputRequest
+ */
+export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
+  /**
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+
+  /**
+   * The idempotency key of the input, at most 256 bytes: sending it to the task again has no effect. If empty, the
+   * broker generates one.
+   *
+   * @generated from field: string input_id = 3;
+   */
+  inputId: string;
+
+  /**
+   * Required.
+   *
+   * @generated from field: agenthub.v1.Content content = 4;
+   */
+  content?: Content | undefined;
+
+  /**
+   * The event number of the question that this answers. If set, the input is refused while the task waits for the
+   * answer to another question.
+   *
+   * @generated from field: uint32 question_number = 5;
+   */
+  questionNumber: number;
+};
+
+/**
+ * Describes the message agenthub.v1.SendInputRequest.
+ * Use `create(SendInputRequestSchema)` to create a new message.
+ */
+export const SendInputRequestSchema: GenMessage<SendInputRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 15);
+
+/**
+ * @generated from message agenthub.v1.SendInputResponse
+ */
+export type SendInputResponse = Message<"agenthub.v1.SendInputResponse"> & {
+  /**
+   * The event number of the input.
+   *
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * The task already had an input with this id.
+   *
+   * @generated from field: bool duplicate = 2;
+   */
+  duplicate: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.SendInputResponse.
+ * Use `create(SendInputResponseSchema)` to create a new message.
+ */
+export const SendInputResponseSchema: GenMessage<SendInputResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 16);
+
+/**
+ * A task must match all filters that are set.
+ *
+ * @generated from message agenthub.v1.SearchTasksRequest
+ */
+export type SearchTasksRequest = Message<"agenthub.v1.SearchTasksRequest"> & {
+  /**
+   * The mailbox that the publisher named.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string type = 2;
+   */
+  type: string;
+
+  /**
+   * Any of `SUCCEEDED`, `FAILED`, `CANCELLED`, `EXPIRED` and `DELIVERED`.
+   *
+   * @generated from field: repeated agenthub.v1.TaskState states = 3;
+   */
+  states: TaskState[];
+
+  /**
+   * The task ended at or after `since_ms`, and before `until_ms`, in Unix milliseconds.
+   *
+   * @generated from field: int64 since_ms = 4;
+   */
+  sinceMs: bigint;
+
+  /**
+   * @generated from field: int64 until_ms = 5;
+   */
+  untilMs: bigint;
+
+  /**
+   * @generated from field: string requester = 6;
+   */
+  requester: string;
+
+  /**
+   * @generated from field: string executor = 7;
+   */
+  executor: string;
+
+  /**
+   * @generated from field: string context_id = 8;
+   */
+  contextId: string;
+
+  /**
+   * The task has all of these headers, with these values.
+   *
+   * @generated from field: map<string, string> headers = 9;
+   */
+  headers: { [key: string]: string };
+
+  /**
+   * @generated from field: string id_prefix = 10;
+   */
+  idPrefix: string;
+
+  /**
+   * Occurs in the error, or in the first 16 KiB of the task's payload or result.
+   *
+   * @generated from field: string text = 11;
+   */
+  text: string;
+
+  /**
+   * At most 1000. 0 means 100.
+   *
+   * @generated from field: uint32 page_size = 12;
+   */
+  pageSize: number;
+
+  /**
+   * The token from the previous response. The other fields must be the same as before.
+   *
+   * @generated from field: string page_token = 13;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message agenthub.v1.SearchTasksRequest.
+ * Use `create(SearchTasksRequestSchema)` to create a new message.
+ */
+export const SearchTasksRequestSchema: GenMessage<SearchTasksRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 17);
+
+/**
+ * @generated from message agenthub.v1.SearchTasksResponse
+ */
+export type SearchTasksResponse = Message<"agenthub.v1.SearchTasksResponse"> & {
+  /**
+   * Payloads are truncated to 16 KiB.
+   *
+   * @generated from field: repeated agenthub.v1.TaskRecord records = 1;
+   */
+  records: TaskRecord[];
+
+  /**
+   * Empty if there are no more tasks. A page may be short or empty although there are more.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+
+  /**
+   * Periods that overlap the searched time, in which the index lacks tasks.
+   *
+   * @generated from field: repeated agenthub.v1.HistoryGap gaps = 3;
+   */
+  gaps: HistoryGap[];
+};
+
+/**
+ * Describes the message agenthub.v1.SearchTasksResponse.
+ * Use `create(SearchTasksResponseSchema)` to create a new message.
+ */
+export const SearchTasksResponseSchema: GenMessage<SearchTasksResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 18);
+
+/**
+ * @generated from message agenthub.v1.HistoryGap
+ */
+export type HistoryGap = Message<"agenthub.v1.HistoryGap"> & {
+  /**
+   * Unix milliseconds.
+   *
+   * @generated from field: int64 since_ms = 1;
+   */
+  sinceMs: bigint;
+
+  /**
+   * @generated from field: int64 until_ms = 2;
+   */
+  untilMs: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.HistoryGap.
+ * Use `create(HistoryGapSchema)` to create a new message.
+ */
+export const HistoryGapSchema: GenMessage<HistoryGap> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 19);
+
+/**
  * @generated from message agenthub.v1.LocateRequest
  */
 export type LocateRequest = Message<"agenthub.v1.LocateRequest"> & {
@@ -672,7 +977,7 @@ export type LocateRequest = Message<"agenthub.v1.LocateRequest"> & {
  * Use `create(LocateRequestSchema)` to create a new message.
  */
 export const LocateRequestSchema: GenMessage<LocateRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 13);
+  messageDesc(file_agenthub_v1_broker, 20);
 
 /**
  * @generated from message agenthub.v1.LocateResponse
@@ -713,7 +1018,7 @@ export type LocateResponse = Message<"agenthub.v1.LocateResponse"> & {
  * Use `create(LocateResponseSchema)` to create a new message.
  */
 export const LocateResponseSchema: GenMessage<LocateResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 14);
+  messageDesc(file_agenthub_v1_broker, 21);
 
 /**
  * @generated from message agenthub.v1.MailboxPart
@@ -745,7 +1050,7 @@ export type MailboxPart = Message<"agenthub.v1.MailboxPart"> & {
  * Use `create(MailboxPartSchema)` to create a new message.
  */
 export const MailboxPartSchema: GenMessage<MailboxPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 15);
+  messageDesc(file_agenthub_v1_broker, 22);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterRequest
@@ -758,7 +1063,7 @@ export type DescribeClusterRequest = Message<"agenthub.v1.DescribeClusterRequest
  * Use `create(DescribeClusterRequestSchema)` to create a new message.
  */
 export const DescribeClusterRequestSchema: GenMessage<DescribeClusterRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 16);
+  messageDesc(file_agenthub_v1_broker, 23);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterResponse
@@ -799,7 +1104,7 @@ export type DescribeClusterResponse = Message<"agenthub.v1.DescribeClusterRespon
  * Use `create(DescribeClusterResponseSchema)` to create a new message.
  */
 export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 17);
+  messageDesc(file_agenthub_v1_broker, 24);
 
 /**
  * A broker and its load.
@@ -893,7 +1198,7 @@ export type BrokerView = Message<"agenthub.v1.BrokerView"> & {
  * Use `create(BrokerViewSchema)` to create a new message.
  */
 export const BrokerViewSchema: GenMessage<BrokerView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 18);
+  messageDesc(file_agenthub_v1_broker, 25);
 
 /**
  * @generated from enum agenthub.v1.TaskState
@@ -965,6 +1270,13 @@ export const TaskState = {
    * @generated from enum value: TASK_STATE_FINISHED = 10;
    */
   FINISHED: 10,
+
+  /**
+   * It waits for the answer to a question. No worker holds it.
+   *
+   * @generated from enum value: TASK_STATE_SUSPENDED = 11;
+   */
+  SUSPENDED: 11,
 } as const;
 
 /**
@@ -1074,6 +1386,13 @@ export const WaitCause = {
    * @generated from enum value: WAIT_CAUSE_SUSPECT = 12;
    */
   SUSPECT: 12,
+
+  /**
+   * It is suspended until its question is answered.
+   *
+   * @generated from enum value: WAIT_CAUSE_INPUT = 13;
+   */
+  INPUT: 13,
 } as const;
 
 /**
@@ -1155,6 +1474,39 @@ export const Broker: GenService<{
     methodKind: "unary";
     input: typeof WatchTasksRequestSchema;
     output: typeof WatchTasksResponseSchema;
+  },
+  /**
+   * Streams the events of a task from a cursor, while the task runs or after it has ended. The first response comes at
+   * once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
+   * call any broker again with the number of the last event received.
+   *
+   * @generated from rpc agenthub.v1.Broker.ReadEvents
+   */
+  readEvents: {
+    methodKind: "server_streaming";
+    input: typeof ReadEventsRequestSchema;
+    output: typeof ReadEventsResponseSchema;
+  },
+  /**
+   * Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
+   * wait for input.
+   *
+   * @generated from rpc agenthub.v1.Broker.SendInput
+   */
+  sendInput: {
+    methodKind: "unary";
+    input: typeof SendInputRequestSchema;
+    output: typeof SendInputResponseSchema;
+  },
+  /**
+   * Searches the history of ended tasks, newest first.
+   *
+   * @generated from rpc agenthub.v1.Broker.SearchTasks
+   */
+  searchTasks: {
+    methodKind: "unary";
+    input: typeof SearchTasksRequestSchema;
+    output: typeof SearchTasksResponseSchema;
   },
   /**
    * Returns the broker that serves a mailbox.

@@ -8,7 +8,7 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Progress, Result, Task } from "./task_pb.ts";
+import type { Content, Progress, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -16,7 +16,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/session.proto.
  */
 export const file_agenthub_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSJxCgVIZWxsbxISCgpzZXNzaW9uX2lkGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgNEg4KBmNsaWVudBgDIAEoCRIRCglpbl9mbGlnaHQYBCADKAwSHAoUYXR0YWNobWVudHNfY29tcGxldGUYBSABKAgibQoGQXR0YWNoEhIKCmF0dGFjaG1lbnQYASABKA0SDwoHbWFpbGJveBgCIAEoCRIOCgZ3aW5kb3cYAyABKA0SDQoFdHlwZXMYBCADKAkSEAoIbGlzdGVuZXIYBSABKAgSDQoFYWdlbnQYBiABKAkiHAoGRGV0YWNoEhIKCmF0dGFjaG1lbnQYASABKA0igQEKB1B1Ymxpc2gSDQoFYmF0Y2gYASABKAQSIAoFdGFza3MYAiADKAsyES5hZ2VudGh1Yi52MS5UYXNrEisKCmR1cmFiaWxpdHkYAyABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5EhgKEGNoZWNrX2R1cGxpY2F0ZXMYBCADKA0i7AEKClB1Ymxpc2hBY2sSDQoFYmF0Y2gYASABKAQSKwoKZHVyYWJpbGl0eRgCIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSJQoHcmVmdXNlZBgDIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwSKQoIYXNzaWduZWQYBCADKAsyFy5hZ2VudGh1Yi52MS5Bc3NpZ25lZElkEisKCnJlY2lwaWVudHMYBSADKAsyFy5hZ2VudGh1Yi52MS5SZWNpcGllbnRzEhIKCmR1cGxpY2F0ZXMYBiADKA0SDwoHY3JlYXRlZBgHIAMoDSInCgpBc3NpZ25lZElkEg0KBWluZGV4GAEgASgNEgoKAmlkGAIgASgJIioKClJlY2lwaWVudHMSDQoFaW5kZXgYASABKA0SDQoFY291bnQYAiABKA0inAEKCERlbGl2ZXJ5EhIKCmF0dGFjaG1lbnQYASABKA0SDQoFbGVhc2UYAiABKAwSDwoHYXR0ZW1wdBgDIAEoDRIWCg5hY2NlcHRlZF9hdF9tcxgEIAEoAxIfCgR0YXNrGAUgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYBiABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQipQEKClNldHRsZW1lbnQSDQoFbGVhc2UYASABKAwSKwoJY29tcGxldGVkGAIgASgLMhYuYWdlbnRodWIudjEuQ29tcGxldGVkSAASJQoGZmFpbGVkGAMgASgLMhMuYWdlbnRodWIudjEuRmFpbGVkSAASKQoIcmVsZWFzZWQYBCABKAsyFS5hZ2VudGh1Yi52MS5SZWxlYXNlZEgAQgkKB3ZlcmRpY3QimAEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ4CgZGYWlsZWQSDQoFZXJyb3IYASABKAkSEQoJcmV0cnlhYmxlGAIgASgIEhYKDnJldHJ5X2FmdGVyX21zGAMgASgNEg8KB3BheWxvYWQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEg0KBXN0YWNrGAYgASgJIhwKCFJlbGVhc2VkEhAKCGFmdGVyX21zGAEgASgNIkUKBlNldHRsZRINCgViYXRjaBgBIAEoBBIsCgtzZXR0bGVtZW50cxgCIAMoCzIXLmFnZW50aHViLnYxLlNldHRsZW1lbnQiQQoJU2V0dGxlQWNrEg0KBWJhdGNoGAEgASgEEiUKB3JlZnVzZWQYAiADKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIicKBkV4dGVuZBINCgVsZWFzZRgBIAEoDBIOCgZydW5fbXMYAiABKA0iaAoOUHJvZ3Jlc3NVcGRhdGUSDQoFbGVhc2UYASABKAwSDwoHcGVyY2VudBgCIAEoDRIPCgdtZXNzYWdlGAMgASgJEg8KB3BheWxvYWQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJIkwKCkNhbmNlbENhbGwSDAoEY2FsbBgBIAEoBBIPCgdtYWlsYm94GAIgASgJEg8KB3Rhc2tfaWQYAyABKAkSDgoGcmVhc29uGAQgASgJInAKDENhbmNlbEFuc3dlchIMCgRjYWxsGAEgASgEEisKB291dGNvbWUYAiABKA4yGi5hZ2VudGh1Yi52MS5DYW5jZWxPdXRjb21lEiUKB3JlZnVzYWwYAyABKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIiwKBldpbmRvdxISCgphdHRhY2htZW50GAEgASgNEg4KBndpbmRvdxgCIAEoDSIsCglIZWFydGJlYXQSEQoJaW5fZmxpZ2h0GAEgASgNEgwKBGhhc2gYAiABKAciGgoISW5GbGlnaHQSDgoGbGVhc2VzGAEgAygMIs4DCgtDbGllbnRGcmFtZRIhCgVoZWxsbxgBIAEoCzISLmFnZW50aHViLnYxLkhlbGxvEiMKBmF0dGFjaBgCIAMoCzITLmFnZW50aHViLnYxLkF0dGFjaBIjCgZkZXRhY2gYAyADKAsyEy5hZ2VudGh1Yi52MS5EZXRhY2gSJQoHcHVibGlzaBgEIAMoCzIULmFnZW50aHViLnYxLlB1Ymxpc2gSIwoGc2V0dGxlGAUgAygLMhMuYWdlbnRodWIudjEuU2V0dGxlEiMKBmV4dGVuZBgGIAMoCzITLmFnZW50aHViLnYxLkV4dGVuZBItCghwcm9ncmVzcxgHIAMoCzIbLmFnZW50aHViLnYxLlByb2dyZXNzVXBkYXRlEicKBmNhbmNlbBgIIAMoCzIXLmFnZW50aHViLnYxLkNhbmNlbENhbGwSIwoGd2luZG93GAkgAygLMhMuYWdlbnRodWIudjEuV2luZG93EikKCWhlYXJ0YmVhdBgKIAEoCzIWLmFnZW50aHViLnYxLkhlYXJ0YmVhdBIoCglpbl9mbGlnaHQYCyABKAsyFS5hZ2VudGh1Yi52MS5JbkZsaWdodBIPCgdnb29kYnllGAwgASgIItgBCgdXZWxjb21lEhIKCnNlc3Npb25faWQYASABKAkSDwoHcmVzdW1lZBgCIAEoCBIUCgxoZWFydGJlYXRfbXMYAyABKA0SEAoIZ3JhY2VfbXMYBCABKA0SKwoKZHVyYWJpbGl0eRgFIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSIwoGbGltaXRzGAYgASgLMhMuYWdlbnRodWIudjEuTGltaXRzEg4KBmJyb2tlchgHIAEoCRIPCgd2ZXJzaW9uGAggASgJEg0KBWxldmVsGAkgASgNImsKBkxpbWl0cxISCgp0YXNrX2J5dGVzGAEgASgNEhMKC2JhdGNoX3Rhc2tzGAIgASgNEhMKC2ZyYW1lX2J5dGVzGAMgASgNEg4KBndpbmRvdxgEIAEoDRITCgthdHRhY2htZW50cxgFIAEoDSJFCghBdHRhY2hlZBISCgphdHRhY2htZW50GAEgASgNEiUKB3JlZnVzYWwYAiABKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIiYKBUFib3J0Eg0KBWxlYXNlGAEgASgMEg4KBnJlYXNvbhgCIAEoCSJQCgZHb0F3YXkSDgoGcmVhc29uGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSEwoLZGVhZGxpbmVfbXMYAyABKA0SEAoIZHJhaW5pbmcYBCABKAgiwAMKC1NlcnZlckZyYW1lEiUKB3dlbGNvbWUYASABKAsyFC5hZ2VudGh1Yi52MS5XZWxjb21lEicKCGF0dGFjaGVkGAIgAygLMhUuYWdlbnRodWIudjEuQXR0YWNoZWQSLAoLcHVibGlzaF9hY2sYAyADKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrEioKCnNldHRsZV9hY2sYBCADKAsyFi5hZ2VudGh1Yi52MS5TZXR0bGVBY2sSIQoFYWJvcnQYBSADKAsyEi5hZ2VudGh1Yi52MS5BYm9ydBInCghkZWxpdmVyeRgGIAMoCzIVLmFnZW50aHViLnYxLkRlbGl2ZXJ5EicKCHByb2dyZXNzGAcgAygLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MSKQoGY2FuY2VsGAggAygLMhkuYWdlbnRodWIudjEuQ2FuY2VsQW5zd2VyEikKCWhlYXJ0YmVhdBgJIAEoCzIWLmFnZW50aHViLnYxLkhlYXJ0YmVhdBIWCg5saXN0X2luX2ZsaWdodBgKIAEoCBIkCgdnb19hd2F5GAsgASgLMhMuYWdlbnRodWIudjEuR29Bd2F5KogBCgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABIVChFEVVJBQklMSVRZX01FTU9SWRABEhUKEURVUkFCSUxJVFlfU1RPUkVEEAISGQoVRFVSQUJJTElUWV9SRVBMSUNBVEVEEAMSFQoRRFVSQUJJTElUWV9TWU5DRUQQBCqIAQoNQ2FuY2VsT3V0Y29tZRIeChpDQU5DRUxfT1VUQ09NRV9VTlNQRUNJRklFRBAAEhwKGENBTkNFTF9PVVRDT01FX0NBTkNFTExFRBABEhsKF0NBTkNFTF9PVVRDT01FX1RPT19MQVRFEAISHAoYQ0FOQ0VMX09VVENPTUVfTk9UX0ZPVU5EEANiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSJxCgVIZWxsbxISCgpzZXNzaW9uX2lkGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgNEg4KBmNsaWVudBgDIAEoCRIRCglpbl9mbGlnaHQYBCADKAwSHAoUYXR0YWNobWVudHNfY29tcGxldGUYBSABKAgibQoGQXR0YWNoEhIKCmF0dGFjaG1lbnQYASABKA0SDwoHbWFpbGJveBgCIAEoCRIOCgZ3aW5kb3cYAyABKA0SDQoFdHlwZXMYBCADKAkSEAoIbGlzdGVuZXIYBSABKAgSDQoFYWdlbnQYBiABKAkiHAoGRGV0YWNoEhIKCmF0dGFjaG1lbnQYASABKA0igQEKB1B1Ymxpc2gSDQoFYmF0Y2gYASABKAQSIAoFdGFza3MYAiADKAsyES5hZ2VudGh1Yi52MS5UYXNrEisKCmR1cmFiaWxpdHkYAyABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5EhgKEGNoZWNrX2R1cGxpY2F0ZXMYBCADKA0i7AEKClB1Ymxpc2hBY2sSDQoFYmF0Y2gYASABKAQSKwoKZHVyYWJpbGl0eRgCIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSJQoHcmVmdXNlZBgDIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwSKQoIYXNzaWduZWQYBCADKAsyFy5hZ2VudGh1Yi52MS5Bc3NpZ25lZElkEisKCnJlY2lwaWVudHMYBSADKAsyFy5hZ2VudGh1Yi52MS5SZWNpcGllbnRzEhIKCmR1cGxpY2F0ZXMYBiADKA0SDwoHY3JlYXRlZBgHIAMoDSInCgpBc3NpZ25lZElkEg0KBWluZGV4GAEgASgNEgoKAmlkGAIgASgJIioKClJlY2lwaWVudHMSDQoFaW5kZXgYASABKA0SDQoFY291bnQYAiABKA0inAEKCERlbGl2ZXJ5EhIKCmF0dGFjaG1lbnQYASABKA0SDQoFbGVhc2UYAiABKAwSDwoHYXR0ZW1wdBgDIAEoDRIWCg5hY2NlcHRlZF9hdF9tcxgEIAEoAxIfCgR0YXNrGAUgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYBiABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQipQEKClNldHRsZW1lbnQSDQoFbGVhc2UYASABKAwSKwoJY29tcGxldGVkGAIgASgLMhYuYWdlbnRodWIudjEuQ29tcGxldGVkSAASJQoGZmFpbGVkGAMgASgLMhMuYWdlbnRodWIudjEuRmFpbGVkSAASKQoIcmVsZWFzZWQYBCABKAsyFS5hZ2VudGh1Yi52MS5SZWxlYXNlZEgAQgkKB3ZlcmRpY3QimAEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ4CgZGYWlsZWQSDQoFZXJyb3IYASABKAkSEQoJcmV0cnlhYmxlGAIgASgIEhYKDnJldHJ5X2FmdGVyX21zGAMgASgNEg8KB3BheWxvYWQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEg0KBXN0YWNrGAYgASgJIkkKCFJlbGVhc2VkEhAKCGFmdGVyX21zGAEgASgNEisKCnN1c3BlbnNpb24YAiABKAsyFy5hZ2VudGh1Yi52MS5TdXNwZW5zaW9uIlkKClN1c3BlbnNpb24SJgoIcXVlc3Rpb24YASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudCJxCgVXcml0ZRINCgVsZWFzZRgBIAEoDBIOCgZudW1iZXIYAiABKA0SJAoGY2h1bmtzGAMgAygLMhQuYWdlbnRodWIudjEuQ29udGVudBIjCgVzdGF0ZRgEIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQiPwoKV3JpdGVCYXRjaBINCgViYXRjaBgBIAEoBBIiCgZ3cml0ZXMYAiADKAsyEi5hZ2VudGh1Yi52MS5Xcml0ZSJACghXcml0ZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCJFCgZTZXR0bGUSDQoFYmF0Y2gYASABKAQSLAoLc2V0dGxlbWVudHMYAiADKAsyFy5hZ2VudGh1Yi52MS5TZXR0bGVtZW50IkEKCVNldHRsZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCInCgZFeHRlbmQSDQoFbGVhc2UYASABKAwSDgoGcnVuX21zGAIgASgNImgKDlByb2dyZXNzVXBkYXRlEg0KBWxlYXNlGAEgASgMEg8KB3BlcmNlbnQYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCSJMCgpDYW5jZWxDYWxsEgwKBGNhbGwYASABKAQSDwoHbWFpbGJveBgCIAEoCRIPCgd0YXNrX2lkGAMgASgJEg4KBnJlYXNvbhgEIAEoCSJwCgxDYW5jZWxBbnN3ZXISDAoEY2FsbBgBIAEoBBIrCgdvdXRjb21lGAIgASgOMhouYWdlbnRodWIudjEuQ2FuY2VsT3V0Y29tZRIlCgdyZWZ1c2FsGAMgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbCIsCgZXaW5kb3cSEgoKYXR0YWNobWVudBgBIAEoDRIOCgZ3aW5kb3cYAiABKA0iLAoJSGVhcnRiZWF0EhEKCWluX2ZsaWdodBgBIAEoDRIMCgRoYXNoGAIgASgHIhoKCEluRmxpZ2h0Eg4KBmxlYXNlcxgBIAMoDCL2AwoLQ2xpZW50RnJhbWUSIQoFaGVsbG8YASABKAsyEi5hZ2VudGh1Yi52MS5IZWxsbxIjCgZhdHRhY2gYAiADKAsyEy5hZ2VudGh1Yi52MS5BdHRhY2gSIwoGZGV0YWNoGAMgAygLMhMuYWdlbnRodWIudjEuRGV0YWNoEiUKB3B1Ymxpc2gYBCADKAsyFC5hZ2VudGh1Yi52MS5QdWJsaXNoEiMKBnNldHRsZRgFIAMoCzITLmFnZW50aHViLnYxLlNldHRsZRIjCgZleHRlbmQYBiADKAsyEy5hZ2VudGh1Yi52MS5FeHRlbmQSLQoIcHJvZ3Jlc3MYByADKAsyGy5hZ2VudGh1Yi52MS5Qcm9ncmVzc1VwZGF0ZRInCgZjYW5jZWwYCCADKAsyFy5hZ2VudGh1Yi52MS5DYW5jZWxDYWxsEiMKBndpbmRvdxgJIAMoCzITLmFnZW50aHViLnYxLldpbmRvdxIpCgloZWFydGJlYXQYCiABKAsyFi5hZ2VudGh1Yi52MS5IZWFydGJlYXQSKAoJaW5fZmxpZ2h0GAsgASgLMhUuYWdlbnRodWIudjEuSW5GbGlnaHQSDwoHZ29vZGJ5ZRgMIAEoCBImCgV3cml0ZRgNIAMoCzIXLmFnZW50aHViLnYxLldyaXRlQmF0Y2gi2AEKB1dlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdyZXN1bWVkGAIgASgIEhQKDGhlYXJ0YmVhdF9tcxgDIAEoDRIQCghncmFjZV9tcxgEIAEoDRIrCgpkdXJhYmlsaXR5GAUgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIjCgZsaW1pdHMYBiABKAsyEy5hZ2VudGh1Yi52MS5MaW1pdHMSDgoGYnJva2VyGAcgASgJEg8KB3ZlcnNpb24YCCABKAkSDQoFbGV2ZWwYCSABKA0ilgEKBkxpbWl0cxISCgp0YXNrX2J5dGVzGAEgASgNEhMKC2JhdGNoX3Rhc2tzGAIgASgNEhMKC2ZyYW1lX2J5dGVzGAMgASgNEg4KBndpbmRvdxgEIAEoDRITCgthdHRhY2htZW50cxgFIAEoDRITCgtjaHVua19ieXRlcxgGIAEoDRIUCgxzdHJlYW1fYnl0ZXMYByABKA0iRQoIQXR0YWNoZWQSEgoKYXR0YWNobWVudBgBIAEoDRIlCgdyZWZ1c2FsGAIgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbCImCgVBYm9ydBINCgVsZWFzZRgBIAEoDBIOCgZyZWFzb24YAiABKAkiUAoGR29Bd2F5Eg4KBnJlYXNvbhgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEhMKC2RlYWRsaW5lX21zGAMgASgNEhAKCGRyYWluaW5nGAQgASgIIuoDCgtTZXJ2ZXJGcmFtZRIlCgd3ZWxjb21lGAEgASgLMhQuYWdlbnRodWIudjEuV2VsY29tZRInCghhdHRhY2hlZBgCIAMoCzIVLmFnZW50aHViLnYxLkF0dGFjaGVkEiwKC3B1Ymxpc2hfYWNrGAMgAygLMhcuYWdlbnRodWIudjEuUHVibGlzaEFjaxIqCgpzZXR0bGVfYWNrGAQgAygLMhYuYWdlbnRodWIudjEuU2V0dGxlQWNrEiEKBWFib3J0GAUgAygLMhIuYWdlbnRodWIudjEuQWJvcnQSJwoIZGVsaXZlcnkYBiADKAsyFS5hZ2VudGh1Yi52MS5EZWxpdmVyeRInCghwcm9ncmVzcxgHIAMoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEikKBmNhbmNlbBgIIAMoCzIZLmFnZW50aHViLnYxLkNhbmNlbEFuc3dlchIpCgloZWFydGJlYXQYCSABKAsyFi5hZ2VudGh1Yi52MS5IZWFydGJlYXQSFgoObGlzdF9pbl9mbGlnaHQYCiABKAgSJAoHZ29fYXdheRgLIAEoCzITLmFnZW50aHViLnYxLkdvQXdheRIoCgl3cml0ZV9hY2sYDCADKAsyFS5hZ2VudGh1Yi52MS5Xcml0ZUFjayqIAQoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASFQoRRFVSQUJJTElUWV9NRU1PUlkQARIVChFEVVJBQklMSVRZX1NUT1JFRBACEhkKFURVUkFCSUxJVFlfUkVQTElDQVRFRBADEhUKEURVUkFCSUxJVFlfU1lOQ0VEEAQqiAEKDUNhbmNlbE91dGNvbWUSHgoaQ0FOQ0VMX09VVENPTUVfVU5TUEVDSUZJRUQQABIcChhDQU5DRUxfT1VUQ09NRV9DQU5DRUxMRUQQARIbChdDQU5DRUxfT1VUQ09NRV9UT09fTEFURRACEhwKGENBTkNFTF9PVVRDT01FX05PVF9GT1VORBADYgZwcm90bzM", [file_agenthub_v1_task]);
 
 /**
  * Why one item of a batch was refused.
@@ -542,6 +542,14 @@ export type Released = Message<"agenthub.v1.Released"> & {
    * @generated from field: uint32 after_ms = 1;
    */
   afterMs: number;
+
+  /**
+   * Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
+   * suspension, it fails the attempt with an error that names the cause. Needs `Welcome.level` 3.
+   *
+   * @generated from field: agenthub.v1.Suspension suspension = 2;
+   */
+  suspension?: Suspension | undefined;
 };
 
 /**
@@ -550,6 +558,122 @@ export type Released = Message<"agenthub.v1.Released"> & {
  */
 export const ReleasedSchema: GenMessage<Released> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_session, 12);
+
+/**
+ * @generated from message agenthub.v1.Suspension
+ */
+export type Suspension = Message<"agenthub.v1.Suspension"> & {
+  /**
+   * Required.
+   *
+   * @generated from field: agenthub.v1.Content question = 1;
+   */
+  question?: Content | undefined;
+
+  /**
+   * Replaces the saved state. If unset, the saved state stays.
+   *
+   * @generated from field: agenthub.v1.Content state = 2;
+   */
+  state?: Content | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.Suspension.
+ * Use `create(SuspensionSchema)` to create a new message.
+ */
+export const SuspensionSchema: GenMessage<Suspension> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 13);
+
+/**
+ * Appends output to a leased task, saves its state, or both. Needs `Welcome.level` 3.
+ *
+ * A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
+ * reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
+ *
+ * @generated from message agenthub.v1.Write
+ */
+export type Write = Message<"agenthub.v1.Write"> & {
+  /**
+   * @generated from field: bytes lease = 1;
+   */
+  lease: Uint8Array;
+
+  /**
+   * 1 for the first write of the lease, and incremented after each acknowledged one.
+   *
+   * @generated from field: uint32 number = 2;
+   */
+  number: number;
+
+  /**
+   * @generated from field: repeated agenthub.v1.Content chunks = 3;
+   */
+  chunks: Content[];
+
+  /**
+   * Replaces the saved state, which later deliveries get in `Task.continuation`.
+   *
+   * @generated from field: agenthub.v1.Content state = 4;
+   */
+  state?: Content | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.Write.
+ * Use `create(WriteSchema)` to create a new message.
+ */
+export const WriteSchema: GenMessage<Write> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 14);
+
+/**
+ * Writes to different leases. They are acknowledged when they are as durable as the log.
+ *
+ * @generated from message agenthub.v1.WriteBatch
+ */
+export type WriteBatch = Message<"agenthub.v1.WriteBatch"> & {
+  /**
+   * @generated from field: uint64 batch = 1;
+   */
+  batch: bigint;
+
+  /**
+   * @generated from field: repeated agenthub.v1.Write writes = 2;
+   */
+  writes: Write[];
+};
+
+/**
+ * Describes the message agenthub.v1.WriteBatch.
+ * Use `create(WriteBatchSchema)` to create a new message.
+ */
+export const WriteBatchSchema: GenMessage<WriteBatch> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 15);
+
+/**
+ * @generated from message agenthub.v1.WriteAck
+ */
+export type WriteAck = Message<"agenthub.v1.WriteAck"> & {
+  /**
+   * @generated from field: uint64 batch = 1;
+   */
+  batch: bigint;
+
+  /**
+   * Nothing of a refused write is stored. With `retry_after_ms`, send the write again after that time. ABORTED means
+   * that the lease has ended. After any other refusal, fail the task permanently with the message.
+   *
+   * @generated from field: repeated agenthub.v1.Refusal refused = 2;
+   */
+  refused: Refusal[];
+};
+
+/**
+ * Describes the message agenthub.v1.WriteAck.
+ * Use `create(WriteAckSchema)` to create a new message.
+ */
+export const WriteAckSchema: GenMessage<WriteAck> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 16);
 
 /**
  * Settlements. They are acknowledged when they are as durable as the log. After a reconnect, the client sends
@@ -574,7 +698,7 @@ export type Settle = Message<"agenthub.v1.Settle"> & {
  * Use `create(SettleSchema)` to create a new message.
  */
 export const SettleSchema: GenMessage<Settle> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 13);
+  messageDesc(file_agenthub_v1_session, 17);
 
 /**
  * @generated from message agenthub.v1.SettleAck
@@ -599,7 +723,7 @@ export type SettleAck = Message<"agenthub.v1.SettleAck"> & {
  * Use `create(SettleAckSchema)` to create a new message.
  */
 export const SettleAckSchema: GenMessage<SettleAck> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 14);
+  messageDesc(file_agenthub_v1_session, 18);
 
 /**
  * Extends the time limit of a task that has `max_run_ms`.
@@ -626,7 +750,7 @@ export type Extend = Message<"agenthub.v1.Extend"> & {
  * Use `create(ExtendSchema)` to create a new message.
  */
 export const ExtendSchema: GenMessage<Extend> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 15);
+  messageDesc(file_agenthub_v1_session, 19);
 
 /**
  * Progress of a leased task; best effort.
@@ -665,7 +789,7 @@ export type ProgressUpdate = Message<"agenthub.v1.ProgressUpdate"> & {
  * Use `create(ProgressUpdateSchema)` to create a new message.
  */
 export const ProgressUpdateSchema: GenMessage<ProgressUpdate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 16);
+  messageDesc(file_agenthub_v1_session, 20);
 
 /**
  * Cancels a task. The `CancelAnswer` has the same `call`.
@@ -699,7 +823,7 @@ export type CancelCall = Message<"agenthub.v1.CancelCall"> & {
  * Use `create(CancelCallSchema)` to create a new message.
  */
 export const CancelCallSchema: GenMessage<CancelCall> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 17);
+  messageDesc(file_agenthub_v1_session, 21);
 
 /**
  * @generated from message agenthub.v1.CancelAnswer
@@ -728,7 +852,7 @@ export type CancelAnswer = Message<"agenthub.v1.CancelAnswer"> & {
  * Use `create(CancelAnswerSchema)` to create a new message.
  */
 export const CancelAnswerSchema: GenMessage<CancelAnswer> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 18);
+  messageDesc(file_agenthub_v1_session, 22);
 
 /**
  * Changes the window of an attachment.
@@ -754,7 +878,7 @@ export type Window = Message<"agenthub.v1.Window"> & {
  * Use `create(WindowSchema)` to create a new message.
  */
 export const WindowSchema: GenMessage<Window> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 19);
+  messageDesc(file_agenthub_v1_session, 23);
 
 /**
  * Keeps the session and all its leases alive. The broker answers each heartbeat.
@@ -783,7 +907,7 @@ export type Heartbeat = Message<"agenthub.v1.Heartbeat"> & {
  * Use `create(HeartbeatSchema)` to create a new message.
  */
 export const HeartbeatSchema: GenMessage<Heartbeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 20);
+  messageDesc(file_agenthub_v1_session, 24);
 
 /**
  * The leases that the client holds. Answers `ServerFrame.list_in_flight`.
@@ -802,7 +926,7 @@ export type InFlight = Message<"agenthub.v1.InFlight"> & {
  * Use `create(InFlightSchema)` to create a new message.
  */
 export const InFlightSchema: GenMessage<InFlight> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 21);
+  messageDesc(file_agenthub_v1_session, 25);
 
 /**
  * @generated from message agenthub.v1.ClientFrame
@@ -869,6 +993,11 @@ export type ClientFrame = Message<"agenthub.v1.ClientFrame"> & {
    * @generated from field: bool goodbye = 12;
    */
   goodbye: boolean;
+
+  /**
+   * @generated from field: repeated agenthub.v1.WriteBatch write = 13;
+   */
+  write: WriteBatch[];
 };
 
 /**
@@ -876,7 +1005,7 @@ export type ClientFrame = Message<"agenthub.v1.ClientFrame"> & {
  * Use `create(ClientFrameSchema)` to create a new message.
  */
 export const ClientFrameSchema: GenMessage<ClientFrame> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 22);
+  messageDesc(file_agenthub_v1_session, 26);
 
 /**
  * The response to `Hello`.
@@ -946,7 +1075,7 @@ export type Welcome = Message<"agenthub.v1.Welcome"> & {
  * Use `create(WelcomeSchema)` to create a new message.
  */
 export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 23);
+  messageDesc(file_agenthub_v1_session, 27);
 
 /**
  * The broker's limits, so that clients can stay within them.
@@ -978,6 +1107,20 @@ export type Limits = Message<"agenthub.v1.Limits"> & {
    * @generated from field: uint32 attachments = 5;
    */
   attachments: number;
+
+  /**
+   * The largest encoded `Content`: a chunk, a question, an input or a state.
+   *
+   * @generated from field: uint32 chunk_bytes = 6;
+   */
+  chunkBytes: number;
+
+  /**
+   * The size of all events of a task, including those of earlier attempts.
+   *
+   * @generated from field: uint32 stream_bytes = 7;
+   */
+  streamBytes: number;
 };
 
 /**
@@ -985,7 +1128,7 @@ export type Limits = Message<"agenthub.v1.Limits"> & {
  * Use `create(LimitsSchema)` to create a new message.
  */
 export const LimitsSchema: GenMessage<Limits> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 24);
+  messageDesc(file_agenthub_v1_session, 28);
 
 /**
  * @generated from message agenthub.v1.Attached
@@ -1009,7 +1152,7 @@ export type Attached = Message<"agenthub.v1.Attached"> & {
  * Use `create(AttachedSchema)` to create a new message.
  */
 export const AttachedSchema: GenMessage<Attached> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 25);
+  messageDesc(file_agenthub_v1_session, 29);
 
 /**
  * Tells the client to stop working on a lease: the task was cancelled, has expired, or was delivered to another worker.
@@ -1036,7 +1179,7 @@ export type Abort = Message<"agenthub.v1.Abort"> & {
  * Use `create(AbortSchema)` to create a new message.
  */
 export const AbortSchema: GenMessage<Abort> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 26);
+  messageDesc(file_agenthub_v1_session, 30);
 
 /**
  * Asks the client to reconnect, to `address` if it is set: the broker is about to stop, another one serves the session
@@ -1076,7 +1219,7 @@ export type GoAway = Message<"agenthub.v1.GoAway"> & {
  * Use `create(GoAwaySchema)` to create a new message.
  */
 export const GoAwaySchema: GenMessage<GoAway> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 27);
+  messageDesc(file_agenthub_v1_session, 31);
 
 /**
  * @generated from message agenthub.v1.ServerFrame
@@ -1136,6 +1279,11 @@ export type ServerFrame = Message<"agenthub.v1.ServerFrame"> & {
    * @generated from field: agenthub.v1.GoAway go_away = 11;
    */
   goAway?: GoAway | undefined;
+
+  /**
+   * @generated from field: repeated agenthub.v1.WriteAck write_ack = 12;
+   */
+  writeAck: WriteAck[];
 };
 
 /**
@@ -1143,7 +1291,7 @@ export type ServerFrame = Message<"agenthub.v1.ServerFrame"> & {
  * Use `create(ServerFrameSchema)` to create a new message.
  */
 export const ServerFrameSchema: GenMessage<ServerFrame> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 28);
+  messageDesc(file_agenthub_v1_session, 32);
 
 /**
  * What an acknowledged publish survives, from weakest to strongest.

@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLKAwoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Gi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIikKBlJlcGVhdBIMCgRjcm9uGAEgASgJEhEKCXRpbWVfem9uZRgCIAEoCSLWAgoGUmVzdWx0Eg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSJQoHb3V0Y29tZRgFIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSEAoIZXhlY3V0b3IYBiABKAkSDwoHcGF5bG9hZBgHIAEoDBIUCgxjb250ZW50X3R5cGUYCCABKAkSDQoFZXJyb3IYCSABKAkSEAoIYXR0ZW1wdHMYCiABKA0SFgoOZmluaXNoZWRfYXRfbXMYCyABKAMSMQoHaGVhZGVycxgMIAMoCzIgLmFnZW50aHViLnYxLlJlc3VsdC5IZWFkZXJzRW50cnkSEgoKY29udGV4dF9pZBgNIAEoCRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqkAEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhUKEU9VVENPTUVfU1VDQ0VFREVEEAESEgoOT1VUQ09NRV9GQUlMRUQQAhIVChFPVVRDT01FX0NBTkNFTExFRBADEhMKD09VVENPTUVfRVhQSVJFRBAEEhUKEU9VVENPTUVfREVMSVZFUkVEEAViBnByb3RvMw");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSKdBAoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24aLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiWAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAlCBwoFdmFsdWUiSQoFSW5wdXQSCgoCaWQYASABKAkSJQoHY29udGVudBgCIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAyABKAMiVwoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dCIpCgZSZXBlYXQSDAoEY3JvbhgBIAEoCRIRCgl0aW1lX3pvbmUYAiABKAki1gIKBlJlc3VsdBIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEiUKB291dGNvbWUYBSABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhAKCGV4ZWN1dG9yGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEg0KBWVycm9yGAkgASgJEhAKCGF0dGVtcHRzGAogASgNEhYKDmZpbmlzaGVkX2F0X21zGAsgASgDEjEKB2hlYWRlcnMYDCADKAsyIC5hZ2VudGh1Yi52MS5SZXN1bHQuSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEirAEKCFByb2dyZXNzEg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSEQoJcmVxdWVzdGVyGAMgASgJEhAKCGV4ZWN1dG9yGAQgASgJEg8KB3BlcmNlbnQYBSABKA0SDwoHbWVzc2FnZRgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRIVCg11cGRhdGVkX2F0X21zGAkgASgDKooBCghQcmlvcml0eRIYChRQUklPUklUWV9VTlNQRUNJRklFRBAAEhAKDFBSSU9SSVRZX0xPVxABEhMKD1BSSU9SSVRZX01FRElVTRACEhEKDVBSSU9SSVRZX0hJR0gQAxIVChFQUklPUklUWV9DUklUSUNBTBAEEhMKD1BSSU9SSVRZX1VSR0VOVBAFKpABCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIVChFPVVRDT01FX1NVQ0NFRURFRBABEhIKDk9VVENPTUVfRkFJTEVEEAISFQoRT1VUQ09NRV9DQU5DRUxMRUQQAxITCg9PVVRDT01FX0VYUElSRUQQBBIVChFPVVRDT01FX0RFTElWRVJFRBAFYgZwcm90bzM");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -157,6 +157,29 @@ export type Task = Message<"agenthub.v1.Task"> & {
    * @generated from field: agenthub.v1.Repeat repeat = 18;
    */
   repeat?: Repeat | undefined;
+
+  /**
+   * Keeps the task and its whole result in the history, from which `ReadEvents` and `GetTask` return them. A task with
+   * output or a question is retained anyway. `to` can't be `*`.
+   *
+   * @generated from field: bool retain = 19;
+   */
+  retain: boolean;
+
+  /**
+   * Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
+   * requester then only determines who may do so, and `keep_result` has no effect.
+   *
+   * @generated from field: bool no_reply = 20;
+   */
+  noReply: boolean;
+
+  /**
+   * Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
+   *
+   * @generated from field: agenthub.v1.Continuation continuation = 21;
+   */
+  continuation?: Continuation | undefined;
 };
 
 /**
@@ -165,6 +188,113 @@ export type Task = Message<"agenthub.v1.Task"> & {
  */
 export const TaskSchema: GenMessage<Task> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 0);
+
+/**
+ * A chunk of output, a question, an input or a saved state.
+ *
+ * @generated from message agenthub.v1.Content
+ */
+export type Content = Message<"agenthub.v1.Content"> & {
+  /**
+   * @generated from oneof agenthub.v1.Content.value
+   */
+  value: {
+    /**
+     * @generated from field: string text = 1;
+     */
+    value: string;
+    case: "text";
+  } | {
+    /**
+     * A JSON text.
+     *
+     * @generated from field: string json = 2;
+     */
+    value: string;
+    case: "json";
+  } | {
+    /**
+     * @generated from field: bytes data = 3;
+     */
+    value: Uint8Array;
+    case: "data";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * Media type of `data`, at most 256 bytes. Optional.
+   *
+   * @generated from field: string content_type = 4;
+   */
+  contentType: string;
+};
+
+/**
+ * Describes the message agenthub.v1.Content.
+ * Use `create(ContentSchema)` to create a new message.
+ */
+export const ContentSchema: GenMessage<Content> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 1);
+
+/**
+ * The answer to a question of a suspended task.
+ *
+ * @generated from message agenthub.v1.Input
+ */
+export type Input = Message<"agenthub.v1.Input"> & {
+  /**
+   * The idempotency key of the input within its task.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: agenthub.v1.Content content = 2;
+   */
+  content?: Content | undefined;
+
+  /**
+   * Unix milliseconds.
+   *
+   * @generated from field: int64 at_ms = 3;
+   */
+  atMs: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.Input.
+ * Use `create(InputSchema)` to create a new message.
+ */
+export const InputSchema: GenMessage<Input> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 2);
+
+/**
+ * What earlier deliveries of a task left for the next one.
+ *
+ * @generated from message agenthub.v1.Continuation
+ */
+export type Continuation = Message<"agenthub.v1.Continuation"> & {
+  /**
+   * The state that was saved last, if any.
+   *
+   * @generated from field: agenthub.v1.Content state = 1;
+   */
+  state?: Content | undefined;
+
+  /**
+   * All inputs so far, oldest first.
+   *
+   * @generated from field: repeated agenthub.v1.Input inputs = 2;
+   */
+  inputs: Input[];
+};
+
+/**
+ * Describes the message agenthub.v1.Continuation.
+ * Use `create(ContinuationSchema)` to create a new message.
+ */
+export const ContinuationSchema: GenMessage<Continuation> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 3);
 
 /**
  * When a schedule runs.
@@ -193,7 +323,7 @@ export type Repeat = Message<"agenthub.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 1);
+  messageDesc(file_agenthub_v1_task, 4);
 
 /**
  * The outcome of a task. It stays in the mailbox `reply:<requester>` until a session of the requester has acknowledged
@@ -287,7 +417,7 @@ export type Result = Message<"agenthub.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 2);
+  messageDesc(file_agenthub_v1_task, 5);
 
 /**
  * The interim state of a task. Best effort: only the latest one is kept, and none survives a restart.
@@ -352,7 +482,7 @@ export type Progress = Message<"agenthub.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 3);
+  messageDesc(file_agenthub_v1_task, 6);
 
 /**
  * Five levels. A mailbox delivers higher ones first, and tasks of the same level in the order of their acceptance.

@@ -1,0 +1,50 @@
+import type { Done } from '../std/done.ts';
+import type { HubError } from '../std/errors.ts';
+import type { SearchTasksRequest, SearchTasksResponse } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
+
+/**
+ * The stores for ended tasks. Mailboxes are those that publishers named, qualified with their namespace. A store that
+ * is `undefined` is turned off.
+ */
+export interface History {
+  readonly records: RecordStore | undefined;
+  readonly index: SearchIndex | undefined;
+  /** Whether the payloads, output and results of the mailbox's tasks may be stored. */
+  storesPayloads(mailbox: string): boolean;
+}
+
+/** A history that stores nothing. */
+export const NO_HISTORY: History = { records: undefined, index: undefined, storesPayloads: () => true };
+
+/**
+ * Stores the whole records of retained tasks, as serialized `agenthub.v1.TaskRecord`s of up to 8 MiB. Callbacks are
+ * called once, asynchronously.
+ */
+export interface RecordStore {
+  /**
+   * Stores a record in place of any other with that mailbox and id. Without an error, the record is durable, and
+   * {@link get} returns it on every broker. After an error the caller tries again, so a store that is full must make
+   * room or drop the record, and not fail.
+   */
+  put(mailbox: string, id: string, record: Uint8Array, done: (error: HubError | undefined) => void): void;
+  /** Reads a record; `undefined` if there is none. The error is `unavailable`. */
+  get(mailbox: string, id: string, done: Done<Uint8Array | undefined>): void;
+}
+
+/** How many bytes of a task's payload, and of its result's payload, the search index keeps. */
+export const INDEXED_PAYLOAD_BYTES = 16 * 1024;
+
+/** The index of all ended tasks. Best effort: the index never makes a task wait, and reports its gaps instead. */
+export interface SearchIndex {
+  /** Whether the index takes more summaries now. Read for every ended task. */
+  readonly hasRoom: boolean;
+  /** Adds `count` summaries, as a serialized `agenthub.v1.TaskRecords` that the index may keep. */
+  add(batch: Uint8Array, count: number): void;
+  /** Marks a gap: `count` tasks that ended in this period, in Unix milliseconds, were not added. */
+  skip(count: number, sinceMs: number, untilMs: number): void;
+  /** Returns the latest task with this mailbox and id, including those just added. Rejects with `unavailable`. */
+  get(mailbox: string, id: string): Promise<TaskRecord | undefined>;
+  /** Returns one page of the namespace's tasks. Rejects with `invalid` or `unavailable`. */
+  search(namespace: string, request: SearchTasksRequest): Promise<SearchTasksResponse>;
+}
