@@ -24,6 +24,9 @@ export interface ErrorSpec {
  */
 export type BadValue = 'nan' | 'invalid-text' | 'cycle';
 
+/** A chunk of output, a question, an input or a saved state: text, a value that is sent as JSON, or bytes in hex. */
+export type ContentSpec = { readonly text: string } | { readonly json: unknown } | { readonly hex: string };
+
 /** One step of a handler. The payload of each task is a list of steps, and every worker has the same handler. */
 export type Step =
   | { readonly do: 'progress'; readonly text: string }
@@ -40,7 +43,27 @@ export type Step =
   /** Throws or panics in a function named `explode`. */
   | { readonly do: 'crash' }
   | { readonly do: 'return'; readonly value: unknown }
-  | { readonly do: 'returnBadValue'; readonly badValue: BadValue };
+  | { readonly do: 'returnBadValue'; readonly badValue: BadValue }
+  /** Emits the chunks in order. An error ends the step, and also the handler unless `ignoreError` is set. */
+  | { readonly do: 'output'; readonly chunks: readonly ContentSpec[]; readonly ignoreError?: boolean }
+  /** Saves the state, and waits until it is durable. */
+  | { readonly do: 'save'; readonly state: ContentSpec }
+  /** Suspends the task, unless the task already has more than `inputs` inputs. */
+  | {
+      readonly do: 'suspend';
+      readonly inputs: number;
+      readonly question: ContentSpec;
+      readonly state?: ContentSpec;
+    }
+  /** Runs the steps as part of the handler if the attempt and the number of inputs match. An omitted one matches. */
+  | {
+      readonly do: 'when';
+      readonly attempt?: number;
+      readonly inputs?: number;
+      readonly steps: readonly Step[];
+    }
+  /** Returns `{ state, inputs }`: the saved state as a {@link ContentSpec} or null, and a list of those. */
+  | { readonly do: 'returnContinuation' };
 
 /** A task to publish or request. */
 export interface TaskSpec {
@@ -52,6 +75,7 @@ export interface TaskSpec {
   readonly keepResult?: boolean;
   readonly maxRunMs?: number;
   readonly maxAttempts?: number;
+  readonly retain?: boolean;
 }
 
 /** How a requested task has ended. */
@@ -75,6 +99,35 @@ export interface TaskSummary {
   readonly deadStack: string;
 }
 
+/** An event of a task's stream. `value` is the decoded result; null if there is none. */
+export type EventSummary = { readonly number: number } & (
+  | { readonly kind: 'output' | 'question' | 'input'; readonly content: ContentSpec }
+  | { readonly kind: 'attempt'; readonly attempt: number }
+  | {
+      readonly kind: 'end';
+      readonly outcome: string;
+      readonly error: string;
+      readonly value: unknown;
+      readonly incomplete: boolean;
+    }
+);
+
+/** What a loop over a stream has read. Each event is also an event of the driver, `<agent>: event <number>`. */
+export interface StreamSummary {
+  readonly events: readonly EventSummary[];
+  /** The joined text that the stream offers after the loop. */
+  readonly text: string;
+}
+
+/** An ended task, as the history reports it. `value` is the decoded result; null if there is none. */
+export interface RecordSummary {
+  readonly id: string;
+  readonly outcome: string;
+  readonly executor: string;
+  readonly attempts: number;
+  readonly value: unknown;
+}
+
 /** The operations of a driver, on the connection of {@link Call.agent}. */
 export interface Operations {
   /**
@@ -93,13 +146,51 @@ export interface Operations {
   /** Returns whether the task was a duplicate; null means unknown. */
   publish(args: { readonly task: TaskSpec }): boolean | null;
   publishBatch(args: { readonly tasks: readonly TaskSpec[] }): (boolean | null)[];
-  request(args: { readonly task: TaskSpec }): TaskEnd;
+  /**
+   * With `answers`, the request has a callback for questions. The callback writes the event `<agent>: <question's text>`
+   * and returns the entry for that text. Without an entry, it throws a `quota` error with the message `no answer`.
+   */
+  request(args: {
+    readonly task: TaskSpec;
+    readonly answers?: Readonly<Record<string, ContentSpec>>;
+  }): TaskEnd;
+  /** Publishes a task, and reads its events to the end. */
+  stream(args: { readonly task: TaskSpec }): StreamSummary;
+  /** Reads the events of an existing task after a cursor. Leaves the loop after `limit` events. */
+  events(args: {
+    readonly mailbox: string;
+    readonly id: string;
+    readonly after?: number;
+    readonly limit?: number;
+  }): StreamSummary;
+  /** `question` is the event number of the question. Returns whether the input was a duplicate. */
+  answer(args: {
+    readonly mailbox: string;
+    readonly id: string;
+    readonly content: ContentSpec;
+    readonly inputId?: string;
+    readonly question?: number;
+  }): boolean;
+  /** Gets a task, and returns its question with the event number; null if it has none. */
+  getQuestion(args: {
+    readonly mailbox: string;
+    readonly id: string;
+  }): { readonly number: number; readonly content: ContentSpec } | null;
+  /** Gets a task with its record from the history; null if there is no record. */
+  getRecord(args: { readonly mailbox: string; readonly id: string }): RecordSummary | null;
+  /** Searches the history, and reads all pages. */
+  search(args: {
+    readonly mailbox: string;
+    readonly states?: readonly ('succeeded' | 'failed')[];
+    readonly text?: string;
+    readonly pageSize: number;
+  }): RecordSummary[];
   /** Returns whether the task was cancelled. */
   cancel(args: { readonly mailbox: string; readonly id: string }): boolean;
   getTask(args: { readonly mailbox: string; readonly id: string }): TaskSummary | null;
   listTasks(args: {
     readonly mailbox: string;
-    readonly states: readonly ('queued' | 'dead')[];
+    readonly states: readonly ('queued' | 'suspended' | 'dead')[];
     readonly pageSize: number;
   }): TaskSummary[];
   /** Returns the agents that are attached to a mailbox. */
