@@ -9,10 +9,10 @@ export interface StoredDocument {
 }
 
 /**
- * A few small documents that all brokers of a cluster share, changed by compare-and-set: a NATS key-value bucket, or
- * the simulation's store. Reads come from the leader. Each callback is called once, asynchronously. Errors are
- * `conflict` (the key has another revision; nothing was written) and `unavailable` (the outcome of the write is
- * unknown).
+ * A few small documents that all brokers of a cluster share, changed by compare-and-set: a NATS key-value bucket,
+ * a single broker's file, or the simulation's store. Reads come from the leader. Each callback is called once,
+ * asynchronously. Errors are `conflict` (the key has another revision; nothing was written), `unavailable` (the outcome
+ * of the write is unknown) and `corrupt` (the file is damaged).
  */
 export interface Store {
   /** Reads the current value, or `undefined`. */

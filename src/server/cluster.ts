@@ -3,10 +3,13 @@ import type { LinkListener } from '../cluster/link.ts';
 import { Links } from '../cluster/links.ts';
 import { BusPeers } from '../cluster/bus-peers.ts';
 import { LocalCluster } from '../cluster/local.ts';
+import { LocalStore } from '../cluster/local-store.ts';
 import { Membership } from '../cluster/membership.ts';
+import { MetadataFile } from '../cluster/metadata-file.ts';
 import { NatsBus } from '../cluster/nats/bus.ts';
 import { NatsStore } from '../cluster/nats/store.ts';
 import type { Peers } from '../cluster/peers.ts';
+import type { Store } from '../cluster/store.ts';
 import type { Config } from '../config/schema.ts';
 import type { NatsAccess } from '../nats/connection.ts';
 import type { Logger } from '../std/logger.ts';
@@ -15,6 +18,8 @@ import { systemClock as clock, systemRandom as random } from '../std/system.ts';
 /** The cluster of this broker, and its connections to others. A single broker has neither links nor peers. */
 export interface ClusterHandle {
   readonly cluster: Cluster;
+  /** The metadata that all brokers share. */
+  readonly store: Store;
   readonly links?: (gateway: LinkListener, owner: LinkListener) => Links;
   readonly peers?: Peers;
   /** Leaves the cluster, and closes the connections. */
@@ -45,7 +50,8 @@ export async function joinCluster(
   if (config.data.log !== 'jetstream') {
     const alone = { ...member, joinedAt: clock.now(), draining: false, pool: config.cluster.pool };
     const cluster = new LocalCluster(alone, clock);
-    return { cluster, close: () => leave(cluster) };
+    const store = new LocalStore(config.data.log === 'file' ? new MetadataFile(config.data.dir) : undefined);
+    return { cluster, store, close: () => leave(cluster).then(() => store.close()) };
   }
   const { nats, shards } = config;
   const { pulseMs, deadAfterMs, pool, poolShards } = config.cluster;
@@ -67,6 +73,7 @@ export async function joinCluster(
     });
     return {
       cluster,
+      store,
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
       close: async () => {

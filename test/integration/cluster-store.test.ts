@@ -8,13 +8,13 @@ import { NatsBus } from '../../src/cluster/nats/bus.ts';
 import type { NatsStoreOptions } from '../../src/cluster/nats/store.ts';
 import { NatsStore } from '../../src/cluster/nats/store.ts';
 import type { StoredDocument } from '../../src/cluster/store.ts';
-import type { ErrorCode } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 import { until } from '../support/inbox.ts';
 import type { NatsServerOptions } from '../support/nats-server.ts';
 import { NatsServer } from '../support/nats-server.ts';
 import { startProxy, type Proxy } from '../support/proxy.ts';
+import { get, put, remove } from '../support/store.ts';
 
 const ends: (() => Promise<unknown>)[] = [];
 
@@ -71,20 +71,6 @@ async function queryNats<T>(server: NatsServer, query: (jsm: JetStreamManager) =
   } finally {
     await nats.close();
   }
-}
-
-function get(store: NatsStore, key: string): Promise<StoredDocument | ErrorCode | undefined> {
-  return new Promise((resolve) => store.get(key, (error, stored) => resolve(error?.code ?? stored)));
-}
-
-function put(store: NatsStore, key: string, value: string, revision: number): Promise<number | ErrorCode> {
-  return new Promise((resolve) =>
-    store.put(key, value, revision, (error, written) => resolve(error?.code ?? written)),
-  );
-}
-
-function remove(store: NatsStore, key: string, revision: number): Promise<ErrorCode | 'done'> {
-  return new Promise((resolve) => store.remove(key, revision, (error) => resolve(error?.code ?? 'done')));
 }
 
 /** Retries a write until it succeeds, as brokers do. */

@@ -1,0 +1,71 @@
+import { open, readFile, rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { HubError, messageOf } from '../std/errors.ts';
+import type { Snapshot, SnapshotStorage } from './local-store.ts';
+
+const CONTENT = z.object({
+  format: z.literal(1),
+  revision: z.int(),
+  documents: z.array(z.tuple([z.string(), z.object({ value: z.string(), revision: z.int() })])),
+});
+
+/** The file `metadata.json` in the data folder of a single broker. The caller must hold the folder's lock. */
+export class MetadataFile implements SnapshotStorage {
+  readonly #folder: string;
+  readonly #path: string;
+
+  constructor(folder: string) {
+    this.#folder = folder;
+    this.#path = join(folder, 'metadata.json');
+  }
+
+  async load(): Promise<Snapshot | undefined> {
+    let text: string;
+    try {
+      text = await readFile(this.#path, 'utf8');
+    } catch (cause) {
+      if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+      throw unavailable('read', cause);
+    }
+    try {
+      const { revision, documents } = CONTENT.parse(JSON.parse(text));
+      return { revision, documents: new Map(documents) };
+    } catch {
+      // The parser's error is dropped, because it may quote a secret.
+      throw new HubError(
+        'corrupt',
+        'metadata.json in the data folder is damaged or has an unknown format; restore it, or delete it, ' +
+          'which invalidates all task tokens',
+      );
+    }
+  }
+
+  async save({ revision, documents }: Snapshot): Promise<void> {
+    const content: z.infer<typeof CONTENT> = { format: 1, revision, documents: [...documents] };
+    const temporary = `${this.#path}.tmp`;
+    try {
+      // Owner-only, because the documents include a signing key.
+      await writeFile(temporary, JSON.stringify(content), { mode: 0o600, flush: true });
+      await rename(temporary, this.#path);
+      await syncFolder(this.#folder);
+    } catch (cause) {
+      throw unavailable('written', cause);
+    }
+  }
+}
+
+/** Makes the file names in the folder durable. */
+async function syncFolder(folder: string): Promise<void> {
+  if (process.platform === 'win32') return;
+  await using handle = await open(folder);
+  await handle.sync();
+}
+
+/** Remote callers read this message, so it has the error's code instead of its text with the path. */
+function unavailable(verb: 'read' | 'written', cause: unknown): HubError {
+  const reason = (cause as NodeJS.ErrnoException).code ?? messageOf(cause);
+  return new HubError('unavailable', `metadata.json in the data folder can't be ${verb}: ${reason}`, {
+    cause,
+  });
+}
