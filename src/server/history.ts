@@ -1,8 +1,22 @@
+import { statfs } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
 import type { Config } from '../config/schema.ts';
+import { BufferedIndex } from '../history/buffered-index.ts';
 import type { History } from '../history/history.ts';
 import { NO_HISTORY } from '../history/history.ts';
+import { payloadFilter } from '../history/payload-filter.ts';
+import { SqliteHistory } from '../history/sqlite/sqlite-history.ts';
 import type { Logger } from '../std/logger.ts';
+import { systemClock as clock } from '../std/system.ts';
 import type { Backend } from './backend.ts';
+import { openClusterHistory } from './cluster-history.ts';
+
+/** The largest history in memory. */
+const MAX_MEMORY_BYTES = 32 * 1024 * 1024;
+/** The largest share of its disk that the history takes. The log takes up to two thirds, and must not run out of space. */
+const MAX_DISK_SHARE = 1 / 4;
+/** The share of the machine's CPU time that inserts into the search index may take. */
+const INDEX_CPU_SHARE = 1 / 8;
 
 /** The history of a running broker. */
 export interface OpenHistory extends History {
@@ -10,7 +24,48 @@ export interface OpenHistory extends History {
   close(): Promise<void>;
 }
 
-/** Opens the stores that `data.log` and `history` select. */
-export function openHistory(_config: Config, _backend: Backend, _logger: Logger): Promise<OpenHistory> {
-  return Promise.resolve({ ...NO_HISTORY, close: () => Promise.resolve() });
+/**
+ * Opens the stores that `data.log` and `history` select.
+ *
+ * @throws HubError `precondition` if a later release wrote the history in the data folder.
+ */
+export async function openHistory(config: Config, backend: Backend, logger: Logger): Promise<OpenHistory> {
+  const stores = await openStores(config, backend, logger);
+  return { ...stores, storesPayloads: payloadFilter(config.history.omitPayloads) };
+}
+
+type Stores = Omit<OpenHistory, 'storesPayloads'>;
+
+async function openStores(config: Config, backend: Backend, logger: Logger): Promise<Stores> {
+  if (!config.history.enabled) return { ...NO_HISTORY, close: () => Promise.resolve() };
+  if (config.data.log === 'jetstream') return await openClusterHistory(config, backend, logger);
+  return await openLocalHistory(config, logger);
+}
+
+async function openLocalHistory({ data, history }: Config, logger: Logger): Promise<Stores> {
+  const dir = data.log === 'file' ? data.dir : undefined;
+  const maxBytes = Math.min(history.maxBytes, dir === undefined ? MAX_MEMORY_BYTES : await diskLimit(dir));
+  const flushRecords = data.sync !== 'none';
+  const database = await SqliteHistory.open({
+    dir,
+    maxAgeMs: history.maxAgeMs,
+    maxBytes,
+    flushRecords,
+    logger,
+  });
+  const cpuShare = Math.min(1, availableParallelism() * INDEX_CPU_SHARE);
+  const lifetime = dir === undefined ? 'volatile' : 'durable';
+  const index = new BufferedIndex({ database, lifetime, cpuShare, clock, logger });
+  await index.start();
+  const close = async (): Promise<void> => {
+    await index.close();
+    await database.close();
+  };
+  return { records: database, index, close };
+}
+
+/** Some file systems don't report their size. */
+async function diskLimit(dir: string): Promise<number> {
+  const stats = await statfs(dir).catch(() => undefined);
+  return stats?.blocks ? stats.blocks * stats.bsize * MAX_DISK_SHARE : Infinity;
 }

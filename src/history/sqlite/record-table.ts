@@ -1,0 +1,63 @@
+import type { Database } from './database.ts';
+
+/** A serialized `agenthub.v1.TaskRecord` with its key. */
+export interface StoredRecord {
+  readonly mailbox: string;
+  readonly id: string;
+  readonly record: Uint8Array;
+}
+
+const DELETE_OLDEST = 'DELETE FROM records WHERE sequence = (SELECT min(sequence) FROM records)';
+
+/** The task records, in the order in which they were stored. Changes must run in a transaction. */
+export class RecordTable {
+  private readonly database: Database;
+
+  constructor(database: Database) {
+    this.database = database;
+  }
+
+  /** The number of database pages that the records use. */
+  get pages(): number {
+    return this.database.get<{ pages: number }>('SELECT record_pages AS pages FROM state')!.pages;
+  }
+
+  /** The record, unless it was stored before `sinceMs`. */
+  get(mailbox: string, id: string, sinceMs: number): Uint8Array | undefined {
+    const sql = 'SELECT record FROM records WHERE mailbox = ? AND id = ? AND stored_ms >= ?';
+    return this.database.get<{ record: Uint8Array }>(sql, mailbox, id, sinceMs)?.record;
+  }
+
+  /** Stores a record in place of any other with its key. */
+  put({ mailbox, id, record }: StoredRecord, nowMs: number): void {
+    const sql = 'REPLACE INTO records (mailbox, id, stored_ms, record) VALUES (?, ?, ?, ?)';
+    this.countingPages(() => this.database.run(sql, mailbox, id, nowMs, record));
+  }
+
+  /** Deletes a record, if it exists. */
+  delete(mailbox: string, id: string): void {
+    this.countingPages(() =>
+      this.database.run('DELETE FROM records WHERE mailbox = ? AND id = ?', mailbox, id),
+    );
+  }
+
+  /** Whether the oldest record is to be deleted: it was stored before `sinceMs`, or the records exceed `maxPages`. */
+  exceeds(sinceMs: number, maxPages: number): boolean {
+    const sql = 'SELECT stored_ms AS storedMs FROM records ORDER BY sequence LIMIT 1';
+    const oldest = this.database.get<{ storedMs: number }>(sql);
+    return oldest !== undefined && (oldest.storedMs < sinceMs || this.pages > maxPages);
+  }
+
+  /** Deletes the oldest record. */
+  deleteOldest(): void {
+    this.countingPages(() => this.database.run(DELETE_OLDEST));
+  }
+
+  /** SQLite can tell the size of a table only by reading all of it. */
+  private countingPages(change: () => void): void {
+    const { database } = this;
+    const before = database.usedPages;
+    change();
+    database.run('UPDATE state SET record_pages = record_pages + ?', database.usedPages - before);
+  }
+}

@@ -1,0 +1,148 @@
+import { join } from 'node:path';
+import type { Timer } from '../../std/clock.ts';
+import { HubError, messageOf } from '../../std/errors.ts';
+import { Database, isCorruption, quarantine } from './database.ts';
+import type { Query } from './query.ts';
+import type { StoredRecord } from './record-table.ts';
+import type { IndexUpdate, SearchResult, StoreOptions, StoreSettings } from './store.ts';
+import { Store } from './store.ts';
+
+/** The name of the database in its folder. */
+export const HISTORY_FILE = 'history.sqlite';
+
+/** How often expired tasks are deleted while nothing is written, in milliseconds. */
+const TRIM_INTERVAL_MS = 60_000;
+
+/**
+ * The calls that the worker thread serves. Keeps a {@link Store} open and within its limits, and replaces a corrupt
+ * file. A call fails with `unavailable`, or with `precondition` if the file has a later schema.
+ */
+export class StoreService {
+  private readonly options: StoreSettings & StoreOptions;
+  private readonly path: string | undefined;
+  private current: { readonly database: Database; readonly store: Store } | undefined;
+  /** Searches run one at a time, so that a write waits for at most one slice of one search. */
+  private searches: Promise<unknown> = Promise.resolve();
+  private timer: Timer | undefined;
+
+  constructor(options: StoreSettings & StoreOptions) {
+    this.options = options;
+    this.path = options.dir === undefined ? undefined : join(options.dir, HISTORY_FILE);
+  }
+
+  /** Opens the database, which any other call also does. */
+  open(): void {
+    this.withStore(() => {});
+    this.trim();
+  }
+
+  putRecords(records: readonly StoredRecord[]): void {
+    this.withStore((store) => store.putRecords(records));
+    this.trim();
+  }
+
+  getRecord(mailbox: string, id: string): Uint8Array | undefined {
+    return this.withStore((store) => store.getRecord(mailbox, id));
+  }
+
+  append(update: IndexUpdate): { readonly cpuMs: number } {
+    const before = process.threadCpuUsage();
+    this.withStore((store) => store.append(update));
+    this.trim();
+    const { user, system } = process.threadCpuUsage(before);
+    return { cpuMs: (user + system) / 1000 };
+  }
+
+  position(): string | undefined {
+    return this.withStore((store) => store.position());
+  }
+
+  find(query: Query): Uint8Array | undefined {
+    return this.withStore((store) => store.find(query));
+  }
+
+  search(query: Query): Promise<SearchResult> {
+    const result = this.searches.then(async () => {
+      const searching = this.withStore((store) => store.search(query));
+      try {
+        return await searching;
+      } catch (error) {
+        if (isCorruption(error)) this.replaceFile(error);
+        throw unavailable(error);
+      }
+    });
+    const nextTurn = (): Promise<void> => new Promise((resolve) => this.options.clock.soon(resolve));
+    this.searches = result.then(nextTurn, nextTurn);
+    return result;
+  }
+
+  async close(): Promise<void> {
+    await this.searches;
+    this.timer?.cancel();
+    this.disconnect();
+  }
+
+  /** Runs `operation`, and again on a new file if the file was corrupt. */
+  private withStore<T>(operation: (store: Store) => T): T {
+    try {
+      try {
+        return operation(this.connect());
+      } catch (error) {
+        if (!isCorruption(error)) throw error;
+        this.replaceFile(error);
+        return operation(this.connect());
+      }
+    } catch (error) {
+      throw unavailable(error);
+    }
+  }
+
+  /** A write has been committed when this runs, so a failure must not fail the write. */
+  private trim(): void {
+    const { clock, logger } = this.options;
+    try {
+      this.withStore((store) => store.trim());
+    } catch (error) {
+      logger.warn({ error: messageOf(error) }, "the oldest tasks can't be deleted from the history");
+    }
+    this.timer?.cancel();
+    this.timer = clock.after(TRIM_INTERVAL_MS, () => this.trim());
+  }
+
+  private connect(): Store {
+    if (this.current !== undefined) return this.current.store;
+    const database = new Database(this.path, this.options.maxBytes);
+    try {
+      const store = new Store(database, this.options);
+      store.recover();
+      this.current = { database, store };
+      return store;
+    } catch (error) {
+      database.close();
+      throw error;
+    }
+  }
+
+  private disconnect(): void {
+    const database = this.current?.database;
+    this.current = undefined;
+    database?.close();
+  }
+
+  private replaceFile(cause: unknown): void {
+    const { clock, logger, maxAgeMs } = this.options;
+    this.disconnect();
+    const file = this.path && quarantine(this.path);
+    logger.error(
+      { error: messageOf(cause), file },
+      'the history was corrupt, and starts empty; the damaged file was renamed',
+    );
+    const untilMs = clock.now();
+    this.connect().append({ batches: [], gaps: [{ sinceMs: Math.max(0, untilMs - maxAgeMs), untilMs }] });
+  }
+}
+
+function unavailable(cause: unknown): HubError {
+  if (cause instanceof HubError && cause.code === 'precondition') return cause;
+  return new HubError('unavailable', `the history is unavailable: ${messageOf(cause)}`, { cause });
+}

@@ -1,0 +1,139 @@
+import { create } from '@bufbuild/protobuf';
+import type { Done } from '../../std/done.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { RecordStore } from '../history.ts';
+import type { StoredRecord } from './record-table.ts';
+import { lookupQuery, pageToken, searchQuery } from './request.ts';
+import type { IndexUpdate, StoreSettings } from './store.ts';
+import { StoreThread } from './thread.ts';
+
+/** A group commit takes no further records once it has this size. */
+const GROUP_BYTES = 8 * 1024 * 1024;
+
+/** The options of {@link SqliteHistory.open}. */
+export interface SqliteHistoryOptions extends StoreSettings {
+  readonly logger: Logger;
+}
+
+interface PendingPut extends StoredRecord {
+  readonly done: (error: HubError | undefined) => void;
+}
+
+/** Task records and the search index in one SQLite database, which a worker thread reads and writes. */
+export class SqliteHistory implements RecordStore {
+  private readonly thread: StoreThread;
+  private readonly puts: PendingPut[] = [];
+  private committing: Promise<void> | undefined;
+
+  /**
+   * Opens the database. A corrupt file is replaced. After any other failure, such as a full disk, each call tries again.
+   *
+   * @throws HubError `precondition` if a later release wrote the file.
+   */
+  static async open({ logger, ...settings }: SqliteHistoryOptions): Promise<SqliteHistory> {
+    const thread = new StoreThread(settings, logger);
+    try {
+      // A database in memory needs no check, so its thread starts with the first use.
+      if (settings.dir !== undefined) await thread.call('open');
+    } catch (cause) {
+      const error = toHubError(cause);
+      if (error.code === 'precondition') {
+        await thread.close();
+        throw error;
+      }
+      logger.warn({ error: error.message }, "the history can't be opened yet");
+    }
+    return new SqliteHistory(thread);
+  }
+
+  private constructor(thread: StoreThread) {
+    this.thread = thread;
+  }
+
+  put(mailbox: string, id: string, record: Uint8Array, done: (error: HubError | undefined) => void): void {
+    this.puts.push({ mailbox, id, record, done });
+    this.committing ??= this.commitRecords();
+  }
+
+  get(mailbox: string, id: string, done: Done<Uint8Array | undefined>): void {
+    this.thread.call('getRecord', mailbox, id).then(
+      (record) => done(undefined, record),
+      (error: unknown) => done(toHubError(error), undefined),
+    );
+  }
+
+  /**
+   * Adds to the search index, in one transaction. Malformed summaries are logged and left out. Resolves with the CPU
+   * time that the thread needed, in milliseconds.
+   *
+   * @throws HubError `unavailable`; then nothing was stored.
+   */
+  append(update: IndexUpdate): Promise<{ readonly cpuMs: number }> {
+    return this.thread.call('append', { ...update, batches: update.batches.map(withOwnBuffer) });
+  }
+
+  /** The position of the last {@link append}, or `undefined` if the database is new. */
+  position(): Promise<string | undefined> {
+    return this.thread.call('position');
+  }
+
+  /** The summary of the latest task with this mailbox and id. */
+  async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
+    const summary = await this.thread.call('find', lookupQuery(mailbox, id));
+    return summary && decode(TaskRecordSchema, summary);
+  }
+
+  /**
+   * One page of the namespace's summaries, newest first.
+   *
+   * @throws HubError `invalid` or `unavailable`.
+   */
+  async search(namespace: string, request: SearchTasksRequest): Promise<SearchTasksResponse> {
+    const { summaries, next, gaps } = await this.thread.call('search', searchQuery(namespace, request));
+    return create(SearchTasksResponseSchema, {
+      records: summaries.map((summary) => decode(TaskRecordSchema, summary)),
+      nextPageToken: next === undefined ? '' : pageToken(next),
+      gaps: gaps.map(({ sinceMs, untilMs }) => ({ sinceMs: BigInt(sinceMs), untilMs: BigInt(untilMs) })),
+    });
+  }
+
+  /** Finishes pending writes, and closes the database. Later calls fail with `unavailable`. */
+  async close(): Promise<void> {
+    await this.committing;
+    await this.thread.close();
+  }
+
+  /** The records that arrive during one commit form the next. */
+  private async commitRecords(): Promise<void> {
+    while (this.puts.length > 0) {
+      const group = this.nextGroup();
+      const records = group.map(({ mailbox, id, record }) => ({
+        mailbox,
+        id,
+        record: withOwnBuffer(record),
+      }));
+      const error = await this.thread.call('putRecords', records).then(() => undefined, toHubError);
+      for (const { done } of group) done(error);
+    }
+    this.committing = undefined;
+  }
+
+  private nextGroup(): PendingPut[] {
+    let count = 0;
+    for (let bytes = 0; count < this.puts.length && bytes < GROUP_BYTES; count++)
+      bytes += this.puts[count]!.record.length;
+    return this.puts.splice(0, count);
+  }
+}
+
+/** Sending a view to a thread would copy the whole buffer behind the view. */
+function withOwnBuffer(bytes: Uint8Array): Uint8Array {
+  return bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
+}

@@ -1,0 +1,192 @@
+import type { Clock } from '../../std/clock.ts';
+import { messageOf } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { Period } from '../period.ts';
+import { mergePeriods } from '../period.ts';
+import type { Database } from './database.ts';
+import { PAGE_BYTES } from './database.ts';
+import { GapTable } from './gap-table.ts';
+import type { Query } from './query.ts';
+import { matches } from './query.ts';
+import type { StoredRecord } from './record-table.ts';
+import { RecordTable } from './record-table.ts';
+import type { Page } from './search.ts';
+import { collectPage } from './search.ts';
+import type { Summary } from './summary.ts';
+import { readSummary, recordsOf } from './summary.ts';
+import { SummaryTable } from './summary-table.ts';
+
+/** The share of the database that records may take. The index gets whatever they leave, and never evicts a record. */
+const RECORD_SHARE = 3 / 4;
+/** Bounds a transaction, and with it the write-ahead log, when many records are deleted at once. */
+const RECORDS_PER_DELETE = 256;
+/** The pages that a record may need in addition to its bytes, as a share of them. */
+const RECORD_OVERHEAD = 1 / 64;
+
+/** Where the history is stored, and how much of it. */
+export interface StoreSettings {
+  /** An existing folder; `undefined` keeps the history in memory. */
+  readonly dir: string | undefined;
+  readonly maxAgeMs: number;
+  /** Limits the database together with its write-ahead log. */
+  readonly maxBytes: number;
+  /** Whether records are flushed to disk (fsync) before they are acknowledged. */
+  readonly flushRecords: boolean;
+}
+
+/** One transaction on the search index. */
+export interface IndexUpdate {
+  /** Serialized `agenthub.v1.TaskRecords`. */
+  readonly batches: readonly Uint8Array[];
+  readonly gaps: readonly Period[];
+  /** For a source that can be read again: how far the source has been read. */
+  readonly position?: string | undefined;
+  /**
+   * For a source that is lost in a crash: tasks that ended since this time may still be missing. If this update is the
+   * last one before the database is opened again, the time from then on becomes a gap.
+   */
+  readonly unwrittenSinceMs?: number | undefined;
+}
+
+/** A page of a search, with the gaps in the searched time. */
+export interface SearchResult extends Page {
+  readonly gaps: readonly Period[];
+}
+
+/** The dependencies of a {@link Store}. */
+export interface StoreOptions extends Omit<StoreSettings, 'dir'> {
+  readonly clock: Clock;
+  readonly logger: Pick<Logger, 'warn' | 'error'>;
+}
+
+/** The operations on an open history database. They block, so they belong in a worker thread. */
+export class Store {
+  private readonly database: Database;
+  private readonly options: StoreOptions;
+  private readonly records: RecordTable;
+  private readonly summaries: SummaryTable;
+  private readonly gaps: GapTable;
+  private readonly maxRecordPages: number;
+
+  constructor(database: Database, options: StoreOptions) {
+    this.database = database;
+    this.options = options;
+    this.records = new RecordTable(database);
+    this.summaries = new SummaryTable(database, options);
+    this.gaps = new GapTable(database);
+    this.maxRecordPages = Math.floor(database.maxUsedPages * RECORD_SHARE);
+  }
+
+  /** Turns the time that the last writer left unwritten into a gap. Call once after opening. */
+  recover(): void {
+    const sql = 'SELECT unwritten_since_ms AS sinceMs FROM state';
+    const { sinceMs } = this.database.get<{ sinceMs: number | null }>(sql)!;
+    if (sinceMs === null) return;
+    const gaps = [{ sinceMs, untilMs: Math.max(sinceMs, this.now()) }];
+    this.append({ batches: [], gaps, position: this.position() });
+  }
+
+  /** Stores records in one transaction. A record that can never fit is dropped. */
+  putRecords(records: readonly StoredRecord[]): void {
+    const { logger, flushRecords } = this.options;
+    const maxBytes = this.maxRecordPages * PAGE_BYTES * (1 - RECORD_OVERHEAD);
+    const put = (stored: StoredRecord): void => {
+      const { mailbox, id, record } = stored;
+      if (record.length <= maxBytes) return this.records.put(stored, this.now());
+      logger.warn(
+        { mailbox, task: id, bytes: record.length },
+        'a task record is too large for history.maxBytes, and was dropped',
+      );
+      this.records.delete(mailbox, id);
+    };
+    this.database.transaction(() => records.forEach(put), { flush: flushRecords });
+  }
+
+  /** The serialized record with this key. */
+  getRecord(mailbox: string, id: string): Uint8Array | undefined {
+    return this.records.get(mailbox, id, this.retainedSinceMs());
+  }
+
+  /** Applies an update to the index. */
+  append({ batches, gaps, position, unwrittenSinceMs }: IndexUpdate): void {
+    const { database } = this;
+    const summaries = this.readSummaries(batches);
+    const unwritten = unwrittenSinceMs === undefined ? null : Math.floor(unwrittenSinceMs);
+    const apply = (): void => {
+      this.summaries.insert(summaries);
+      for (const gap of gaps) this.gaps.add(gap);
+      database.run('UPDATE state SET position = ?, unwritten_since_ms = ?', position ?? null, unwritten);
+    };
+    // A power failure may lose summaries, but not the first update of a writer, which makes the loss a gap.
+    database.transaction(apply, { flush: this.options.flushRecords && batches.length === 0 });
+  }
+
+  /** The position of the last update. */
+  position(): string | undefined {
+    return (
+      this.database.get<{ position: string | null }>('SELECT position FROM state')!.position ?? undefined
+    );
+  }
+
+  /** The newest match of a query that has few candidates. */
+  find(query: Query): Uint8Array | undefined {
+    for (const { summary } of this.summaries.scan(this.withinRetention(query)))
+      if (summary !== undefined && matches(readSummary(summary), query)) return summary;
+    return undefined;
+  }
+
+  /** One page of the matches of a query. Other operations may run meanwhile. */
+  async search(requested: Query): Promise<SearchResult> {
+    const query = this.withinRetention(requested);
+    const gaps = mergePeriods(this.gaps.overlapping({ sinceMs: query.sinceMs, untilMs: query.untilMs - 1 }));
+    return { ...(await collectPage(this.summaries.scan(query), query, this.options.clock)), gaps };
+  }
+
+  /** Deletes the oldest records and summaries until the database is within its limits of age and size. */
+  trim(): void {
+    const { database, records, summaries, maxRecordPages } = this;
+    const sinceMs = this.retainedSinceMs();
+    while (records.exceeds(sinceMs, maxRecordPages)) {
+      database.transaction(() => {
+        for (let count = 0; count < RECORDS_PER_DELETE && records.exceeds(sinceMs, maxRecordPages); count++)
+          records.deleteOldest();
+      });
+    }
+    for (let endMs; (endMs = summaries.oldestSegmentEndMs) !== undefined;) {
+      if (endMs >= sinceMs && database.usedPages <= database.maxUsedPages) break;
+      database.transaction(() => {
+        summaries.deleteOldestSegment();
+        this.gaps.deleteBefore(sinceMs);
+      });
+    }
+    database.shrink();
+  }
+
+  private readSummaries(batches: readonly Uint8Array[]): Summary[] {
+    const summaries: Summary[] = [];
+    for (const batch of batches) {
+      try {
+        for (const record of recordsOf(batch)) summaries.push(readSummary(record));
+      } catch (error) {
+        this.options.logger.error(
+          { error: messageOf(error) },
+          'the rest of a malformed batch of summaries was dropped',
+        );
+      }
+    }
+    return summaries;
+  }
+
+  /** Expired rows are deleted with a delay, but are hidden at once. */
+  private withinRetention(query: Query): Query {
+    return { ...query, sinceMs: Math.max(query.sinceMs, this.retainedSinceMs()) };
+  }
+
+  private retainedSinceMs(): number {
+    return this.now() - this.options.maxAgeMs;
+  }
+
+  private now(): number {
+    return Math.floor(this.options.clock.now());
+  }
+}

@@ -1,0 +1,188 @@
+import type { Database } from './database.ts';
+import type { Query, SummaryKey } from './query.ts';
+import type { Summary } from './summary.ts';
+import type { Condition } from './terms.ts';
+import { addSharedTerms, conditionsOf, idTerm } from './terms.ts';
+
+/** The key of a row is the time at which its task ended, followed by this many bits for its serial number. */
+const SERIAL_BITS = 20;
+const MAX_SERIAL = 2 ** SERIAL_BITS - 1;
+const KEY = `((? << ${SERIAL_BITS}) | ?)`;
+const SERIAL = `key & ${MAX_SERIAL}`;
+
+/** A segment takes no newer summaries once it has reached one of these limits. */
+const SEGMENT = { count: 32_768, bytes: 32 * 1024 * 1024, spanMs: 3_600_000 };
+/** With low limits, a segment is at most this share of the history. */
+const SEGMENT_SHARE = 1 / 32;
+/** The approximate size of a posting, without its term. */
+const POSTING_BYTES = 20;
+
+/** How many times, and how many summaries of one time, a scan reads at once. */
+const TIMES_PER_READ = 512;
+const SUMMARIES_PER_READ = 64;
+
+const INSERT_SUMMARY = `INSERT INTO summaries VALUES (${KEY}, ?)`;
+const SELECT_SEGMENTS = 'SELECT since_ms AS sinceMs, newest_ms AS newestMs, count, bytes FROM segments';
+const AT_ONE_TIME = `FROM summaries WHERE key BETWEEN ${KEY} AND ${KEY}`;
+const SELECT_COPY = `SELECT 1 ${AT_ONE_TIME} AND summary = ?`;
+const SELECT_LAST_SERIAL = `SELECT ${SERIAL} AS serial ${AT_ONE_TIME} ORDER BY key DESC LIMIT 1`;
+const SELECT_SUMMARIES = `SELECT ${SERIAL} AS serial, summary ${AT_ONE_TIME} ORDER BY key DESC LIMIT ${SUMMARIES_PER_READ}`;
+
+/** A step of a scan: a candidate, or only the key that the scan has reached. */
+export interface ScanStep extends SummaryKey {
+  readonly summary?: Uint8Array;
+}
+
+interface Segment {
+  readonly sinceMs: number;
+  newestMs: number;
+  count: number;
+  bytes: number;
+}
+
+/**
+ * The summaries in the order of their end, with an inverted index. Changes must run in a transaction.
+ *
+ * A posting says that some task with a term ended in a certain millisecond. The tasks of a busy broker share most of
+ * their terms, so a task then costs two rows, where an SQL index for each filter would cost ten.
+ *
+ * Postings are sorted by segment first. A segment covers the time from its start to the start of the next one. So
+ * inserts of random ids touch few pages however large the table is, and the oldest tasks are deleted as one range. In
+ * return, a search for a rare term probes every segment.
+ */
+export class SummaryTable {
+  private readonly database: Database;
+  private readonly segmentBytes: number;
+  private readonly segmentSpanMs: number;
+
+  constructor(database: Database, limits: { readonly maxBytes: number; readonly maxAgeMs: number }) {
+    this.database = database;
+    this.segmentBytes = Math.min(SEGMENT.bytes, limits.maxBytes * SEGMENT_SHARE);
+    this.segmentSpanMs = Math.min(SEGMENT.spanMs, limits.maxAgeMs * SEGMENT_SHARE);
+  }
+
+  /** When the last task of the oldest segment ended; `undefined` if the table is empty. */
+  get oldestSegmentEndMs(): number | undefined {
+    return this.oldestSegment()?.newestMs;
+  }
+
+  /** Adds summaries, which may be in any order, and older than those in the table. Exact copies are ignored. */
+  insert(summaries: readonly Summary[]): void {
+    const byTime = [...Map.groupBy(summaries, ({ endedMs }) => endedMs)].sort(([a], [b]) => a - b);
+    for (const [endedMs, group] of byTime) this.insertAt(endedMs, group);
+  }
+
+  /** Deletes the summaries and postings of the oldest segment, which must exist. */
+  deleteOldestSegment(): void {
+    const { database } = this;
+    const { sinceMs, newestMs } = this.oldestSegment()!;
+    database.run(`DELETE FROM summaries WHERE key <= ${KEY}`, newestMs, MAX_SERIAL);
+    database.run('DELETE FROM postings WHERE segment = ?', sinceMs);
+    database.run('DELETE FROM segments WHERE since_ms = ?', sinceMs);
+  }
+
+  /**
+   * Yields the candidates for a query in descending order of their keys. A step reads at most one segment's postings.
+   * The table may change between two steps.
+   */
+  *scan(query: Query): Generator<ScanStep> {
+    const { sinceMs, before } = query;
+    const top = highestKey(query.untilMs, before);
+    const conditions = conditionsOf(query);
+    const selectTimes = this.database.prepare(
+      `${conditions.map(selectPostings).join(' INTERSECT ')} ORDER BY 1 DESC LIMIT ${TIMES_PER_READ}`,
+    );
+    const terms = conditions.flatMap((it) => ('prefix' in it ? [it.prefix, it.prefix] : it.anyOf));
+    const segments = this.database.all<{ segment: number }>(
+      'SELECT since_ms AS segment FROM segments WHERE since_ms <= ? AND newest_ms >= ? ORDER BY 1 DESC',
+      top.endedMs,
+      sinceMs,
+    );
+    for (const { segment } of segments) {
+      for (let highestMs = top.endedMs; ;) {
+        const times = selectTimes.all({ segment, sinceMs, highestMs }, ...terms) as { endedMs: number }[];
+        for (const { endedMs } of times)
+          yield* this.summariesAt(endedMs, endedMs === top.endedMs ? top.serial : MAX_SERIAL);
+        if (times.length < TIMES_PER_READ) break;
+        highestMs = times.at(-1)!.endedMs - 1;
+      }
+      yield { endedMs: segment, serial: 0 };
+    }
+  }
+
+  private *summariesAt(endedMs: number, highestSerial: number): Generator<ScanStep> {
+    for (let highest = highestSerial; highest >= 0;) {
+      type Row = { serial: number; summary: Uint8Array };
+      const rows = this.database.all<Row>(SELECT_SUMMARIES, endedMs, 0, endedMs, highest);
+      for (const { serial, summary } of rows) yield { endedMs, serial, summary };
+      if (rows.length < SUMMARIES_PER_READ) return;
+      highest = rows.at(-1)!.serial - 1;
+    }
+  }
+
+  private insertAt(endedMs: number, summaries: readonly Summary[]): void {
+    const { database } = this;
+    const segment = this.segmentFor(endedMs);
+    const last = database.get<{ serial: number }>(SELECT_LAST_SERIAL, endedMs, 0, endedMs, MAX_SERIAL);
+    let serial = last?.serial ?? -1;
+    const terms = new Set<string>();
+    for (const summary of summaries) {
+      const isNewId = this.addPosting(segment, idTerm(summary), endedMs);
+      if (!isNewId && database.get(SELECT_COPY, endedMs, 0, endedMs, MAX_SERIAL, summary.bytes)) continue;
+      database.run(INSERT_SUMMARY, endedMs, ++serial, summary.bytes);
+      addSharedTerms(summary, terms);
+      segment.count++;
+      segment.bytes += summary.bytes.length;
+    }
+    for (const term of terms) this.addPosting(segment, term, endedMs);
+    database.run(
+      'REPLACE INTO segments VALUES (?, ?, ?, ?)',
+      segment.sinceMs,
+      Math.max(segment.newestMs, endedMs),
+      segment.count,
+      segment.bytes,
+    );
+  }
+
+  /** Returns whether the posting is new. */
+  private addPosting(segment: Segment, term: string, endedMs: number): boolean {
+    segment.bytes += POSTING_BYTES + term.length;
+    return (
+      this.database.run('INSERT OR IGNORE INTO postings VALUES (?, ?, ?)', segment.sinceMs, term, endedMs) > 0
+    );
+  }
+
+  /** Segments never overlap, so a late summary joins the segment of its time, even a full one. */
+  private segmentFor(endedMs: number): Segment {
+    const sql = `${SELECT_SEGMENTS} WHERE since_ms <= ? ORDER BY since_ms DESC LIMIT 1`;
+    const segment = this.database.get<Segment>(sql, endedMs);
+    if (segment !== undefined && (endedMs <= segment.newestMs || this.canExtend(segment, endedMs)))
+      return segment;
+    return { sinceMs: endedMs, newestMs: endedMs, count: 0, bytes: 0 };
+  }
+
+  private canExtend({ sinceMs, count, bytes }: Segment, endedMs: number): boolean {
+    return count < SEGMENT.count && bytes < this.segmentBytes && endedMs - sinceMs < this.segmentSpanMs;
+  }
+
+  private oldestSegment(): Segment | undefined {
+    return this.database.get<Segment>(`${SELECT_SEGMENTS} ORDER BY since_ms LIMIT 1`);
+  }
+}
+
+/** The highest key that is below both limits. */
+function highestKey(untilMs: number, before: SummaryKey | undefined): SummaryKey {
+  const { endedMs, serial } =
+    before !== undefined && before.endedMs < untilMs ? before : { endedMs: untilMs, serial: 0 };
+  return serial > 0 ? { endedMs, serial: serial - 1 } : { endedMs: endedMs - 1, serial: MAX_SERIAL };
+}
+
+/** The anonymous parameters are the condition's terms; a prefix is given twice. */
+function selectPostings(condition: Condition): string {
+  // No UTF-8 text contains the byte 0xff. Unlike LIKE, a range has no special characters.
+  const term =
+    'prefix' in condition
+      ? "term >= ? AND term < (? || x'ff')"
+      : `term IN (${condition.anyOf.map(() => '?').join(', ')})`;
+  return `SELECT DISTINCT ended_ms AS endedMs FROM postings WHERE segment = :segment AND ended_ms BETWEEN :sinceMs AND :highestMs AND ${term}`;
+}
