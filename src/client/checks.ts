@@ -79,8 +79,8 @@ export function mailboxFor(capability: unknown, field: string): string {
 /**
  * Checks that a handler is a function; otherwise every task would fail. @throws HubError `invalid`, naming the field.
  */
-export function checkHandler(value: unknown): void {
-  if (typeof value !== 'function') throw invalidField('handler', 'must be a function');
+export function checkHandler(value: unknown, field = 'handler'): void {
+  if (typeof value !== 'function') throw invalidField(field, 'must be a function');
 }
 
 /** Checks for an AbortSignal, which is easily confused with its AbortController. @throws HubError `invalid`. */

@@ -8,7 +8,8 @@ import { serviceDefinition } from '../wire/native/service.ts';
 import { errorOf } from '../wire/native/status.ts';
 import type { TlsOptions } from './dial.ts';
 import { callOnce, dial } from './dial.ts';
-import type { Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
+import { EventChannels } from './event-channels.ts';
+import type { EventCall, Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
 
 /** A bearer token, or a function that returns one. */
 export type Token = string | (() => string | Promise<string>);
@@ -53,8 +54,9 @@ export class GrpcTransport implements Transport {
 
   open(address: string, events: LinkEvents): Link {
     const { clock, token, namespace, tls } = this.options;
-    const client = dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
-    return new GrpcLink(client, { token, namespace }, clock, events);
+    const newClient = (): Client =>
+      dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
+    return new GrpcLink(newClient, { token, namespace }, clock, events);
   }
 
   /** Loads the TLS options. If that fails, as during a certificate rotation, uses the previous ones. */
@@ -71,6 +73,7 @@ export class GrpcTransport implements Transport {
 class GrpcLink implements Link {
   private readonly client: Client;
   private readonly metadata = new Metadata();
+  private readonly eventChannels: EventChannels;
   private readonly clock: Clock;
   private readonly events: LinkEvents;
   /** Undefined until the token is available; frames written before that wait. */
@@ -79,12 +82,13 @@ class GrpcLink implements Link {
   private open = true;
 
   constructor(
-    client: Client,
+    newClient: () => Client,
     { token, namespace }: Pick<GrpcOptions, 'token' | 'namespace'>,
     clock: Clock,
     events: LinkEvents,
   ) {
-    this.client = client;
+    this.client = newClient();
+    this.eventChannels = new EventChannels(newClient, this.metadata);
     this.clock = clock;
     this.events = events;
     if (namespace !== undefined) this.metadata.set('agenthub-namespace', namespace);
@@ -147,6 +151,7 @@ class GrpcLink implements Link {
     this.open = false;
     this.stream?.cancel();
     this.client.close();
+    this.eventChannels.close();
   }
 
   call<I extends DescMessage, O extends DescMessage>(
@@ -155,6 +160,10 @@ class GrpcLink implements Link {
     timeoutMs: number,
   ): Promise<MessageShape<O>> {
     return callOnce(this.client, method, request, this.metadata, this.clock.now() + timeoutMs);
+  }
+
+  readEvents(request: Buffer): EventCall {
+    return this.eventChannels.start(request);
   }
 }
 

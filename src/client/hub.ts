@@ -8,6 +8,8 @@ import { HubError } from '../std/errors.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import type { AnswerOptions, AnswerOutcome } from './answer.ts';
+import { sendInput } from './answer.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
 import type { TaskQuery } from './task-query.ts';
@@ -22,20 +24,27 @@ import {
   name,
   optionNames,
 } from './checks.ts';
+import type { StreamDependencies, TaskRef } from './event-reader.ts';
 import { isCancelledByCaller } from './failures.ts';
+import { checkStreamsLevel } from './feature-level.ts';
 import { guarded } from './guarded.ts';
 import { Inbox } from './inbox.ts';
 import { Listener } from './listener.ts';
 import type { Transport, UnaryMethod } from './link.ts';
 import type { Logger } from './logger.ts';
-import type { Cancellation, OutgoingTask, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
+import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
 import { cancellationOf, durabilityNumber, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publisher.ts';
+import { QuestionResponder } from './question-responder.ts';
 import type { SessionOptions, SessionState } from './session.ts';
 import { Session } from './session.ts';
 import type { PublishOptions, RequestOptions } from './request.ts';
 import { abortError, GENERATED_NAME_PREFIX, Request } from './request.ts';
 import { TaskPoller } from './task-poller.ts';
+import type { SearchFilters } from './task-search.ts';
+import { TaskSearch } from './task-search.ts';
+import type { EventsOptions, StreamOptions } from './task-stream.ts';
+import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './task-stream.ts';
 import type { ClientTraces } from './traces.ts';
 import { Semaphore } from './semaphore.ts';
 import type { TaskEvent } from './watcher.ts';
@@ -59,6 +68,7 @@ const REQUEST = optionNames<RequestOptions>({
   timeoutMs: true,
   signal: true,
   onProgress: true,
+  onQuestion: true,
 });
 const WORK_BATCH = optionNames<Omit<WorkOptions, 'concurrency'>>({ window: true, types: true, agent: true });
 const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
@@ -102,6 +112,7 @@ const ABANDONED_WAIT_MS = 1_000;
 export class Hub implements AsyncDisposable {
   private readonly options: HubOptions;
   private readonly session: Session;
+  private readonly streamDeps: StreamDependencies;
   private readonly inboxes = new Map<string, Inbox>();
   private readonly workers = new Set<Worker | BatchWorker | Watcher>();
   /** Makes task ids unique to this connection. */
@@ -138,11 +149,17 @@ export class Hub implements AsyncDisposable {
       // A clone of this process generates the same ids, so the broker would drop our tasks as duplicates.
       onTakenOver: () => (this.prefix = newPrefix()),
     });
+    this.streamDeps = { ...options, session: this.session };
   }
 
   /** State of the connection. */
   get state(): SessionState {
     return this.session.state;
+  }
+
+  /** The feature level of the broker that was connected last. Streams, suspension and history need level 3. */
+  get featureLevel(): number {
+    return this.session.featureLevel;
   }
 
   /** Connects for the first time. `connect` calls this. */
@@ -205,11 +222,14 @@ export class Hub implements AsyncDisposable {
 
   private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
     checkOptionNames(options, REQUEST);
-    if (typeof task !== 'object')
-      throw invalidField('task', "must be an object, such as { capability: 'summarize' }");
+    checkIsObject(task);
     const { signal } = options;
     checkSignal(signal, 'signal');
     checkTimeout(options.timeoutMs, 'timeoutMs');
+    if (options.onQuestion !== undefined) {
+      checkHandler(options.onQuestion, 'onQuestion');
+      checkStreamsLevel(this.featureLevel, 'questions', 'onQuestion');
+    }
     if (signal?.aborted) throw abortError(signal, false);
     if (task.keepResult && !task.id) {
       const message = 'task.id: a kept result needs an explicit id, to request it again';
@@ -249,6 +269,8 @@ export class Hub implements AsyncDisposable {
       proxyCuts: this.session.proxyCuts,
       lookUp: (includeResult) => this.getTask({ mailbox, id, includeResult }),
       explainWait: () => this.explainWait(outgoing),
+      responder:
+        options.onQuestion && new QuestionResponder({ mailbox, id }, options.onQuestion, this.streamDeps),
       abandoned: this.abandoned,
     });
     this.requests.add(request);
@@ -311,13 +333,15 @@ export class Hub implements AsyncDisposable {
     readonly includeTask?: boolean | undefined;
     /** Whether to include the result, if it is kept or the task is a dead letter. */
     readonly includeResult?: boolean | undefined;
+    /** Whether to include the record of an ended task, if the broker's history has one. Needs `mailbox`. */
+    readonly includeHistory?: boolean | undefined;
   }): Promise<TaskInfo | undefined> {
-    const { mailbox = '', includeTask = false, includeResult = false } = task;
+    const { mailbox = '', includeTask = false, includeResult = false, includeHistory = false } = task;
     const id = name(task.id, 'id');
     try {
-      const request = { taskId: id, mailbox, includeTask, includeResult };
-      const { task: view, result } = await this.call(Broker.method.getTask, request);
-      return view && new TaskInfo(view, result);
+      const request = { taskId: id, mailbox, includeTask, includeResult, includeHistory };
+      const { task: view, result, record } = await this.call(Broker.method.getTask, request);
+      return view && new TaskInfo(view, result, record);
     } catch (error) {
       if (error instanceof HubError && error.code === 'not_found') return undefined;
       throw error;
@@ -336,6 +360,52 @@ export class Hub implements AsyncDisposable {
         `some tasks are not listed: ${pools.map(noBrokerMessage).join('; ')}`,
       );
     return listAllTasks((request) => this.call(Broker.method.listTasks, request), query, missing);
+  }
+
+  // ── Streams, questions and history ──────────────────────────────────────────────────────────
+
+  /**
+   * Publishes a task at once, and returns the stream of its events. The task is retained, and its result is the last
+   * event instead of a reply. If the broker refuses the task, the loop throws as `publish` does.
+   *
+   * @throws HubError `invalid` with the field; `precondition` if the broker is too old.
+   */
+  stream(task: TaskInput, options: StreamOptions = {}): TaskStream {
+    checkOptionNames(options, STREAM_OPTION_NAMES);
+    checkStreamsLevel(this.featureLevel, 'task events');
+    checkIsObject(task);
+    if (task.repeat)
+      throw invalidField('task.repeat', "can't be streamed, because each run has its own events");
+    const durability = durabilityNumber(options.durability);
+    const prepared = this.prepareTask({ ...task, requester: this.requester(task.requester), retain: true });
+    const publish = (): Promise<TaskHandle> =>
+      this.send({ ...prepared, noReply: true }, durability, () => options.signal?.aborted !== true);
+    return new TaskStream({ mailbox: prepared.to, id: prepared.id }, options, this.streamDeps, publish);
+  }
+
+  /**
+   * The events of a task, while it runs or after it has ended. The loop throws HubError `not_found` if the task is
+   * unknown, and `exhausted` if the broker has too many readers.
+   */
+  events(task: TaskRef, options: EventsOptions = {}): TaskStream {
+    checkOptionNames(options, EVENTS_OPTION_NAMES);
+    return new TaskStream(task, options, this.streamDeps);
+  }
+
+  /**
+   * Answers the question of a suspended task, which is then delivered again. Temporary failures are retried, and never
+   * answer twice.
+   *
+   * @throws HubError `precondition` if the task does not wait for this input; `not_found` if it is unknown.
+   */
+  answer(task: TaskRef, content: Payload, options: AnswerOptions = {}): Promise<AnswerOutcome> {
+    return sendInput(task, content, options, this.streamDeps);
+  }
+
+  /** Searches the history of ended tasks. @throws HubError `invalid`; `precondition` if the broker is too old. */
+  search(filters: SearchFilters = {}): TaskSearch {
+    checkStreamsLevel(this.featureLevel, 'searching the history');
+    return new TaskSearch(filters, (request) => this.call(Broker.method.searchTasks, request));
   }
 
   // ── Workers ──────────────────────────────────────────────────────────
@@ -498,11 +568,12 @@ export class Hub implements AsyncDisposable {
     const id = task.id || this.prefix + (this.published++).toString(36);
     if (task.id) this.chosenIds.set(id, true);
     const outgoing = fieldsOf(task, id, agent);
-    if (task.repeat && this.session.featureLevel < REPEAT_LEVEL) {
+    if (task.repeat && this.featureLevel < REPEAT_LEVEL) {
       const message =
         'task.repeat: this broker is too old for schedules, and would run the task only once; update it';
       throw new HubError('precondition', message, { field: 'task.repeat' });
     }
+    if (outgoing.retain) checkStreamsLevel(this.featureLevel, 'retained tasks', 'task.retain');
     return outgoing;
   }
 
@@ -534,6 +605,11 @@ export class Hub implements AsyncDisposable {
   private progressed(progress: Progress): void {
     this.inboxes.get(progress.requester)?.progressed(new TaskProgress(progress));
   }
+}
+
+function checkIsObject(task: TaskInput): void {
+  if (typeof task !== 'object')
+    throw invalidField('task', "must be an object, such as { capability: 'summarize' }");
 }
 
 function nameOf(mailbox: Mailbox): string {

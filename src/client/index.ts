@@ -19,8 +19,23 @@ export type {
   TaskResult,
 } from './messages.ts';
 export type { BatchOutcome, PublishOutcome, TaskHandle } from './publisher.ts';
-export type { TaskCause, TaskInfo, TaskQuery, TaskState } from './task-query.ts';
-export type { Handler, TaskContext, Worker, WorkOptions } from './worker.ts';
+export type { OpenQuestion, TaskCause, TaskInfo, TaskQuery, TaskRecord, TaskState } from './task-query.ts';
+export type { HistoryGap, SearchFilters, TaskSearch } from './task-search.ts';
+export type { EventsOptions, StreamOptions, TaskStream } from './task-stream.ts';
+export type {
+  AttemptEvent,
+  EndEvent,
+  InputEvent,
+  OutputEvent,
+  QuestionEvent,
+  StreamEvent,
+} from './stream-event.ts';
+export type { Content, Input } from './content.ts';
+export type { TaskRef } from './event-reader.ts';
+export type { AnswerOptions, AnswerOutcome } from './answer.ts';
+export type { QuestionHandler } from './question-responder.ts';
+export type { TaskContext } from './job.ts';
+export type { Handler, Worker, WorkOptions } from './worker.ts';
 export type { BatchHandler, BatchWorker } from './batch-worker.ts';
 export type { Delivery } from './delivery.ts';
 export type { Listener } from './listener.ts';

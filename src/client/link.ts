@@ -8,7 +8,7 @@ export type UnaryMethod<I extends DescMessage, O extends DescMessage> = DescMeth
   readonly output: O;
 };
 
-/** A connection to a broker: a stream of frames, and unary calls next to it. */
+/** A connection to a broker: a stream of frames, and other calls next to it. */
 export interface Link {
   /** Sends a frame. If this returns false, wait for `drained` before writing more. */
   write(frame: Buffer): boolean;
@@ -22,6 +22,24 @@ export interface Link {
     request: MessageShape<I>,
     timeoutMs: number,
   ): Promise<MessageShape<O>>;
+  /**
+   * Calls `ReadEvents` with a serialized request. The call fails with `unavailable` when the link is closed.
+   *
+   * @throws HubError `unavailable`.
+   */
+  readEvents(request: Buffer): EventCall;
+}
+
+/** A running `ReadEvents` call. */
+export interface EventCall {
+  /** The next serialized response; undefined when the call has ended with OK. Rejects with {@link HubError}. */
+  next(): Promise<Buffer | undefined>;
+  /** Lets the call end by itself, after its last event. */
+  finish(): void;
+  /** Stops the call. A pending `next` rejects. */
+  cancel(): void;
+  /** Stops a call whose connection is silent. A pending `next` rejects, and later calls use another connection. */
+  timeOut(): void;
 }
 
 /** Events of a {@link Link}. */

@@ -1,4 +1,3 @@
-import { isUtf8 } from 'node:buffer';
 import { capabilityOf } from '../core/mailbox-name.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
@@ -6,7 +5,6 @@ import type { Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/native/task.ts';
 import {
-  invalidField,
   checkHeaders,
   checkOptionNames,
   count,
@@ -18,7 +16,7 @@ import {
   time,
 } from './checks.ts';
 import { parseJson } from './json.ts';
-import { encodePayload } from './payload.ts';
+import { decodeText, encodePayload } from './payload.ts';
 
 export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
 /** A mailbox hands out higher priorities first; `urgent` is the highest. */
@@ -80,6 +78,11 @@ export interface TaskInput {
    */
   readonly keepResult?: boolean | undefined;
   /**
+   * Keeps the task and its whole result in the history, where `events` and `getTask` find them. A task with output or a
+   * question is retained anyway.
+   */
+  readonly retain?: boolean | undefined;
+  /**
    * Runs the task on a schedule until it is cancelled. Each run is a separate task, whose id ends with its time:
    * `report@2026-12-24T06:00:00Z`. With an `id`, the program can publish the schedule at every start: that has no
    * effect unless a field has changed.
@@ -118,6 +121,7 @@ const TASK = optionNames<TaskInput>({
   headers: true,
   contextId: true,
   keepResult: true,
+  retain: true,
   repeat: true,
 });
 
@@ -134,11 +138,7 @@ export class Body {
 
   /** The payload as text. @throws HubError `invalid` if it is not UTF-8. */
   text(): string {
-    const { buffer, byteOffset, byteLength } = this.payload;
-    const decoded = Buffer.from(buffer, byteOffset, byteLength).toString();
-    if (decoded.includes('\uFFFD') && !isUtf8(this.payload))
-      throw invalidField('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
-    return decoded;
+    return decodeText(this.payload);
   }
 
   /**
@@ -337,6 +337,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     ttlMs: ttlMs === undefined ? 0 : time(Math.max(1, ttlMs), 'task.ttlMs'),
     keepResult: task.keepResult === true,
     repeat: task.repeat && repeatOf(task.repeat),
+    retain: task.retain === true,
     hasChosenId: Boolean(task.id),
   };
 }

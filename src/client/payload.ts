@@ -1,6 +1,7 @@
+import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
 import type { TaskOutput } from '../wire/native/client-batch.ts';
-import { name } from './checks.ts';
+import { invalidField, name } from './checks.ts';
 import { stringifyJson } from './json.ts';
 
 const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
@@ -26,6 +27,14 @@ export function encodePayload(
   const bytes = bytesOf(value);
   if (bytes !== undefined) return { payload: bytes, contentType: '' };
   return { payload: stringifyJson(value, field), contentType: 'application/json' };
+}
+
+/** Decodes a payload as text. @throws HubError `invalid` if it is not UTF-8. */
+export function decodeText(payload: Uint8Array): string {
+  const decoded = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength).toString();
+  if (decoded.includes('\uFFFD') && !isUtf8(payload))
+    throw invalidField('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
+  return decoded;
 }
 
 function bytesOf(value: unknown): Uint8Array | undefined {

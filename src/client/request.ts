@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../std/clock.ts';
-import { HubError } from '../std/errors.ts';
+import { HubError, messageOf } from '../std/errors.ts';
 import type { TaskInfo } from './task-query.ts';
 import { TaskFailedError } from './failures.ts';
 import { guarded } from './guarded.ts';
@@ -8,6 +8,7 @@ import type { Logger } from './logger.ts';
 import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
 import type { ProxyCutDetector } from './proxy-cuts.ts';
 import type { RetryPredicate, TaskHandle } from './publisher.ts';
+import type { QuestionHandler, QuestionResponder } from './question-responder.ts';
 import type { TaskPoller } from './task-poller.ts';
 import type { Semaphore } from './semaphore.ts';
 import { LostResultDetector } from './lost-result-detector.ts';
@@ -32,6 +33,11 @@ export interface RequestOptions extends PublishOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called with each progress report. */
   readonly onProgress?: ((progress: TaskProgress) => unknown) | undefined;
+  /**
+   * Called when the task is suspended with a question. The return value is the answer. An error rejects the request,
+   * and cancels the task unless its result is kept.
+   */
+  readonly onQuestion?: QuestionHandler | undefined;
 }
 
 /** The dependencies of a {@link Request}. */
@@ -49,6 +55,8 @@ export interface RequestDependencies {
   readonly lookUp: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why the task has no worker, as a suffix for an error message; '' if it has one or the reason is unknown. */
   readonly explainWait: () => Promise<string>;
+  /** Set if the request has `onQuestion`. */
+  readonly responder: QuestionResponder | undefined;
   /** Collects a promise for each abandoned request, which resolves when its late result has been discarded. */
   readonly abandoned: Set<Promise<void>>;
 }
@@ -127,6 +135,7 @@ export class Request {
       timer?.cancel();
       this.lostResultDetector.cancel();
       this.polling?.cancel();
+      this.deps.responder?.close();
       signal?.removeEventListener('abort', abort);
     }
   }
@@ -142,6 +151,7 @@ export class Request {
     this.refusal = undefined;
     this.awaitsPush = duplicate === false;
     this.mayBeKept ||= duplicate === true;
+    this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
     if (duplicate === false || !this.isWanted) return;
     // A kept result may be there already. If this fails, the next poll tries again.
     if (this.mayBeKept) this.lookUp().catch(() => {});
@@ -175,6 +185,12 @@ export class Request {
     if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;
     else if (info?.result) this.deps.inbox.resolveKept(info.result);
     return info;
+  }
+
+  private answeringFailed(error: unknown): void {
+    if (!this.isWanted) return;
+    this.completion.reject(error);
+    this.abandon(new HubError('cancelled', `the requester can't answer questions: ${messageOf(error)}`));
   }
 
   private timeOut(ms: number): void {

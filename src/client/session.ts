@@ -28,6 +28,7 @@ import type { PublisherLimits } from './publisher.ts';
 import { Publisher } from './publisher.ts';
 import { Settler } from './settler.ts';
 import { explained, unreachable } from './unreachable.ts';
+import { WriteSender } from './write-sender.ts';
 
 /**
  * - `connecting`: connecting for the first time
@@ -99,6 +100,7 @@ export class Session implements ServerFrameVisitor {
   readonly attachments: Attachments;
   readonly cancelCalls: CancelCalls;
   readonly leaseUpdates: LeaseUpdates;
+  readonly writes: WriteSender;
   readonly pacer: Pacer;
   readonly proxyCuts: ProxyCutDetector;
   private readonly transport: Transport;
@@ -152,6 +154,7 @@ export class Session implements ServerFrameVisitor {
     this.publisher = new Publisher(this.sendBuffer, this.proxyCuts, clock, random, options.publisher);
     this.leaseUpdates = new LeaseUpdates(this.sendBuffer, logger);
     this.settler = new Settler(this.sendBuffer, this.leases, this.leaseUpdates, clock, logger);
+    this.writes = new WriteSender(this.sendBuffer, this.leases, clock);
     this.attachments = new Attachments(this.sendBuffer, clock, logger);
     this.cancelCalls = new CancelCalls(this.sendBuffer, clock, random);
     this.pacer = new Pacer(clock, () => this.sendBuffer.flush());
@@ -191,10 +194,23 @@ export class Session implements ServerFrameVisitor {
       return await link.call(method, request, timeoutMs);
     } catch (error) {
       if (toHubError(error).code !== 'unauthenticated') throw error;
-      // The token has expired. Reconnect with a new one, as the broker is about to request.
-      if (link === this.link) this.reconnect(new HubError('unavailable', toHubError(error).message));
+      this.renewCredentials(link, toHubError(error));
     }
     return (await this.currentLink(timeoutMs)).call(method, request, timeoutMs);
+  }
+
+  /** Called when the token of `link` has expired. Reconnects with a new one, as the broker is about to request. */
+  renewCredentials(link: Link, { message }: HubError): void {
+    if (link === this.link) this.reconnect(new HubError('unavailable', message));
+  }
+
+  /** The usable connection, as soon as there is one. Rejects with HubError. */
+  async currentLink(timeoutMs: number): Promise<Link> {
+    let link: Link;
+    // One frame can deliver a task whose handler makes a call, and also end the connection.
+    do link = await this.connected(timeoutMs);
+    while (link !== this.link);
+    return link;
   }
 
   /** Ends the session permanently. The broker redelivers its tasks to other workers. */
@@ -256,6 +272,7 @@ export class Session implements ServerFrameVisitor {
     this.abort(frame.abort);
     for (const progress of frame.progress) this.options.onProgress(progress);
     for (const response of frame.cancel) this.cancelCalls.onResponse(response);
+    for (const ack of frame.writeAck) this.writes.acknowledged(ack);
     if (frame.listInFlight) this.sendBuffer.add(encodeFrame({ inFlight: { leases: this.inFlightLeases() } }));
     if (goAway !== undefined) this.goAway(goAway);
   }
@@ -383,6 +400,7 @@ export class Session implements ServerFrameVisitor {
     this.sendBuffer.open(link, limits);
     this.attachments.onConnected();
     this.settler.onConnected();
+    this.writes.onConnected(welcome);
     this.publisher.onConnected();
     this.cancelCalls.onConnected();
     this.scheduleHeartbeat();
@@ -459,6 +477,7 @@ export class Session implements ServerFrameVisitor {
     this.drop(this.leases.takeAll(), why.message);
     this.publisher.onSessionEnd(why);
     this.settler.onSessionEnd();
+    this.writes.onSessionEnd();
     this.cancelCalls.onSessionEnd(why);
     this.attachments.onSessionEnd(why);
     this.pacer.onSessionEnd();
@@ -471,14 +490,6 @@ export class Session implements ServerFrameVisitor {
     if (state === this.currentState) return;
     this.currentState = state;
     this.options.onStateChange(state, why);
-  }
-
-  private async currentLink(timeoutMs: number): Promise<Link> {
-    let link: Link;
-    // One frame can deliver a task whose handler makes a call, and also end the connection.
-    do link = await this.connected(timeoutMs);
-    while (link !== this.link);
-    return link;
   }
 
   /** The current connection, or the next one. */
@@ -512,6 +523,7 @@ export class Session implements ServerFrameVisitor {
     this.settler.flush();
     this.publisher.flush();
     this.leaseUpdates.flush();
+    this.writes.flush();
     if (!this.isHeartbeatDue) return;
     this.isHeartbeatDue = false;
     this.sendBuffer.add(

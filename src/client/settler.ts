@@ -1,7 +1,7 @@
 import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { truncateMessage, HubError } from '../std/errors.ts';
-import type { TaskOutput } from '../wire/native/client-batch.ts';
+import type { Suspension, TaskOutput } from '../wire/native/client-batch.ts';
 import { SettleWriter } from '../wire/native/client-batch.ts';
 import type { ClientFrameVisitor, Ranges } from '../wire/native/client-frame.ts';
 import { ClientFrameReader, SettlementScan } from '../wire/native/client-frame.ts';
@@ -115,6 +115,14 @@ export class Settler {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
     this.writer.released(delivery.frame, delivery.lease, clampMs(afterMs));
+    this.added(delivery);
+  }
+
+  /** Suspends a task. If its lease is no longer held, only reports that the work has {@link stopped}. */
+  suspended(delivery: Delivery, suspension: Suspension): void {
+    if (!delivery.held) return this.stopped(delivery);
+    this.open();
+    this.writer.suspended(delivery.frame, delivery.lease, suspension);
     this.added(delivery);
   }
 

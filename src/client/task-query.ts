@@ -1,22 +1,28 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
 import type {
   ListTasksRequestSchema,
   ListTasksResponse,
   TaskView,
 } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState as WireState, WaitCause } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord as WireRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { ResultSchema, TaskSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { invalidField, name, optionNames } from './checks.ts';
+import { Content } from './content.ts';
 import type { Priority, Repetition } from './messages.ts';
 import { PRIORITIES, ReceivedTask, TaskProgress, TaskResult } from './messages.ts';
 
 /**
- * State of a task. `dead`: it is a dead letter. `finished`: it has ended, but the broker no longer knows the outcome.
+ * State of a task. `suspended`: it waits for the answer to a question. `dead`: it is a dead letter. `finished`: it has
+ * ended, but the broker no longer knows the outcome.
  */
 export type TaskState =
   | 'queued'
   | 'delayed'
   | 'running'
+  | 'suspended'
   | 'succeeded'
   | 'failed'
   | 'cancelled'
@@ -30,6 +36,7 @@ const STATES: Record<Exclude<TaskState, 'unknown'>, WireState> = {
   queued: WireState.QUEUED,
   delayed: WireState.DELAYED,
   running: WireState.RUNNING,
+  suspended: WireState.SUSPENDED,
   succeeded: WireState.SUCCEEDED,
   failed: WireState.FAILED,
   cancelled: WireState.CANCELLED,
@@ -49,7 +56,7 @@ export function stateOf(state: WireState): TaskState {
  * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
  * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
  * (`suspect`); a `throttle`; or the broker (`log`, `owner`). A running task waits for the `work`, and then for its
- * `ending` to be stored.
+ * `ending` to be stored. A suspended task waits for `input`.
  */
 export type TaskCause =
   | 'turn'
@@ -64,6 +71,7 @@ export type TaskCause =
   | 'ending'
   | 'throttle'
   | 'suspect'
+  | 'input'
   | 'unknown';
 
 /** The names of causes. */
@@ -81,6 +89,7 @@ export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
   [WaitCause.ENDING]: 'ending',
   [WaitCause.THROTTLE]: 'throttle',
   [WaitCause.SUSPECT]: 'suspect',
+  [WaitCause.INPUT]: 'input',
 };
 
 /** Which tasks to list. */
@@ -88,8 +97,8 @@ export interface TaskQuery {
   /** Only the tasks and dead letters of this mailbox. Default: all mailboxes. */
   readonly mailbox?: string | undefined;
   /**
-   * Only tasks in these states, out of `queued`, `delayed`, `running` and `dead`. Default: all of these. `succeeded` and
-   * `cancelled` list the tasks whose results are kept.
+   * Only tasks in these states, out of `queued`, `delayed`, `running`, `suspended` and `dead`. Default: all of these.
+   * `succeeded` and `cancelled` list the tasks whose results are kept.
    */
   readonly states?: readonly Exclude<TaskState, 'unknown'>[] | undefined;
   readonly type?: string | undefined;
@@ -110,6 +119,16 @@ export const QUERY = optionNames<TaskQuery>({
   includeTask: true,
 });
 
+/** The question of a suspended task. */
+export interface OpenQuestion {
+  /** Its event number. */
+  readonly number: number;
+  /** Undefined if the caller may not read the task's events. */
+  readonly content: Content | undefined;
+  /** Unix milliseconds. */
+  readonly atMs: number;
+}
+
 /** What the broker knows about a task. Times are in Unix milliseconds, and undefined if there is none. */
 export class TaskInfo {
   readonly id: string;
@@ -127,7 +146,7 @@ export class TaskInfo {
   readonly sessionId: string;
   readonly executor: string;
   readonly heldSinceMs: number | undefined;
-  /** What it waits for, if it is queued or delayed. */
+  /** What it waits for, if it is queued, delayed or suspended. */
   readonly waitsFor: TaskCause | undefined;
   /** Set for a schedule, which was last due at `acceptedAtMs` and is next due at `notBeforeMs`. */
   readonly repeat: Repetition | undefined;
@@ -144,8 +163,12 @@ export class TaskInfo {
   readonly task: ReceivedTask | undefined;
   /** Its result, if `includeResult` was set and it is kept. */
   readonly result: TaskResult | undefined;
+  /** Set if it is suspended. */
+  readonly question: OpenQuestion | undefined;
+  /** Set if `includeHistory` was set, the task has ended, and the history has it. */
+  readonly record: TaskRecord | undefined;
 
-  constructor(view: TaskView, result?: Result) {
+  constructor(view: TaskView, result?: Result, record?: WireRecord) {
     this.id = view.id;
     this.mailbox = view.mailbox;
     this.state = stateOf(view.state);
@@ -171,6 +194,40 @@ export class TaskInfo {
     this.progress = view.progress && new TaskProgress(view.progress);
     this.task = view.task && receivedTask(view.task, this.acceptedAtMs);
     this.result = result && new TaskResult(result);
+    this.question = view.question && {
+      number: view.questionNumber,
+      content: view.question.content && new Content(view.question.content),
+      atMs: Number(view.question.atMs),
+    };
+    this.record = record && new TaskRecord(record);
+  }
+}
+
+/** An ended task, as the history stores it. */
+export class TaskRecord {
+  /** Its payload is truncated if it is shorter than {@link payloadBytes}. */
+  readonly task: ReceivedTask;
+  /** How and when the task ended. Its payload is truncated if it is shorter than {@link resultBytes}. */
+  readonly result: TaskResult;
+  /** Unix milliseconds. */
+  readonly acceptedAtMs: number;
+  /** Unix milliseconds at which the last worker received the task; undefined if no worker held it when it ended. */
+  readonly startedAtMs: number | undefined;
+  /** The full size of the task's payload. */
+  readonly payloadBytes: number;
+  /** The full size of the result's payload. */
+  readonly resultBytes: number;
+  /** The number of events before the end. */
+  readonly eventCount: number;
+
+  constructor(record: WireRecord) {
+    this.acceptedAtMs = Number(record.acceptedAtMs);
+    this.task = receivedTask(record.task ?? create(TaskSchema), this.acceptedAtMs);
+    this.result = new TaskResult(record.result ?? create(ResultSchema));
+    this.startedAtMs = Number(record.startedAtMs) || undefined;
+    this.payloadBytes = record.payloadBytes;
+    this.resultBytes = record.resultBytes;
+    this.eventCount = record.eventCount;
   }
 }
 
@@ -201,8 +258,13 @@ export async function* listAllTasks(
   } while (pageToken !== '');
 }
 
-/** Also catches a string that was passed instead of a list, and spread into letters. @throws HubError `invalid`. */
-function stateNumber(state: keyof typeof STATES): WireState {
+/**
+ * The `agenthub.v1.TaskState` for a name. Also catches a string that was passed instead of a list, and spread into
+ * letters.
+ *
+ * @throws HubError `invalid`.
+ */
+export function stateNumber(state: keyof typeof STATES): WireState {
   if (!Object.hasOwn(STATES, state))
     throw invalidField('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
   return STATES[state];

@@ -1,3 +1,4 @@
+import type { Content } from './content.ts';
 import type { TaskCause, TaskInfo } from './task-query.ts';
 
 const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
@@ -14,17 +15,34 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   ending: '',
   throttle: 'throttled',
   suspect: 'suspected of crashing workers',
+  input: 'waiting for input',
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */
 const MAX_REASON_CHARS = 200;
 
 /** A short description of why a task waits or was dead-lettered; empty if it is running. */
-export function reasonOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: TaskInfo): string {
+export function reasonOf({
+  waitsFor,
+  deadReason,
+  deadError,
+  repeat,
+  notBeforeMs,
+  question,
+}: TaskInfo): string {
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
-  if (waitsFor) return WAIT_REASONS[waitsFor];
-  const reason = [deadReason, deadError].filter(Boolean).join(': ');
+  if (question) return clipped([WAIT_REASONS.input, summaryOf(question.content)]);
+  return waitsFor ? WAIT_REASONS[waitsFor] : clipped([deadReason, deadError]);
+}
+
+function summaryOf(content: Content | undefined): string {
+  if (content === undefined) return '';
+  return content.kind === 'bytes' ? `${content.payload.length} bytes` : content.text();
+}
+
+function clipped(parts: readonly string[]): string {
+  const reason = parts.filter(Boolean).join(': ');
   return reason.length > MAX_REASON_CHARS ? `${reason.slice(0, MAX_REASON_CHARS)}…` : reason;
 }
 

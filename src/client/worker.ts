@@ -1,43 +1,28 @@
 import { ChurnMap } from '../std/collections/churn-map.ts';
 import { HubError } from '../std/errors.ts';
 import type { Clock, Timer } from '../std/clock.ts';
+import type { Suspension } from '../wire/native/client-batch.ts';
 import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
 import { count, optionNames } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
+import { emitAll, isGenerator } from './generator-handler.ts';
 import { isThenable } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
+import type { TaskContext } from './job.ts';
+import { Job } from './job.ts';
 import type { Logger } from './logger.ts';
 import { ReceivedTask } from './messages.ts';
 import { outputOf } from './payload.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
-import type { ClientTraces, Processing } from './traces.ts';
+import type { ClientTraces } from './traces.ts';
 import { withTimeout } from './timeout.ts';
 
-/** What a handler can do while it works on a task. */
-export interface TaskContext {
-  /**
-   * Aborted when the task is cancelled, is redelivered to another worker or exceeds its time limit, or when the worker
-   * is closing. If the handler has read this property, what it returns after an abort is discarded.
-   */
-  readonly signal: AbortSignal;
-  /** 1 for the first delivery. */
-  readonly attempt: number;
-  /** Unix milliseconds at which the broker accepted the task. */
-  readonly acceptedAtMs: number;
-  /** Reports progress to the requester, in percent. Best effort. */
-  readonly progress: (percent: number, message?: string, data?: unknown) => void;
-  /**
-   * Extends the time of this attempt to `ms` milliseconds from now, if it is limited (`maxRunMs`). Ask for at most
-   * `maxRunMs`: a broker that takes over from another one grants no more.
-   */
-  readonly extend: (ms: number) => void;
-}
-
 /**
- * Processes a task. The return value (bytes, text or JSON-serializable data) is the result.
+ * Processes a task. The return value (bytes, text or JSON-serializable data) is the result. A generator function, synchronous
+ * or not, emits what it yields.
  *
  * An error fails the attempt, and the task is retried with backoff until its attempts are used up. `RetryLater` sets
  * the delay, and uses no attempt. `PermanentError` prevents retries, and so does the `TaskFailedError` of a sub-task,
@@ -291,34 +276,63 @@ export class TaskWorker implements Worker, Receiver {
     this.jobs.set(delivery, job);
     let value: unknown;
     try {
-      const task = new ReceivedTask(
-        this.reader.read(delivery.frame, delivery.start, delivery.end),
-        delivery.acceptedAtMs,
-      );
+      const fields = this.reader.read(delivery.frame, delivery.start, delivery.end);
+      const task = new ReceivedTask(fields, delivery.acceptedAtMs);
       job.task = task.id;
+      if (fields.continuation !== undefined) job.resume(fields.continuation);
       job.processing = this.traces?.process(task, delivery.attempt);
       const { processing } = job;
-      value = processing ? processing.run(() => this.handler(task, job)) : this.handler(task, job);
+      value = processing ? processing.run(() => this.callHandler(task, job)) : this.callHandler(task, job);
     } catch (error) {
-      return this.failed(delivery, error);
+      return this.handlerEnded(job, this.failed, error);
     }
-    if (!isThenable(value)) return this.completed(delivery, value);
+    if (!isThenable(value)) return this.handlerEnded(job, this.completed, value);
     const finished = this.gate.suspended();
     value.then(
       (result) => {
         // An aborted handler may return partial output, which must not become the result.
-        if (job.sawAbort) this.failed(delivery, job.signal.reason);
-        else this.completed(delivery, result);
+        if (job.sawAbort) this.handlerEnded(job, this.failed, job.signal.reason);
+        else this.handlerEnded(job, this.completed, result);
         finished();
       },
       (error: unknown) => {
-        this.failed(delivery, error);
+        this.handlerEnded(job, this.failed, error);
         finished();
       },
     );
   }
 
-  private completed(delivery: Delivery, value: unknown): void {
+  private callHandler(task: ReceivedTask, job: Job): unknown {
+    const value = this.handler(task, job);
+    return isGenerator(value) ? emitAll(value, job.emit) : value;
+  }
+
+  /**
+   * Settles the task with what the handler has returned or thrown, after its last write is acknowledged. A suspension
+   * overrides that outcome, and missing output overrides both.
+   */
+  private handlerEnded(
+    job: Job,
+    settle: (delivery: Delivery, outcome: unknown) => void,
+    outcome: unknown,
+  ): void {
+    const { delivery, suspension } = job;
+    const written = job.end();
+    if (written === undefined) return settle(delivery, outcome);
+    void written
+      .then(
+        () => (suspension === undefined ? settle(delivery, outcome) : this.suspended(delivery, suspension)),
+        (error: unknown) => this.failed(delivery, error),
+      )
+      .then(() => this.pump());
+  }
+
+  private suspended(delivery: Delivery, suspension: Suspension): void {
+    this.session.settler.suspended(delivery, suspension);
+    this.done(delivery);
+  }
+
+  private readonly completed = (delivery: Delivery, value: unknown): void => {
     try {
       const output = outputOf(value);
       const processing = this.jobs.get(delivery)?.processing;
@@ -330,9 +344,9 @@ export class TaskWorker implements Worker, Receiver {
       return this.failed(delivery, error);
     }
     this.done(delivery);
-  }
+  };
 
-  private failed(delivery: Delivery, error: unknown): void {
+  private readonly failed = (delivery: Delivery, error: unknown): void => {
     const job = this.jobs.get(delivery);
     job?.processing?.failed(error);
     const fields = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
@@ -349,7 +363,7 @@ export class TaskWorker implements Worker, Receiver {
     }
     this.session.settler.threw(delivery, failure);
     this.done(delivery);
-  }
+  };
 
   /** Frees the slot of an aborted handler that does not return. The broker frees its throttle slot at the same time. */
   private abandon(delivery: Delivery, reason: string): void {
@@ -371,64 +385,5 @@ export class TaskWorker implements Worker, Receiver {
     this.jobs.delete(delivery);
     if (this.prefetch?.finishedOne(this.session.maxWindow) === true) this.resize(this.prefetch.window);
     if (this.jobs.size === 0) this.finished?.();
-  }
-}
-
-/** A running task. */
-class Job implements TaskContext {
-  readonly attempt: number;
-  readonly acceptedAtMs: number;
-  /** Id of the task, once it has been decoded. */
-  task: string | undefined;
-  /** The span, if the task is traced. */
-  processing: Processing | undefined;
-  /** Frees the slot if the handler does not return after an abort. */
-  abortTimer: Timer | undefined;
-  private readonly session: Session;
-  private readonly delivery: Delivery;
-  private reason: HubError | undefined;
-  private controller: AbortController | undefined;
-
-  constructor(session: Session, delivery: Delivery) {
-    this.session = session;
-    this.delivery = delivery;
-    this.attempt = delivery.attempt;
-    this.acceptedAtMs = delivery.acceptedAtMs;
-  }
-
-  // These are created on demand: most handlers don't use them, and an AbortController costs more than everything else
-  // around a task. They return functions instead of being methods, because handlers destructure their context.
-  get signal(): AbortSignal {
-    if (this.controller === undefined) {
-      this.controller = new AbortController();
-      if (this.reason !== undefined) this.controller.abort(this.reason);
-    }
-    return this.controller.signal;
-  }
-
-  get progress(): TaskContext['progress'] {
-    const { delivery, session } = this;
-    return (percent, message = '', data) => {
-      if (delivery.held) session.leaseUpdates.progress(delivery, percent, message, data);
-    };
-  }
-
-  get extend(): TaskContext['extend'] {
-    const { delivery, session } = this;
-    return (ms) => {
-      if (delivery.held) session.leaseUpdates.extend(delivery, ms);
-    };
-  }
-
-  /**
-   * Whether the task was aborted and the handler has read the signal. A handler that never read it ran to completion.
-   */
-  get sawAbort(): boolean {
-    return this.controller?.signal.aborted === true;
-  }
-
-  abort(reason: HubError): void {
-    this.reason ??= reason;
-    this.controller?.abort(reason);
   }
 }

@@ -2,10 +2,16 @@ import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/prot
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Hub } from '../../src/client/hub.ts';
 import type { HubOptions } from '../../src/client/hub.ts';
-import type { Link, LinkEvents, Transport } from '../../src/client/link.ts';
+import type { EventCall, Link, LinkEvents, Transport } from '../../src/client/link.ts';
 import type { SessionState } from '../../src/client/session.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';
+import type { ReadEventsRequest } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  ReadEventsRequestSchema,
+  ReadEventsResponseSchema,
+} from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import type { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type {
   Attach,
   ClientFrame,
@@ -13,6 +19,7 @@ import type {
   Publish,
   Settle,
   Settlement,
+  WriteBatch,
 } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import {
   ClientFrameSchema,
@@ -34,6 +41,53 @@ export interface AutoReplies {
   heartbeat: boolean;
 }
 
+/** The broker's end of a `ReadEvents` call, controlled by a test. */
+class FakeEventCall implements EventCall {
+  readonly request: ReadEventsRequest;
+  /** What the client has done with the call. */
+  state: 'open' | 'finished' | 'cancelled' | 'timed out' = 'open';
+  private readonly outcomes: (Buffer | HubError | undefined)[] = [];
+  private wake = (): void => {};
+
+  constructor(request: Buffer) {
+    this.request = fromBinary(ReadEventsRequestSchema, request);
+  }
+
+  async next(): Promise<Buffer | undefined> {
+    if (this.outcomes.length === 0) await new Promise<void>((resolve) => (this.wake = resolve));
+    const outcome = this.outcomes.shift();
+    if (outcome instanceof HubError) throw outcome;
+    return outcome;
+  }
+
+  finish(): void {
+    this.state = 'finished';
+  }
+
+  cancel(): void {
+    this.state = 'cancelled';
+    this.end(new HubError('cancelled', 'Cancelled on client'));
+  }
+
+  timeOut(): void {
+    this.state = 'timed out';
+    this.end(new HubError('unavailable', 'silent'));
+  }
+
+  /** Sends a response to the client. */
+  send(firstNumber: number, ...events: MessageInitShape<typeof StreamEventSchema>[]): void {
+    const response = create(ReadEventsResponseSchema, { firstNumber, events });
+    this.outcomes.push(Buffer.from(toBinary(ReadEventsResponseSchema, response)));
+    this.wake();
+  }
+
+  /** Ends the call; without an error, with OK. */
+  end(error?: HubError): void {
+    this.outcomes.push(error);
+    this.wake();
+  }
+}
+
 /** The broker's end of a connection, controlled by a test. */
 export class FakeLink implements Link {
   readonly address: string;
@@ -47,6 +101,7 @@ export class FakeLink implements Link {
   answer: object = {};
   /** The requests of the unary calls. */
   readonly calls: object[] = [];
+  readonly eventCalls: FakeEventCall[] = [];
   private readonly events: LinkEvents;
   private readonly onFrame: (frame: ClientFrame, link: FakeLink) => void;
 
@@ -69,6 +124,7 @@ export class FakeLink implements Link {
 
   destroy(): void {
     this.destroyed = true;
+    for (const call of this.eventCalls) call.end(new HubError('unavailable', 'the link is closed'));
   }
 
   call<I extends DescMessage, O extends DescMessage>(
@@ -80,6 +136,11 @@ export class FakeLink implements Link {
     if (this.destroyed) return Promise.reject(new Error('Channel has been shut down'));
     if (this.answer instanceof HubError) return Promise.reject(this.answer);
     return Promise.resolve(create(method.output, this.answer as MessageInitShape<O>));
+  }
+
+  readEvents(request: Buffer): EventCall {
+    this.eventCalls.push(new FakeEventCall(request));
+    return this.eventCalls.at(-1)!;
   }
 
   /** Sends a frame to the client. */
@@ -121,6 +182,10 @@ export class FakeLink implements Link {
     return this.settles.flatMap((settle) => settle.settlements);
   }
 
+  get writeBatches(): WriteBatch[] {
+    return this.frames.flatMap((frame) => frame.write);
+  }
+
   deliver(
     attachment: number,
     lease: Uint8Array,
@@ -149,6 +214,9 @@ export class FakeBroker implements Transport {
     heartbeat: true,
   };
   limits = { taskBytes: 1024 * 1024, batchTasks: 1000, frameBytes: 8 * 1024 * 1024, window: 4096 };
+  /** The feature level and the largest chunk that new connections are told. */
+  level = 0;
+  chunkBytes = 256 * 1024;
 
   open(address: string, events: LinkEvents): Link {
     const link = new FakeLink(address, events, (frame, on) => this.answer(frame, on));
@@ -225,7 +293,14 @@ export class FakeBroker implements Transport {
           hello.sessionId === '' || !autoReplies.resumed ? `s${this.links.length}` : hello.sessionId;
         const resumed = hello.sessionId !== '' && autoReplies.resumed;
         link.send({
-          welcome: { sessionId, resumed, heartbeatMs: 3000, graceMs: 10_000, limits: this.limits },
+          welcome: {
+            sessionId,
+            resumed,
+            heartbeatMs: 3000,
+            graceMs: 10_000,
+            level: this.level,
+            limits: { ...this.limits, chunkBytes: this.chunkBytes },
+          },
         });
       }
       if (autoReplies.attached && frame.attach.length > 0)

@@ -1,4 +1,7 @@
+// Imported because the global `Buffer` is a getter, which is called at each use.
+import { Buffer } from 'node:buffer';
 import { ByteWriter } from '../codec/bytes.ts';
+import { varintSize } from './client-frame.ts';
 import { LEASE_BYTES } from './lease.ts';
 import type { TaskFields } from './task.ts';
 import { writeHeaders, writeTask } from './task.ts';
@@ -9,6 +12,27 @@ export interface TaskOutput {
   readonly contentType: string;
   readonly headers: Readonly<Record<string, string>> | undefined;
 }
+
+/** The value of an `agenthub.v1.Content`. */
+export type ContentValue =
+  | { readonly case: 'text'; readonly value: string }
+  | { readonly case: 'json'; readonly value: string }
+  | { readonly case: 'data'; readonly value: Uint8Array };
+
+/** An `agenthub.v1.Write` without its lease. */
+export interface Write {
+  readonly number: number;
+  readonly chunks: readonly ContentValue[];
+  readonly state: ContentValue | undefined;
+}
+
+/** An `agenthub.v1.Suspension`. */
+export interface Suspension {
+  readonly question: ContentValue;
+  readonly state: ContentValue | undefined;
+}
+
+const CONTENT_KEYS = { text: 0x0a, json: 0x12, data: 0x1a } as const;
 
 /**
  * Writes batches, one at a time, as serialized parts of an `agenthub.v1.ClientFrame`. Several parts in a row form a
@@ -53,6 +77,13 @@ class BatchWriter {
   protected next(): void {
     this.writer.length = this.end;
     this.writer.u8(0x12);
+  }
+
+  protected writeLeaseField(bytes: Uint8Array, lease: number): void {
+    const { writer } = this;
+    writer.u8(0x0a);
+    writer.u8(LEASE_BYTES);
+    writer.bytes(bytes, lease, lease + LEASE_BYTES);
   }
 
   /** Completes the item. */
@@ -176,6 +207,17 @@ export class SettleWriter extends BatchWriter {
     this.done(start);
   }
 
+  suspended(bytes: Uint8Array, lease: number, { question, state }: Suspension): void {
+    const { writer } = this;
+    const start = this.item(bytes, lease, 0x22);
+    writer.u8(0x12);
+    const length = writer.reserveLength();
+    writeContent(writer, 0x0a, question);
+    if (state !== undefined) writeContent(writer, 0x12, state);
+    writer.setLength(length);
+    this.done(start);
+  }
+
   /** Adds a settlement that is already serialized. */
   addSerialized(bytes: Uint8Array, start: number, end: number): void {
     this.next();
@@ -206,11 +248,49 @@ export class SettleWriter extends BatchWriter {
     this.writer.setLength(outer);
     this.added();
   }
+}
 
-  private writeLeaseField(bytes: Uint8Array, lease: number): void {
-    const { writer } = this;
-    writer.u8(0x0a);
-    writer.u8(LEASE_BYTES);
-    writer.bytes(bytes, lease, lease + LEASE_BYTES);
+/** Writes batches of output and saved states: `ClientFrame.write`. */
+export class WriteBatchWriter extends BatchWriter {
+  constructor() {
+    super((13 << 3) | 2);
   }
+
+  /** The lease is copied from `bytes` at offset `lease`. */
+  add(bytes: Uint8Array, lease: number, { number, chunks, state }: Write): void {
+    const { writer } = this;
+    this.next();
+    const length = writer.reserveLength();
+    this.writeLeaseField(bytes, lease);
+    writer.u8(0x10);
+    writer.varint(number);
+    for (const chunk of chunks) writeContent(writer, 0x1a, chunk);
+    if (state !== undefined) writeContent(writer, 0x22, state);
+    writer.setLength(length);
+    this.added();
+  }
+}
+
+/** The size of an encoded `agenthub.v1.Content`, which `Limits.chunk_bytes` limits. */
+export function contentSize(content: ContentValue): number {
+  return fieldSize(valueSize(content));
+}
+
+function valueSize({ value }: ContentValue): number {
+  return typeof value === 'string' ? Buffer.byteLength(value) : value.length;
+}
+
+function fieldSize(valueBytes: number): number {
+  return 1 + varintSize(valueBytes) + valueBytes;
+}
+
+/** Lengths are not padded here, because the broker stores these bytes and counts them against its limits. */
+function writeContent(writer: ByteWriter, key: number, content: ContentValue): void {
+  const size = valueSize(content);
+  writer.u8(key);
+  writer.varint(fieldSize(size));
+  writer.u8(CONTENT_KEYS[content.case]);
+  writer.varint(size);
+  if (content.case === 'data') writer.bytes(content.value);
+  else writer.utf8(content.value);
 }

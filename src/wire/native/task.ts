@@ -1,8 +1,11 @@
 import type { Repeat } from '../../core/cron.ts';
 import type { ByteWriter } from '../codec/bytes.ts';
 import { textOf } from '../codec/bytes.ts';
+import { decode } from '../codec/decode.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { TextCache } from '../codec/text-cache.ts';
+import type { Continuation } from '../gen/agenthub/v1/task_pb.ts';
+import { ContinuationSchema } from '../gen/agenthub/v1/task_pb.ts';
 
 /** The fields of an `agenthub.v1.Task`. Those that are 0 or empty are not written. */
 export interface TaskFields {
@@ -30,12 +33,15 @@ export interface TaskFields {
   readonly ttlMs: number;
   readonly keepResult: boolean;
   readonly repeat?: Repeat | undefined;
+  readonly retain?: boolean | undefined;
+  readonly noReply?: boolean | undefined;
 }
 
-/** A task as it is delivered, which never has `repeat`. The payload is a view of the original bytes. */
-export interface ReadTaskFields extends Omit<TaskFields, 'repeat'> {
+/** The fields of a delivered task that concern its worker. The payload is a view of the original bytes. */
+export interface ReadTaskFields extends Omit<TaskFields, 'repeat' | 'retain' | 'noReply'> {
   readonly headers: Readonly<Record<string, string>>;
   readonly payload: Uint8Array;
+  readonly continuation?: Continuation | undefined;
 }
 
 /** Writes a serialized task at the end of what `writer` already has. */
@@ -64,6 +70,8 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
   number(writer, 0x80, task.ttlMs);
   number(writer, 0x88, task.keepResult ? 1 : 0);
   if (task.repeat !== undefined) writeRepeat(writer, task.repeat);
+  number(writer, 0x98, task.retain ? 1 : 0);
+  number(writer, 0xa0, task.noReply ? 1 : 0);
 }
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
@@ -127,6 +135,7 @@ export class TaskReader {
     let delayMs = 0;
     let ttlMs = 0;
     let keepResult = false;
+    let continuation: Continuation | undefined;
     task.open(bytes, start, end);
     while (task.next()) {
       const { field } = task;
@@ -186,6 +195,10 @@ export class TaskReader {
         case 17:
           keepResult = task.value !== 0;
           break;
+        case 21:
+          task.expectBytes('task');
+          continuation = decode(ContinuationSchema, bytes.subarray(task.start, task.stop));
+          break;
         default:
       }
     }
@@ -207,6 +220,7 @@ export class TaskReader {
       delayMs,
       ttlMs,
       keepResult,
+      continuation,
     };
   }
 

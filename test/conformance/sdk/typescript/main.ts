@@ -2,15 +2,34 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import type {
+  Content,
   Hub,
+  QuestionEvent,
+  StreamEvent,
   TaskContext,
   TaskInfo,
   TaskInput,
+  TaskRecord,
   TaskResult,
+  TaskStream,
+  Payload,
   Worker,
 } from '../../../../src/client/index.ts';
 import { Admin, connect, PermanentError, RetryLater, TaskFailedError } from '../../../../src/client/index.ts';
-import type { BadValue, Call, ErrorSpec, Output, Step, TaskEnd, TaskSpec, TaskSummary } from '../protocol.ts';
+import type {
+  BadValue,
+  Call,
+  ContentSpec,
+  ErrorSpec,
+  EventSummary,
+  Output,
+  RecordSummary,
+  Step,
+  StreamSummary,
+  TaskEnd,
+  TaskSpec,
+  TaskSummary,
+} from '../protocol.ts';
 import { lineOf } from '../protocol.ts';
 
 class QuotaError extends Error {}
@@ -55,12 +74,34 @@ function inputOf({ mailbox, steps = [], badValue, ...fields }: TaskSpec): TaskIn
   return { ...fields, to: mailbox, payload: badValue ? valueOf(badValue) : steps };
 }
 
+function payloadOf(content: ContentSpec): Payload {
+  if ('text' in content) return content.text;
+  return 'hex' in content ? Buffer.from(content.hex, 'hex') : (content.json as Payload);
+}
+
+function specOf(content: Content): ContentSpec {
+  if (content.kind === 'text') return { text: content.text() };
+  return content.kind === 'json'
+    ? { json: content.json() }
+    : { hex: Buffer.from(content.payload).toString('hex') };
+}
+
 function explode(): never {
   throw new QuotaError('crashed');
 }
 
+/** Replaces each `when` step by its steps if it applies. */
+function applicable(steps: readonly Step[], context: TaskContext): Exclude<Step, { do: 'when' }>[] {
+  return steps.flatMap((step) => {
+    if (step.do !== 'when') return [step];
+    const { attempt = context.attempt, inputs = context.inputs.length } = step;
+    const applies = attempt === context.attempt && inputs === context.inputs.length;
+    return applies ? applicable(step.steps, context) : [];
+  });
+}
+
 async function handle(hub: Hub, steps: readonly Step[], context: TaskContext): Promise<unknown> {
-  for (const step of steps) {
+  for (const step of applicable(steps, context)) {
     switch (step.do) {
       case 'progress':
         context.progress(50, step.text);
@@ -88,24 +129,73 @@ async function handle(hub: Hub, steps: readonly Step[], context: TaskContext): P
         return step.value;
       case 'returnBadValue':
         return valueOf(step.badValue);
+      case 'output':
+        try {
+          for (const chunk of step.chunks) await context.emit(payloadOf(chunk));
+        } catch (error) {
+          if (!step.ignoreError) throw error;
+        }
+        break;
+      case 'save':
+        await context.save(payloadOf(step.state));
+        break;
+      case 'suspend':
+        if (context.inputs.length > step.inputs) break;
+        return context.suspend(payloadOf(step.question), step.state && payloadOf(step.state));
+      case 'returnContinuation':
+        return { state: context.state ? specOf(context.state) : null, inputs: context.inputs.map(specOf) };
     }
   }
   return undefined;
 }
 
-async function request(hub: Hub, agent: string, task: TaskSpec): Promise<TaskEnd> {
+async function request(
+  hub: Hub,
+  agent: string,
+  task: TaskSpec,
+  answers?: Readonly<Record<string, ContentSpec>>,
+): Promise<TaskEnd> {
   const progress: string[] = [];
   const onProgress = ({ message }: { message: string }): void => {
     progress.push(message);
     write({ event: `${agent}: ${message}` });
   };
-  const options = { onProgress, timeoutMs: timeouts.get(agent) };
+  const onQuestion = ({ content }: QuestionEvent): Payload => {
+    write({ event: `${agent}: ${content.text()}` });
+    const answer = answers?.[content.text()];
+    if (answer === undefined) throw new QuotaError('no answer');
+    return payloadOf(answer);
+  };
+  const options = { onProgress, onQuestion: answers && onQuestion, timeoutMs: timeouts.get(agent) };
   const result = await hub.request(inputOf(task), options).catch((error: unknown): TaskResult => {
     if (error instanceof TaskFailedError) return error.result;
     throw error;
   });
   const { outcome, executor, attempts, error, payload } = result;
   return { outcome, executor, attempts, error, value: payload.length > 0 ? result.json() : null, progress };
+}
+
+function eventOf(event: StreamEvent): EventSummary {
+  const { number } = event;
+  if (event.kind === 'attempt') return { number, kind: 'attempt', attempt: event.attempt };
+  if (event.kind !== 'end') return { number, kind: event.kind, content: specOf(event.content) };
+  const { result, incomplete } = event;
+  const { outcome, error } = result;
+  return { number, kind: 'end', outcome, error, value: result.json() ?? null, incomplete };
+}
+
+async function read(stream: TaskStream, agent: string, limit = Infinity): Promise<StreamSummary> {
+  const events: EventSummary[] = [];
+  for await (const event of stream) {
+    write({ event: `${agent}: event ${event.number}` });
+    if (events.push(eventOf(event)) >= limit) break;
+  }
+  return { events, text: stream.text };
+}
+
+function recordOf({ task, result }: TaskRecord): RecordSummary {
+  const { outcome, executor, attempts } = result;
+  return { id: task.id, outcome, executor, attempts, value: result.json() ?? null };
 }
 
 function summaryOf({ id, state, executor, deadError, deadStack }: TaskInfo): TaskSummary {
@@ -138,7 +228,25 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
     case 'publishBatch':
       return (await hub.publishBatch(args.tasks.map(inputOf))).outcomes.map(({ duplicate }) => duplicate);
     case 'request':
-      return request(hub, agent, args.task);
+      return request(hub, agent, args.task, args.answers);
+    case 'stream':
+      return read(hub.stream(inputOf(args.task)), agent);
+    case 'events':
+      return read(hub.events(args, { after: args.after }), agent, args.limit);
+    case 'answer': {
+      const options = { id: args.inputId, question: args.question };
+      return (await hub.answer(args, payloadOf(args.content), options)).duplicate;
+    }
+    case 'getQuestion': {
+      const question = (await hub.getTask(args))?.question;
+      return question && { number: question.number, content: specOf(question.content!) };
+    }
+    case 'getRecord': {
+      const record = (await hub.getTask({ ...args, includeHistory: true }))?.record;
+      return record && recordOf(record);
+    }
+    case 'search':
+      return Array.fromAsync(hub.search(args), recordOf);
     case 'cancel':
       return (await hub.cancel(args)) === 'cancelled';
     case 'getTask': {

@@ -51,9 +51,11 @@ describe('TaskReader', () => {
       fc.property(task, bytes, (message, before) => {
         const frame = Buffer.concat([before, toBinary(TaskSchema, message), before]);
         const read = reader.read(frame, before.length, frame.length - before.length);
-        expect({ ...read, headers: { ...read.headers }, payload: Uint8Array.from(read.payload) }).toEqual(
-          fieldsOf(message),
-        );
+        expect({ ...read, headers: { ...read.headers }, payload: Uint8Array.from(read.payload) }).toEqual({
+          ...fieldsOf(message),
+          retain: undefined,
+          noReply: undefined,
+        });
       }),
     );
   });

@@ -1,0 +1,187 @@
+import { HubError } from '../std/errors.ts';
+import type { Timer } from '../std/clock.ts';
+import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
+import type { Suspension } from '../wire/native/client-batch.ts';
+import { Content, Input } from './content.ts';
+import type { Delivery } from './delivery.ts';
+import type { LeaseWriter } from './lease-writer.ts';
+import type { Session } from './session.ts';
+import type { Processing } from './traces.ts';
+
+/** What a handler can do while it works on a task. */
+export interface TaskContext {
+  /**
+   * Aborted when the task is cancelled, is redelivered to another worker or exceeds its time limit, or when the worker
+   * is closing. If the handler has read this property, what it returns after an abort is discarded.
+   */
+  readonly signal: AbortSignal;
+  /** 1 for the first delivery. */
+  readonly attempt: number;
+  /** Unix milliseconds at which the broker accepted the task. */
+  readonly acceptedAtMs: number;
+  /** The state that an earlier delivery of the task saved last, with {@link save} or {@link suspend}. */
+  readonly state: Content | undefined;
+  /** The answers to all questions of the task so far, oldest first. */
+  readonly inputs: readonly Input[];
+  /** Reports progress to the requester, in percent. Best effort. */
+  readonly progress: (percent: number, message?: string, data?: unknown) => void;
+  /**
+   * Extends the time of this attempt to `ms` milliseconds from now, if it is limited (`maxRunMs`). Ask for at most
+   * `maxRunMs`: a broker that takes over from another one grants no more.
+   */
+  readonly extend: (ms: number) => void;
+  /**
+   * Appends a chunk to the task's output: text, bytes or a JSON-serializable value. The chunk is buffered, and the
+   * promise waits only while too much output is unacknowledged.
+   *
+   * The promise rejects once the task is aborted or the broker has refused output. Such a task never succeeds, even if
+   * the handler ignores the error.
+   *
+   * @throws HubError `invalid` if the chunk can't be encoded or exceeds `limits.chunkBytes`; `precondition` if the
+   * handler has ended or the broker is too old.
+   */
+  readonly emit: (chunk: unknown) => Promise<void>;
+  /**
+   * Saves a small state, which later deliveries of the task get as {@link state}. Resolves when the state is durable.
+   * Fails as {@link emit} does.
+   */
+  readonly save: (state: unknown) => Promise<void>;
+  /**
+   * Suspends the task with a question, and ends the handler by throwing. The task holds no worker until it gets an
+   * input; then any worker runs the handler again, with {@link state} and {@link inputs}. This uses no attempt.
+   * Catching the exception does not undo the suspension.
+   *
+   * @param state replaces the saved state. Default: the saved state stays.
+   */
+  readonly suspend: (question: unknown, state?: unknown) => never;
+}
+
+/** Unwinds a handler that has suspended its task. */
+class TaskSuspended extends Error {
+  override readonly name = 'TaskSuspended';
+}
+
+/** A running task. */
+export class Job implements TaskContext {
+  readonly attempt: number;
+  readonly acceptedAtMs: number;
+  readonly delivery: Delivery;
+  state: Content | undefined;
+  inputs: readonly Input[] = NO_INPUTS;
+  /** Id of the task, once it has been decoded. */
+  task: string | undefined;
+  /** The span, if the task is traced. */
+  processing: Processing | undefined;
+  /** Frees the slot if the handler does not return after an abort. */
+  abortTimer: Timer | undefined;
+  /** Set once the handler has suspended the task. */
+  suspension: Suspension | undefined;
+  private readonly session: Session;
+  private reason: HubError | undefined;
+  private controller: AbortController | undefined;
+  private writer: LeaseWriter | undefined;
+  private hasEnded = false;
+
+  constructor(session: Session, delivery: Delivery) {
+    this.session = session;
+    this.delivery = delivery;
+    this.attempt = delivery.attempt;
+    this.acceptedAtMs = delivery.acceptedAtMs;
+  }
+
+  // These are created on demand: most handlers don't use them, and an AbortController costs more than everything else
+  // around a task. They return functions instead of being methods, because handlers destructure their context.
+  get signal(): AbortSignal {
+    if (this.controller === undefined) {
+      this.controller = new AbortController();
+      if (this.reason !== undefined) this.controller.abort(this.reason);
+    }
+    return this.controller.signal;
+  }
+
+  get progress(): TaskContext['progress'] {
+    const { delivery, session } = this;
+    return (percent, message = '', data) => {
+      if (delivery.held) session.leaseUpdates.progress(delivery, percent, message, data);
+    };
+  }
+
+  get extend(): TaskContext['extend'] {
+    const { delivery, session } = this;
+    return (ms) => {
+      if (delivery.held) session.leaseUpdates.extend(delivery, ms);
+    };
+  }
+
+  get emit(): TaskContext['emit'] {
+    return (chunk) => {
+      const content = this.session.writes.encode(chunk, 'chunk');
+      return this.writerFor('emit').emit(content);
+    };
+  }
+
+  get save(): TaskContext['save'] {
+    return (state) => {
+      const content = this.session.writes.encode(state, 'state');
+      return this.writerFor('save').save(content);
+    };
+  }
+
+  get suspend(): TaskContext['suspend'] {
+    return (question, state) => {
+      const { writes } = this.session;
+      const suspension = {
+        question: writes.encode(question, 'question').content,
+        state: state === undefined ? undefined : writes.encode(state, 'state').content,
+      };
+      // With a writer, the worker settles the task only after checking for a suspension.
+      this.writerFor('suspend');
+      this.suspension = suspension;
+      this.hasEnded = true;
+      throw new TaskSuspended(
+        'the task is suspended until it gets an input; let this exception end the handler',
+      );
+    };
+  }
+
+  /**
+   * Whether the task was aborted and the handler has read the signal. A handler that never read it ran to completion.
+   */
+  get sawAbort(): boolean {
+    return this.controller?.signal.aborted === true;
+  }
+
+  /** Takes over what earlier deliveries of the task left. */
+  resume({ state, inputs }: Continuation): void {
+    this.state = state && new Content(state);
+    this.inputs = inputs.map((input) => new Input(input));
+  }
+
+  abort(reason: HubError): void {
+    this.reason ??= reason;
+    this.writer?.stop(reason);
+    this.controller?.abort(reason);
+  }
+
+  /**
+   * Called when the handler has ended. Returns undefined if it has neither written nor suspended. Otherwise the promise
+   * resolves when all writes are acknowledged, and rejects if some may be missing.
+   */
+  end(): Promise<void> | undefined {
+    this.hasEnded = true;
+    return this.writer?.whenAcknowledged();
+  }
+
+  private writerFor(method: string): LeaseWriter {
+    // After an abort, callbacks of the handler may still run. They get a rejection, which they may ignore.
+    if (this.hasEnded && this.reason === undefined && this.writer?.hasStopped !== true)
+      throw new HubError('precondition', `${method}() was called after the handler had ended`);
+    if (this.writer === undefined) {
+      this.writer = this.session.writes.open(this.delivery);
+      if (this.reason !== undefined) this.writer.stop(this.reason);
+    }
+    return this.writer;
+  }
+}
+
+const NO_INPUTS: readonly Input[] = Object.freeze([]);
