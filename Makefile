@@ -25,7 +25,7 @@ RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RU
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
 
 ##@ Run
-.PHONY: run ask serve cluster packages
+.PHONY: run ask chat serve cluster packages
 
 run: install ## Run a demo in which agents summarize a folder of texts: make run INPUT=dir
 	@$(OWN) exec node examples/run.ts $${INPUT:+"$$INPUT"}
@@ -33,6 +33,9 @@ run: install ## Run a demo in which agents summarize a folder of texts: make run
 ask: install .tools/python/installed ## Run a demo in which Python agents answer a question with a neural network: make ask QUESTION="…" INPUT=dir
 	@$(OWN) exec node examples/ask.ts .tools/python/bin/python \
 	  "$${QUESTION:-What happens to a task if its worker dies?}" $${INPUT:+"$$INPUT"}
+
+chat: install .tools/chat/installed ## Run a chat page that streams from a small local model, or from yours: make chat LLM_URL=… LLM_MODEL=…
+	@$(OWN) exec node examples/chat.ts .tools/chat/bin/python
 
 serve: install ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
 	@exec ./agenthub serve $(ARGS)
@@ -52,14 +55,15 @@ packages: install ## Build the npm packages, with and without the broker, and th
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
 
-test: install lint-tools nats-server nginx releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+test: install lint-tools nats-server nginx chromium releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install nats-server nginx .tools/bin/nats-server-2.10 prometheus releases release-tools $(KUBE_FOR_TESTS)
+e2e-suites: install nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
+  .tools/chat/installed .tools/schemathesis/installed $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
@@ -87,7 +91,7 @@ bench-compare: install nats-server ## Compare with JetStream, RabbitMQ and BullM
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only compare $(ARGS)
 
-bench: install nats-server releases ## Run the benchmarks (25 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install nats-server redis-server tools/compare/node_modules/.installed releases ## Run the benchmarks (25 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
@@ -232,9 +236,22 @@ node_modules/.installed: package.json operator/package.json package-lock.json
 	fi >&2
 	@touch $@
 
-.tools/python/installed: examples/python/install.sh $(wildcard examples/python/*.txt packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
+PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
+
+.tools/python/installed: examples/python/embedder-requirements.txt $(PYTHON_SDK)
 	@echo 'Installing packages for Python: half a minute the first time.'
-	@examples/python/install.sh $(@D) examples/python/embedder-requirements.txt
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+.tools/chat/installed: examples/python/chat-requirements.txt $(PYTHON_SDK)
+	@echo 'Installing packages for the chat worker: a minute the first time.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+.tools/schemathesis/installed: tools/schemathesis/requirements.txt
+	@echo 'Installing schemathesis.'
+	@python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	@touch $@
 
 .tools/python/linters: .tools/python/installed tools/lint/requirements.txt
@@ -248,6 +265,12 @@ tools/lint/node_modules/.installed: tools/lint/package.json tools/lint/package-l
 	@echo 'Installing the linters.'
 	@$(NPM_INSTALL) --prefix tools/lint
 	@touch $@
+
+# tools/compare/install.sh writes the same marker.
+tools/compare/node_modules/.installed: tools/compare/package.json
+	@echo 'Installing the clients of other brokers.'
+	@$(NPM_INSTALL) --prefix tools/compare
+	@cp $< $@
 
 .PHONY: releases release-tools
 RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ { print $$1 }' tools/releases/releases.txt))
@@ -295,16 +318,16 @@ define build-nats
 @touch $@
 endef
 
-.PHONY: nginx
-# The proxy tests run a real nginx. Debian installs it in /usr/sbin, which may not be on the PATH.
-nginx:
-	@if PATH="$$PATH:/usr/sbin" command -v nginx >/dev/null; then exit 0; fi; \
+.PHONY: nginx chromium redis-server
+# Debian packages for tests and benchmarks. Debian installs nginx in /usr/sbin, which may not be on the PATH.
+nginx chromium redis-server:
+	@if PATH="$$PATH:/usr/sbin" command -v $@ >/dev/null; then exit 0; fi; \
 	if [ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then \
-	  echo 'The tests need nginx. Install the Debian package nginx: sudo apt-get install nginx' >&2; exit 1; \
+	  echo 'This target needs $@. Install the Debian package $@: sudo apt-get install $@' >&2; exit 1; \
 	fi; \
-	echo 'Installing nginx.'; \
+	echo 'Installing $@.'; \
 	apt-get update -qq; \
-	DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends nginx >/dev/null
+	DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends $@ >/dev/null
 
 .PHONY: prometheus
 prometheus: .tools/bin/prometheus .tools/bin/promtool
@@ -333,7 +356,7 @@ kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
 
 .PHONY: help
 help:
-	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; its tests also need Go, Python 3.11 and nginx.'
+	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; its tests also need Go, Python 3.11, nginx and Chromium.'
 	@awk 'BEGIN { FS = ":.*## " } \
 	  /^##@/ { printf "\n%s\n", substr($$0, 5) } \
 	  /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' Makefile
