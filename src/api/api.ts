@@ -28,6 +28,8 @@ import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
 import { TaskWatch } from './tasks/watch.ts';
+import { TaskEvents } from './tasks/events.ts';
+import { TaskHistory } from './tasks/history.ts';
 
 /**
  * The only way from a front end to the broker. A front end authenticates each call, and gets a {@link Client} that is
@@ -57,6 +59,11 @@ export class Api {
     });
   }
 
+  /** The number of open readers of task events. */
+  get readers(): number {
+    return this.services.events.readers;
+  }
+
   /** Calls `listener` now and after each change of the broker's phase, with whether the broker accepts tasks. */
   watchReadiness(listener: (isReady: boolean) => void): void {
     listener(this.broker.phase === 'ready');
@@ -71,7 +78,7 @@ export interface ApiOptions {
   readonly status: BrokerStatus;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly latencies: RecentLatencies;
-  readonly limits: QuotaLimits;
+  readonly limits: QuotaLimits & { readonly readers: number };
   readonly settings: SessionSettings;
   /** The kind of log: `memory`, `file` or `jetstream`. */
   readonly logKind: string;
@@ -94,6 +101,8 @@ function createServices(options: ApiOptions): ClientServices {
     subscriptions,
     sessions: new SessionAcceptor({ broker, clock, random, settings, quotas, publisher, lookup }),
     backpressure: new Backpressure(broker, clock),
+    events: new TaskEvents(broker, clock, options.limits.readers),
+    history: new TaskHistory(broker, lookup, clock),
     taskList: new TaskList(broker, clock),
     watch: new TaskWatch(broker),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),

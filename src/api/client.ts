@@ -1,7 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../auth/access-control.ts';
 import { promised } from '../std/done.ts';
-import { HubError } from '../std/errors.ts';
 import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
 import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelTaskResponseSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
@@ -18,6 +17,10 @@ import type { TaskLookup } from './tasks/lookup.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskWatch } from './tasks/watch.ts';
+import { taskNotFound } from '../broker/tasks/views.ts';
+import type { EventPage } from '../wire/native/event-page.ts';
+import type { TaskEvents } from './tasks/events.ts';
+import type { TaskHistory } from './tasks/history.ts';
 
 /**
  * The broker as one caller may use it. Every method authorizes the caller, charges its quotas and audits refusals.
@@ -35,6 +38,18 @@ export class Client {
   /** The administrative operations. */
   get admin(): AdminClient {
     return new AdminClient(this.#services.admin, this.#caller);
+  }
+
+  /**
+   * The requester for tasks whose publisher names none, but wants to read them later: the principal itself, if a policy
+   * limits it and lets it be that agent. Otherwise ''.
+   */
+  get defaultRequester(): string {
+    const { principal, permissions, names } = this.#caller;
+    const name = principal.name.slice(principal.name.indexOf(':') + 1);
+    return permissions.limited && permissions.may({ verb: 'be', resource: names.qualify(name, 'requester') })
+      ? name
+      : '';
   }
 
   /**
@@ -64,9 +79,7 @@ export class Client {
   /** Returns one task. Rejects with `not_found` if there is none that the caller may see. */
   getTask(request: pb.GetTaskRequest): Promise<pb.GetTaskResponse> {
     return this.#caller.names.call(request, async (qualified) => {
-      const response = await promised<pb.GetTaskResponse>((done) =>
-        this.#services.lookup.get(qualified, this.#caller, done),
-      );
+      const response = await this.#services.history.get(qualified, this.#caller);
       if (!response.task) throw taskNotFound(qualified);
       return response;
     });
@@ -87,6 +100,32 @@ export class Client {
       );
       return create(CancelTaskResponseSchema, { outcome });
     });
+  }
+
+  /**
+   * Iterates over the events of a task after the request's cursor, until the end event or until `signal` aborts. The
+   * first page comes at once, and an empty one at least every five seconds. Nothing comes if the cursor is at the end.
+   *
+   * @throws HubError `not_found`, `permission`, `exhausted`, or `unavailable` if the reader should reconnect.
+   */
+  events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
+    return this.#services.events.read(request, this.#caller, signal);
+  }
+
+  /** Answers the question of a suspended task. Authorized like {@link cancelTask}. */
+  sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      promised<pb.SendInputResponse>((done) =>
+        this.#services.lookup.sendInput(qualified, this.#caller, done),
+      ),
+    );
+  }
+
+  /** Returns one page of ended tasks, newest first. */
+  searchTasks(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      this.#services.history.search(qualified, this.#caller),
+    );
   }
 
   /** Returns the task events of a mailbox after the request's cursor. */
@@ -130,17 +169,11 @@ export interface ClientServices {
   readonly backpressure: Backpressure;
   readonly subscriptions: Subscriptions;
   readonly lookup: TaskLookup;
+  readonly events: TaskEvents;
+  readonly history: TaskHistory;
   readonly taskList: TaskList;
   readonly watch: TaskWatch;
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;
   readonly admin: AdminServices;
-}
-
-function taskNotFound({ taskId, mailbox }: pb.GetTaskRequest): HubError {
-  const task =
-    mailbox === ''
-      ? `unfinished task ${taskId}; if it has ended, name its mailbox`
-      : `task ${taskId} in ${mailbox}`;
-  return new HubError('not_found', `there is no ${task}`);
 }

@@ -42,11 +42,18 @@ import { NamespaceScheduler } from './owner/namespace-scheduler.ts';
 import type { CompactionPolicy } from './owner/compactor.ts';
 import type { Retention } from './owner/retention.ts';
 import { MaintenanceScheduler } from './maintenance-scheduler.ts';
+import type { History } from '../history/history.ts';
+import { NO_HISTORY } from '../history/history.ts';
+import type { StreamLimits } from './owner/stream-quota.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from './owner/stream-quota.ts';
+import { EventReader } from './tasks/events.ts';
+import { Inputs } from './tasks/inputs.ts';
+import { RecordReader } from './tasks/records.ts';
 
 const MAINTENANCE_MS = 1000;
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */
-export interface BrokerLimits extends MailboxLimits {
+export interface BrokerLimits extends MailboxLimits, Partial<StreamLimits> {
   readonly taskBytes: number;
   readonly batchTasks: number;
   readonly memoryHighWaterBytes: number;
@@ -73,6 +80,8 @@ export interface BrokerOptions {
   /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;
+  /** Default: ended tasks are not stored. */
+  readonly history?: History | undefined;
   /** How many slots of a shard one retention sweep scans. Default: 20,000. */
   readonly slotsPerSweep?: number;
   readonly graceMs: number;
@@ -123,6 +132,12 @@ export class Broker {
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
   readonly capacity: CapacityTracker;
+  readonly history: History;
+  readonly streamLimits: StreamLimits;
+  /** These three reach the tasks of all brokers. */
+  readonly events: EventReader;
+  readonly inputs: Inputs;
+  readonly records: RecordReader;
   readonly startedAt: number;
   readonly metrics: Metrics;
   readonly memory: MemoryWatermark;
@@ -154,6 +169,8 @@ export class Broker {
     const textCache = new TextCache();
     const parts = { cluster, log, shardMap: this.shardMap, clock, random, metrics };
     this.metrics = metrics;
+    const history = (this.history = options.history ?? NO_HISTORY);
+    const streamLimits = (this.streamLimits = streamLimitsOf(options.limits));
     this.memory = new MemoryWatermark({
       ...parts,
       owners: () => this.owners,
@@ -179,6 +196,7 @@ export class Broker {
       capacity: {
         logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
         full: (shard, mailbox) => this.capacity.full(shard, mailbox),
+        recordsFull: (shard) => this.capacity.recordsFull(shard),
         duplicateCheck: (shard, hashes, respond) => this.duplicateCheck.check(shard, hashes, respond),
         closed: () => this.closed(),
         recipients: (shard, namespace) => this.capacity.recipients(shard, namespace),
@@ -204,6 +222,9 @@ export class Broker {
           abortGraceMs: options.abortGraceMs,
           traces: options.traces,
           throttles: options.throttles ?? (() => Throttles.none),
+          streamLimits,
+          history,
+          level: () => cluster.level,
           groupCommit,
           poisonDetector,
           scheduler,
@@ -273,6 +294,9 @@ export class Broker {
     this.duplicateCheck = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
     this.duplicateReporter = new DuplicateReporter(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
+    this.events = new EventReader(this.router, this, history);
+    this.records = new RecordReader(this.router, this, history);
+    this.inputs = new Inputs(this.router, this, this.records, random);
   }
 
   /** The owners that serve here, ordered by shard. */
@@ -531,4 +555,11 @@ export class Broker {
       return new HubError('unavailable', 'this broker is not ready', { retryAfterMs: 500 });
     return this.memory.exceeded();
   }
+}
+
+/** The limits on events, lowered so that any task fits into one log record with its events. Default: no other limit. */
+function streamLimitsOf(limits: BrokerLimits): StreamLimits {
+  const { taskBytes, chunkBytes = Infinity, shardStreamBytes = Infinity, inputsPerTask = Infinity } = limits;
+  const streamBytes = Math.min(limits.streamBytes ?? Infinity, MAX_TASK_WITH_EVENTS_BYTES - taskBytes);
+  return { chunkBytes: Math.min(chunkBytes, streamBytes), streamBytes, shardStreamBytes, inputsPerTask };
 }

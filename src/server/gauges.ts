@@ -18,6 +18,7 @@ export interface GaugeSources {
   /** How many namespaces get their own series; the rest share `other`. */
   readonly maxNamespaces: number;
   readonly connections: () => number;
+  readonly readers: () => number;
   readonly memoryHighWaterBytes: number;
   readonly nats: NatsMetrics;
   /** In seconds; no value without TLS. */
@@ -56,6 +57,10 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     activeAgents: () => status.activeAgents,
     activeTasks: ofTasks('active'),
     queuedTasks: ofTasks('queued'),
+    suspendedTasks: ofTasks('suspended'),
+    streamReaders: sources.readers,
+    streamHeldBytes: () => sum(broker.owners.map(({ state }) => state.streams.bytes)),
+    pendingRecordBytes: () => sum(broker.owners.map(({ state }) => state.records.bytes)),
     queuedBytes: ofTasks('queuedBytes'),
     oldestTask: ofTasks('oldestSeconds'),
     unservedTasks: ofTasks('unserved'),

@@ -17,7 +17,7 @@ import type { Backend } from './backend.ts';
 import { openBackend } from './backend.ts';
 import { gauges } from './gauges.ts';
 import { createGrpc } from './grpc.ts';
-import { openHttp, watchCertificates } from './http.ts';
+import { apiHandler, openHttp, watchCertificates } from './http.ts';
 import { Exposition } from '../obs/exposition.ts';
 import { Metrics } from '../obs/metrics.ts';
 import { NodeProcess } from '../obs/process.ts';
@@ -31,6 +31,8 @@ import { setV8Flags } from './v8-flags.ts';
 import { Api } from '../api/api.ts';
 import type { PodOptions } from '../api/admin/drain.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
+import type { History } from '../history/history.ts';
+import { openHistory } from './history.ts';
 
 /** The group commit window of busy owners, in milliseconds. */
 const GROUP_COMMIT_MS = 2;
@@ -65,6 +67,8 @@ export interface RunningServer {
 
 /** A broker without HTTP ports. */
 export interface BrokerProcess extends Omit<RunningServer, 'httpPort' | 'privateHttpPort'> {
+  readonly api: Api;
+  readonly metrics: Metrics;
   /** What the HTTP ports report on and control. */
   readonly opsTarget: OpsTarget;
   /** Authentication and authorization. */
@@ -85,13 +89,19 @@ export async function startServer(
   threshold: LogThreshold = { level: config.log.level },
 ): Promise<RunningServer> {
   const process = await startBroker(config, logger);
-  const { opsTarget, auth, tls, broker, grpcPort, failed } = process;
-  const http = await openHttp(config, { opsTarget, logger, access: auth.access, tls, threshold }).catch(
-    async (error: unknown) => {
-      await process.stop();
-      throw error;
-    },
-  );
+  const { opsTarget, auth, tls, api, metrics, broker, grpcPort, failed } = process;
+  const http = await openHttp(config, {
+    opsTarget,
+    logger,
+    access: auth.access,
+    tls,
+    threshold,
+    metrics,
+    api: apiHandler(config, api, logger),
+  }).catch(async (error: unknown) => {
+    await process.stop();
+    throw error;
+  });
   for (const warning of accessWarnings(config)) logger.warn({}, warning);
   const ports = { grpcPort, ...http.ports };
   logger.info({ broker: broker.id, ...ports, durability: broker.log.durability }, 'the broker is ready');
@@ -130,9 +140,11 @@ export async function startBroker(
     ...namespaceQuotas.loadReport(),
   }));
   open.defer(() => backend.close());
+  const history = await openHistory(config, backend, logger);
+  open.defer(() => history.close());
 
   const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
-  const broker = createBroker(config, { backend, metrics, throttles, auth, probe, logger, fail });
+  const broker = createBroker(config, { backend, history, metrics, throttles, auth, probe, logger, fail });
   open.defer(() => broker.stop());
   const { access, namespaces } = auth;
   const namespaceQuotas = new NamespaceQuotas({
@@ -195,6 +207,7 @@ export async function startBroker(
       maxNamespaces,
       connections: () => grpc.connections,
       memoryHighWaterBytes: config.limits.memoryHighWaterBytes,
+      readers: () => api.readers,
       nats: nats.metrics,
       certificateRemaining: () => tls?.remainingSeconds ?? [],
     }),
@@ -204,6 +217,8 @@ export async function startBroker(
     grpcPort,
     broker,
     failed,
+    api,
+    metrics,
     opsTarget: opsTargetOf(broker, status, exposition),
     auth,
     tls,
@@ -240,6 +255,7 @@ function sessionSettings({ session, limits, grpc }: Config, version: string): Se
 /** The dependencies of {@link createBroker}. */
 interface BrokerParts {
   readonly backend: Backend;
+  readonly history: History;
   readonly metrics: Metrics;
   readonly throttles: WatchedThrottles;
   readonly auth: AuthSetup;
@@ -249,7 +265,7 @@ interface BrokerParts {
 }
 
 function createBroker(config: Config, parts: BrokerParts): Broker {
-  const { backend, metrics, throttles, auth, probe, logger, fail } = parts;
+  const { backend, history, metrics, throttles, auth, probe, logger, fail } = parts;
   const { log, clusterHandle, traces } = backend;
   const broker = new Broker({
     cluster: clusterHandle.cluster,
@@ -266,6 +282,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     delivery: config.delivery,
     throttles: throttles.current,
     retention: config.retention,
+    history,
     graceMs: config.session.graceMs,
     traces,
     tickMs: GROUP_COMMIT_MS,

@@ -1,2 +1,2 @@
 /** The highest feature level that this version supports. A cluster runs at the lowest feature level of its brokers. */
-export const FEATURE_LEVEL = 2;
+export const FEATURE_LEVEL = 3;

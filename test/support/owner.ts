@@ -8,6 +8,8 @@ import { NamespaceScheduler } from '../../src/broker/owner/namespace-scheduler.t
 import { Throttles } from '../../src/core/throttles.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
 import { SeededRandom } from './random.ts';
+import { NO_HISTORY } from '../../src/history/history.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 
 /**
  * Options for an owner of shard 0, with defaults for what a test does not set. By default it throws when it is lost.
@@ -28,6 +30,9 @@ export function ownerOptions(
     dedupCapacity: undefined,
     traces: undefined,
     throttles: () => Throttles.none,
+    streamLimits: { chunkBytes: 1024, streamBytes: 65_536, shardStreamBytes: Infinity, inputsPerTask: 10 },
+    history: NO_HISTORY,
+    level: () => FEATURE_LEVEL,
     poisonDetector: new PoisonDetector(1000),
     scheduler: new NamespaceScheduler(options.clock, () => 1),
     graceMs: 1000,

@@ -201,7 +201,7 @@ type Task struct {
 	// applies to each run. The other delay and deadline fields can't be set, and `to` can't be `*`.
 	Repeat *Repeat `protobuf:"bytes,18,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	// Keeps the task and its whole result in the history, from which `ReadEvents` and `GetTask` return them. A task with
-	// output or a question is retained anyway. `to` can't be `*`.
+	// output or a question is retained anyway.
 	Retain bool `protobuf:"varint,19,opt,name=retain,proto3" json:"retain,omitempty"`
 	// Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
 	// requester then only determines who may do so, and `keep_result` has no effect.

@@ -116,7 +116,8 @@ function mailboxView(
   const id = mailboxes.find(mailbox);
   if (id < 0) return create(MailboxViewSchema, { mailbox, shard });
   const workers = subscriptions.workers(id);
-  const queued = mailboxes.queued[id]!;
+  const suspended = mailboxes.suspended[id]!;
+  const queued = mailboxes.queued[id]! - suspended;
   const dead = mailbox.startsWith('dead:');
   const delayed = dead ? 0 : Math.max(0, queued - ready.count(id));
   const since = (dead ? oldestDeadLetter(owner, id) : ready.oldest(id)) ?? now;
@@ -125,6 +126,7 @@ function mailboxView(
     shard,
     queued: BigInt(queued),
     delayed: BigInt(delayed),
+    suspended: BigInt(suspended),
     running: BigInt(mailboxes.leased[id]!),
     bytes: BigInt(mailboxes.bytes[id]!),
     workers: workers.length,

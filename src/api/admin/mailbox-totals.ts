@@ -4,8 +4,9 @@ import type { Clock } from '../../std/clock.ts';
 
 /** Totals over all mailboxes of a broker. */
 export interface MailboxTotals {
-  /** Queued tasks and results, without dead letters and kept results. */
+  /** Queued tasks and results, without suspended tasks, dead letters and kept results. */
   queued: number;
+  suspended: number;
   active: number;
   queuedBytes: number;
   /** The highest age among the tasks at the heads of their queues. */
@@ -40,6 +41,7 @@ async function* onePerTick(owners: readonly Owner[], clock: TickClock): AsyncGen
 export async function mailboxTotals(owners: readonly Owner[], clock: TickClock): Promise<MailboxTotals> {
   const sum: MailboxTotals = {
     queued: 0,
+    suspended: 0,
     active: 0,
     queuedBytes: 0,
     oldestSeconds: 0,
@@ -61,7 +63,8 @@ function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner
   sum.deadLetters += state.deadLetters.size;
   sum.queued -= state.deadLetters.size;
   for (let id = 0; id < mailboxes.end; id++) {
-    sum.queued += mailboxes.queued[id]!;
+    sum.queued += mailboxes.queued[id]! - mailboxes.suspended[id]!;
+    sum.suspended += mailboxes.suspended[id]!;
     sum.active += mailboxes.leased[id]!;
     if (mailboxes.isKept(id)) sum.deadLetters -= mailboxes.queued[id]!;
     const count = ready.count(id);

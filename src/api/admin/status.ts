@@ -15,6 +15,7 @@ import { mailboxTotals, oldestHeld } from './mailbox-totals.ts';
 import { MailboxTraffic } from './mailbox-traffic.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import type { DrainStatus, Health } from './ops-target.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 
 /** A broker's description of itself. The pool is taken from the membership instead. */
 export type BrokerDescription = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
@@ -90,6 +91,7 @@ export class BrokerStatus {
     return {
       broker: broker.id,
       version,
+      featureLevel: FEATURE_LEVEL,
       time: Math.floor(clock.now()),
       ...loadMetrics,
       ...rates,

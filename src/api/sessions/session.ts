@@ -40,6 +40,7 @@ import { Traffic } from './traffic.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import type { Publisher } from '../tasks/publisher.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
+import { processWrites } from './writes.ts';
 
 /** Settings shared by all sessions of a broker. Clients are told most of them in `Welcome`. Times in milliseconds. */
 export interface SessionSettings {
@@ -228,6 +229,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
           frameBytes: settings.frameBytes,
           window: settings.maxWindow,
           attachments: settings.maxAttachments,
+          chunkBytes: broker.streamLimits.chunkBytes,
+          streamBytes: broker.streamLimits.streamBytes,
         },
         broker: broker.id,
         version: settings.version,
@@ -442,6 +445,18 @@ export class Session implements LocalSession, ClientFrameVisitor {
       sender.send({ settleAck: [{ batch: BigInt(batch), refused: refusals }] });
     });
     this.settlements.process(bytes, settlements, ack);
+  }
+
+  write(batch: number, bytes: Uint8Array, writes: Ranges): void {
+    if (this.ended) return;
+    const { sender, leases, broker } = this;
+    const ack = new BatchAck(writes.count, ({ refused }) => {
+      for (const { error } of refused)
+        if (error.limit !== undefined) broker.metrics.limits.of(error.limit).add();
+      const refusals = refused.map(({ index, error }) => refusalOf(index, error));
+      sender.send({ writeAck: [{ batch: BigInt(batch), refused: refusals }] });
+    });
+    processWrites({ session: this, leases, broker, clock: this.options.clock }, bytes, writes, ack);
   }
 
   extend(extend: Extend): void {

@@ -2,13 +2,15 @@ import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { settle } from '../../broker/owner/settlement.ts';
-import type { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Clock } from '../../std/clock.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
-import type { Ranges } from '../../wire/native/client-frame.ts';
-import { SettlementScan } from '../../wire/native/client-frame.ts';
+import { Ranges, SettlementScan } from '../../wire/native/client-frame.ts';
 import { outputBytes } from '../../wire/native/result.ts';
 import type { SessionLeases } from './leases.ts';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { STREAMS_VERSION, streamsUnsupported } from '../../wire/records/entry.ts';
 
 /**
  * How much larger than its result a settlement may be, in bytes. A settlement must fit into a link frame, because its
@@ -38,7 +40,9 @@ export class SessionSettlements {
 
   /** Processes the serialized settlements in `bytes`, and reports the outcome of each to the batch ack. */
   process(bytes: Uint8Array, settlements: Ranges, ack: BatchAck): void {
-    const now = this.options.clock.now();
+    const { scan } = SessionSettlements;
+    const { broker, clock } = this.options;
+    const now = clock.now();
     /** For each owner on this broker: index, start and end of every settlement that it accepted. */
     const accepted = new Map<Owner, number[]>();
     // Consecutive settlements usually have the same owner.
@@ -48,6 +52,11 @@ export class SessionSettlements {
       try {
         const start = settlements.start(index);
         const end = settlements.end(index);
+        scan.read(bytes, start, end);
+        if (scan.suspension && broker.cluster.level < STREAMS_VERSION) {
+          this.failInstead(bytes.subarray(scan.leaseStart, scan.leaseEnd), index, ack);
+          continue;
+        }
         const owner = this.settle(bytes, start, end, now);
         if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ack);
         else {
@@ -73,13 +82,32 @@ export class SessionSettlements {
     }
   }
 
-  /** Settles a lease whose owner is on this broker, and returns the owner. Returns `undefined` for a remote owner. */
+  /** Fails the attempt in place of a suspension, which an older owner would take for a release and redeliver at once. */
+  private failInstead(lease: Uint8Array, index: number, ack: BatchAck): void {
+    const verdict = {
+      case: 'failed',
+      value: { error: streamsUnsupported().message, retryable: true },
+    } as const;
+    const bytes = toBinary(SettlementSchema, create(SettlementSchema, { lease, verdict }));
+    const ranges = new Ranges();
+    ranges.add(0, bytes.length);
+    this.process(
+      bytes,
+      ranges,
+      new BatchAck(1, ({ refused: [first] }) => (first ? ack.refuse(index, first.error) : ack.done(1))),
+    );
+  }
+
+  /** Settles the scanned lease if its owner is on this broker, and returns the owner, or else `undefined`. */
   private settle(bytes: Uint8Array, start: number, end: number, now: number): Owner | undefined {
     const { scan } = SessionSettlements;
-    const { leases, session, taskBytes } = this.options;
-    scan.read(bytes, start, end);
+    const { broker, leases, session, taskBytes } = this.options;
     const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
-    if (outputBytes(scan) > taskBytes || end - start > taskBytes + MAX_OVERHEAD_BYTES)
+    const suspensionBytes = scan.suspension ? 2 * broker.streamLimits.chunkBytes : 0;
+    if (
+      outputBytes(scan) > taskBytes ||
+      end - start > Math.max(taskBytes, suspensionBytes) + MAX_OVERHEAD_BYTES
+    )
       throw limitReached('limits.taskBytes', `the result has more than ${taskBytes} bytes`);
     if (owner) settle(owner, session.session, leases.lease, scan, bytes, now);
     return owner;

@@ -30,7 +30,7 @@ import { redact } from './lookup.ts';
 /** The size limit of a page with more than one task, in bytes, so that it fits into one message between brokers. */
 const PAGE_BYTES = 3 * 1024 * 1024;
 
-const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING];
+const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING, TaskState.SUSPENDED];
 
 /** The position of a task among all tasks of the cluster. */
 interface Position {

@@ -6,7 +6,14 @@ import type { Scoped } from '../../broker/rpc/method.ts';
 import { message, scoped, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Found } from '../../broker/tasks/views.ts';
-import { checkTaskId, findInPartitions, resultOf, searchTasks, viewTask } from '../../broker/tasks/views.ts';
+import {
+  checkTaskId,
+  findInPartitions,
+  resultOf,
+  searchTasks,
+  taskNotFound,
+  viewTask,
+} from '../../broker/tasks/views.ts';
 import { waitOf } from '../../broker/tasks/wait-reason.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
@@ -16,6 +23,8 @@ import type {
   GetTaskRequest,
   GetTaskResponse,
   ListTasksResponse,
+  SendInputRequest,
+  SendInputResponse,
   TaskView,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
@@ -29,6 +38,7 @@ import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
+import { mayReadOutput } from './output-access.ts';
 
 /**
  * How many tasks with the same id a broker returns for a caller with limited permissions, so that tasks which the
@@ -36,7 +46,7 @@ import type { Caller } from '../../auth/access-control.ts';
  */
 const MAX_SAME_ID = 100;
 
-/** Finds and cancels single tasks anywhere in the cluster, within the caller's permissions. */
+/** Finds, cancels and answers single tasks anywhere in the cluster, within the caller's permissions. */
 export class TaskLookup {
   private readonly broker: Broker;
   private readonly clock: Clock;
@@ -67,8 +77,11 @@ export class TaskLookup {
         this.findLocal(scopedRequest, shards, MAX_SAME_ID, (error, found) => {
           if (error) return done(error, undefined);
           const tasks = found.map((one) => this.viewOf(scopedRequest.request, one));
-          // The progress of many tasks would not fit into one message between brokers.
-          for (const task of tasks) delete task.progress;
+          // The progress and the questions of many tasks would not fit into one message between brokers.
+          for (const task of tasks) {
+            delete task.progress;
+            delete task.question;
+          }
           done(undefined, create(ListTasksResponseSchema, { tasks }));
         }),
     );
@@ -80,6 +93,16 @@ export class TaskLookup {
    */
   get(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
     const { mailbox } = request;
+    this.getVisible(request, caller, (error, response) => {
+      if (error) return done(error, undefined);
+      if (response.task || mailbox === '') return done(undefined, response);
+      // A caller that may not read the mailbox must not learn whether the task exists.
+      respondIfAllowed(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
+    });
+  }
+
+  /** Like {@link get}, but without the error `permission`. */
+  getVisible(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
     const permissions = caller.currentPermissions();
     const respond: Done<GetTaskResponse> = (error, response) => {
       if (error) return done(error, undefined);
@@ -90,24 +113,46 @@ export class TaskLookup {
         !permissions.may({ verb: 'read', resource: replyMailbox(response.result.requester) })
       )
         delete response.result;
-      if (response.task || mailbox === '') return done(undefined, response);
-      // A caller that may not read the mailbox must not learn whether the task exists.
-      respondIfAllowed(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
+      done(undefined, response);
     };
     this.find(request, caller, (view) => maySee(permissions, view), respond);
   }
 
   /** Cancels a task. The caller must be its requester, or be allowed to manage its mailbox. */
   cancel(
-    { mailbox, taskId, reason }: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
+    request: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
     caller: Caller,
     done: Done<CancelOutcome>,
   ): void {
-    const { broker } = this;
+    this.authorizeChange(request, caller, (error, mailbox) => {
+      if (error) done(error, undefined);
+      else if (mailbox === undefined) done(undefined, CancelOutcome.NOT_FOUND);
+      else this.broker.cancel(mailbox, request.taskId, request.reason, done);
+    });
+  }
+
+  /** Answers the question of a suspended task. Authorized like {@link cancel}. */
+  sendInput(request: SendInputRequest, caller: Caller, done: Done<SendInputResponse>): void {
+    checkQualified(request.mailbox, 'mailbox');
+    this.authorizeChange(request, caller, (error, mailbox) => {
+      if (error) done(error, undefined);
+      else if (mailbox === undefined) done(taskNotFound(request), undefined);
+      else this.broker.inputs.send(request, done);
+    });
+  }
+
+  /**
+   * Checks that the caller may cancel or answer a task. `done` gets the mailbox of the task, or `undefined` if there is
+   * no such task for the caller. The error is `permission` if the caller may not know whether there is one.
+   */
+  authorizeChange(
+    { mailbox, taskId }: Pick<CancelCall, 'mailbox' | 'taskId'>,
+    caller: Caller,
+    done: Done<string | undefined>,
+  ): void {
     const permissions = caller.currentPermissions();
-    if (mailbox !== '' && (!permissions.limited || permissions.may({ verb: 'manage', resource: mailbox }))) {
-      return broker.cancel(mailbox, taskId, reason, done);
-    }
+    if (mailbox !== '' && (!permissions.limited || permissions.may({ verb: 'manage', resource: mailbox })))
+      return done(undefined, mailbox);
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const isAllowed = (view: TaskView): boolean =>
       isRequestedBy(permissions, view) ||
@@ -115,15 +160,12 @@ export class TaskLookup {
       isKnownEnd(permissions, view);
     this.find(request, caller, isAllowed, (error, response) => {
       if (error) return done(error, undefined);
-      const { task } = response;
-      if (task) return broker.cancel(task.mailbox, taskId, reason, done);
-      if (mailbox === '' || permissions.mayPublishTo(mailbox)) {
-        return done(undefined, CancelOutcome.NOT_FOUND);
-      }
+      if (response.task) return done(undefined, response.task.mailbox);
+      if (mailbox === '' || permissions.mayPublishTo(mailbox)) return done(undefined, undefined);
       respondIfAllowed(
         () => caller.require({ verb: 'manage', resource: mailbox }, 'mailbox'),
         done,
-        CancelOutcome.NOT_FOUND,
+        undefined,
       );
     });
   }
@@ -242,9 +284,11 @@ export class TaskLookup {
   }
 }
 
-/** Hides the session that holds a task from callers that may not list agents. */
+/** Hides the session that holds a task, and the content of its question, from callers that may not see them. */
 export function redact(view: TaskView, permissions: Permissions): TaskView {
   if (permissions.limited && !permissions.may({ verb: 'admin', resource: 'listAgents' })) view.sessionId = '';
+  if (view.question && !mayReadOutput(permissions, view.mailbox, view.requester))
+    delete view.question.content;
   return view;
 }
 

@@ -7,12 +7,16 @@ import { limitReached } from '../../std/errors.ts';
 import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
+import { historyBehind } from '../owner/stream-quota.ts';
 
 /** The share of a log's capacity that is reserved: tasks are refused when less than this is free. */
 export const RESERVED_SHARE = 0.25;
 
 /** Results from other shards must wait when a log is this many times as large as its limit. */
 const OVERFLOW = 2;
+
+/** Stands for the pending task records of a shard among the full mailboxes. No mailbox can have this name. */
+const RECORDS = '\nrecords';
 
 /** Maximum number of full mailboxes in a load report. */
 const MAX_REPORTED_FULL = 1000;
@@ -111,6 +115,12 @@ export class CapacityTracker {
     return undefined;
   }
 
+  /** The error if the shard can't take retained tasks, because the history is too far behind. */
+  recordsFull(shard: number): HubError | undefined {
+    const owner = this.options.shards.owner(shard);
+    return owner ? owner.quota.recordsFull() : this.reportedFull(shard, RECORDS) && historyBehind();
+  }
+
   /** Number of agents of the namespace that have an attachment in the shard. */
   recipients(shard: number, namespace: string): number {
     const { shards, cluster } = this.options;
@@ -140,6 +150,8 @@ export class CapacityTracker {
       }
       const shardFull = this.logFull(owner.shard, 0) ?? this.options.memory.exceeded();
       if (shardFull?.limit !== undefined) full.push([owner.shard, '', shardFull.limit]);
+      const recordsLimit = owner.quota.recordsFull()?.limit;
+      if (recordsLimit !== undefined) full.push([owner.shard, RECORDS, recordsLimit]);
       for (const [mailbox] of this.nearLimit(owner)) {
         const reached = this.full(owner.shard, mailbox)?.limit;
         if (reached !== undefined && full.length < MAX_REPORTED_FULL)

@@ -16,7 +16,7 @@ import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../core/sh
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { checkRepeat } from '../../core/cron.ts';
-import { HubError, invalid } from '../../std/errors.ts';
+import { HubError, invalid, messageOf } from '../../std/errors.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
@@ -29,6 +29,9 @@ import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { originOf } from '../owner/task-fields.ts';
+import { decodeExtensions, encodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
+import { checkEvents } from '../../wire/native/stream-events.ts';
+import { checkContent } from '../../wire/native/write-scan.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
@@ -43,29 +46,29 @@ export interface ImportedEntry {
 
 /** Exports the task, dead letter or result in this slot for another cluster. `generation` is that of its log. */
 export function exportTask(state: ShardState, slot: number, generation: string): ImportedTask {
-  const { tasks, batches, mailboxes, deadLetters } = state;
+  const { tasks, batches, mailboxes } = state;
   const record = batches.bytes(tasks.batch[slot]!);
   const offset = tasks.offset[slot]!;
   const value = entryBody(record, offset);
   const isResult = tasks.kind[slot] === Kind.result;
-  const flags = tasks.flags[slot]!;
+  const { flags, attempts, accepted, notBefore, deadline, deadLetter, extensions } = snapshotOf(state, slot);
   const name = mailboxes.name(tasks.mailbox[slot]!);
-  const deadLetter = deadLetters.get(slot);
   const failure = readFailure(deadLetter?.error ?? '');
   return create(ImportedTaskSchema, {
     content: { case: isResult ? 'result' : 'task', value },
     mailbox: sourceMailbox(name),
     resultId: isResult ? `${generation}/${entryHash(record, offset).join('-')}` : '',
     sessionId: flags & Flag.shared ? '' : originOf(state, slot),
-    attempts: tasks.attempts[slot]!,
-    acceptedAtMs: milliseconds(tasks.accepted[slot]!),
-    notBeforeMs: milliseconds(tasks.notBefore[slot]!),
-    deadlineMs: flags & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
+    attempts,
+    acceptedAtMs: milliseconds(accepted),
+    notBeforeMs: milliseconds(notBefore),
+    deadlineMs: flags & Flag.deadline ? milliseconds(deadline) : 0n,
     deadReason: deadLetter?.reason ?? '',
     deadError: failure.error,
     deadExecutor: failure.executor,
     deadStack: failure.stack,
     deadAtMs: milliseconds(deadLetter?.at ?? 0),
+    extensions: extensions ?? new Uint8Array(0),
   });
 }
 
@@ -173,8 +176,25 @@ function entryOf(
     notBefore: Number(task.notBeforeMs),
     deadline,
     deadLetter,
+    extensions: kind === Kind.task ? extensionsOf(task) : undefined,
   };
   return movedEntry(moved, hash, encodeEntry(head, body));
+}
+
+/** Validates the extensions of a task. Its writer loses its delivery number, like the task. */
+function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Array | undefined {
+  if (bytes.length === 0) return undefined;
+  try {
+    const extensions = decodeExtensions(bytes);
+    const { events, writer, state, isSuspended } = extensions;
+    const last = checkEvents(events ?? new Uint8Array(0));
+    if (isSuspended && (last !== 'question' || deadReason !== ''))
+      throw new RangeError('the task has no open question');
+    if (state) checkContent(state, 0, state.length, 'state', Infinity);
+    return encodeExtensions({ ...extensions, writer: writer && { ...writer, delivery: 0 } });
+  } catch (error) {
+    throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
+  }
 }
 
 function deadLetterInfoOf({

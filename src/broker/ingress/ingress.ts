@@ -10,7 +10,13 @@ import { idKey } from '../../std/hash/id-hash.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { MAX_DATE_MS, rehashed, TaskScan, withId, taskHash } from '../../wire/native/task-scan.ts';
-import { SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/records/entry.ts';
+import {
+  SCHEDULE_VERSION,
+  sessionWords,
+  STREAMS_VERSION,
+  streamsUnsupported,
+  versionOf,
+} from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
 import type { DuplicateReports } from './batch-ack.ts';
@@ -18,6 +24,7 @@ import { BatchAck } from './batch-ack.ts';
 import type { ImportedEntry } from './import-export.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/stream-quota.ts';
 
 /** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */
 const NAMESPACE_BYTES = 256;
@@ -34,6 +41,8 @@ export interface Capacity {
   logFull(shard: number, waiting: number): HubError | undefined;
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined;
+  /** The error if the shard has no room for retained tasks. */
+  recordsFull(shard: number): HubError | undefined;
   /** Tasks with known ids need no room. */
   readonly duplicateCheck: KnownIdsQuery;
   /** The error if the broker accepts no tasks at all. */
@@ -154,8 +163,17 @@ export class Ingress {
   import(imported: ImportedEntry, index: number, ack: BatchAck): void {
     const { capacity, shardMap, taskBytes, level } = this.options;
     const { mailbox, entry } = imported;
-    if (versionOf(entry) > level()) return this.refusals.refuse(ack, index, schedulesUnsupported());
-    if (entry.length > taskBytes + IMPORT_EXTRA_BYTES)
+    const version = versionOf(entry);
+    if (version > level())
+      return this.refusals.refuse(
+        ack,
+        index,
+        version === SCHEDULE_VERSION ? schedulesUnsupported() : streamsUnsupported(),
+      );
+    if (
+      entry.length >
+      (version === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes) + IMPORT_EXTRA_BYTES
+    )
       return this.refusals.refuse(ack, index, tooLarge(entry.length, taskBytes));
     const shard = shardMap.shardOf(mailbox);
     const full =
@@ -217,6 +235,7 @@ export class Ingress {
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
+    if (scan.retain && this.options.level() < STREAMS_VERSION) throw streamsUnsupported('task.retain');
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
   }
 
@@ -252,7 +271,10 @@ export class Ingress {
     if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
     const shard = this.resolveShard();
     context.traffic?.record(shard);
-    const full = limit ?? this.full(shard, scan.mailbox);
+    const full =
+      limit ??
+      this.full(shard, scan.mailbox) ??
+      (scan.retain ? this.options.capacity.recordsFull(shard) : undefined);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;

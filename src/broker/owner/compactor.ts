@@ -6,6 +6,7 @@ import type { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoint.ts';
 import type { Owner } from './owner.ts';
+import { snapshotOf } from '../../wire/records/task-snapshot.ts';
 
 /** The thresholds at which checkpoints and copies are worth their cost, and the amount of work per step. */
 export interface CompactionPolicy {
@@ -104,7 +105,7 @@ export class Compactor {
   reclaimableBytes(): number {
     const { state, shard } = this.owner;
     const { bytes } = this.log.extent(shard);
-    const retained = state.bytes - state.resultBytes + this.checkpointSize;
+    const retained = state.liveBytes - state.resultBytes + this.checkpointSize;
     return Math.max(0, bytes - retained - this.residue - bytes / URGENT_SHARE);
   }
 
@@ -153,8 +154,8 @@ export class Compactor {
     const extent = this.log.extent(shard);
     const { checkpointSize } = this;
     // The last checkpoint is not garbage, and copying tasks does not shrink it.
-    const garbage = extent.bytes - state.bytes - checkpointSize;
-    const minGain = urgent ? extent.bytes / URGENT_SHARE : Math.max(garbageBytes, state.bytes);
+    const garbage = extent.bytes - state.liveBytes - checkpointSize;
+    const minGain = urgent ? extent.bytes / URGENT_SHARE : Math.max(garbageBytes, state.liveBytes);
     this.residue = Math.min(this.residue, Math.max(0, garbage));
     const isWorthCopying = garbage - this.residue >= minGain;
     const oldest = state.batches.oldest();
@@ -194,7 +195,7 @@ export class Compactor {
         this.copyUntil = state.sequence + 1;
         this.overhead = 0;
       }
-      this.copyBelow = this.nextRound(Math.max(state.bytes / ROUNDS, checkpointSize * 2));
+      this.copyBelow = this.nextRound(Math.max(state.liveBytes / ROUNDS, checkpointSize * 2));
     }
     this.write(
       (record) => this.copyForward(record),
@@ -246,12 +247,13 @@ export class Compactor {
 
   /** The sequence number below which the oldest live entries add up to `budget` bytes. */
   private nextRound(budget: number): number {
-    const { batches, tasks } = this.owner.state;
+    const { batches, records } = this.owner.state;
     let bytes = 0;
     for (const batch of batches.inOrder()) {
       const sequence = batches.sequence(batch);
       if (bytes >= budget || sequence >= this.copyUntil) return sequence;
-      for (const slot of this.slotsOf(batch)) bytes += tasks.length[slot]!;
+      for (const slot of this.slotsOf(batch)) bytes += this.sizeOf(slot);
+      for (const pending of records.inBatch(batch)) bytes += pending.bytes.length;
     }
     return this.copyUntil;
   }
@@ -264,9 +266,9 @@ export class Compactor {
     return (bytes * (Math.min(oldestLive, outbox.oldest(), ownerSequence) - first)) / (last - first + 1);
   }
 
-  /** Writes the tasks of the oldest records again, in their current state. */
+  /** Writes the tasks and the pending task records of the oldest log records again, in their current state. */
   private copyForward(record: OwnerRecordWriter): void {
-    const { batches, tasks } = this.owner.state;
+    const { batches, records } = this.owner.state;
     const before = record.length;
     let bytes = 0;
     for (const batch of batches.inOrder()) {
@@ -274,13 +276,23 @@ export class Compactor {
       for (const slot of this.slotsOf(batch)) {
         if (record.length > this.compaction.copyBytes) break;
         copySlot(this.owner.state, slot, record);
-        bytes += tasks.length[slot]!;
+        bytes += this.sizeOf(slot);
+      }
+      for (const pending of records.inBatch(batch)) {
+        if (record.length > this.compaction.copyBytes) break;
+        record.copyRecord(pending);
+        bytes += pending.bytes.length;
       }
     }
     const written = record.length - before + HEAD_BYTES;
     this.overhead += written - bytes;
     // Copies don't count as growth: a checkpoint would contain nothing new about them.
     this.checkpointedAt += written;
+  }
+
+  private sizeOf(slot: number): number {
+    const { tasks, streams } = this.owner.state;
+    return tasks.length[slot]! + (streams.get(slot)?.bytes ?? 0);
   }
 
   private *slotsOf(batch: number): Generator<number> {
@@ -295,7 +307,7 @@ export class Compactor {
 
 /** Writes the task or result in this slot again, in its current state. */
 export function copySlot(state: ShardState, slot: number, record: OwnerRecordWriter): void {
-  const { tasks, batches, mailboxes, types, sessions, deadLetters } = state;
+  const { tasks, batches, mailboxes, types, sessions } = state;
   const offset = tasks.offset[slot]!;
   record.copy(
     {
@@ -304,14 +316,8 @@ export function copySlot(state: ShardState, slot: number, record: OwnerRecordWri
       slot,
       mailbox: mailboxes.name(tasks.mailbox[slot]!),
       type: types.text(tasks.type[slot]!),
-      accepted: tasks.accepted[slot]!,
-      attempts: tasks.attempts[slot]!,
-      deliveries: tasks.deliveries[slot]!,
-      notBefore: tasks.notBefore[slot]!,
-      deadline: tasks.deadline[slot]!,
-      flags: tasks.flags[slot]!,
       session: tasks.state[slot] === State.leased ? sessions.text(tasks.session[slot]!) : '',
-      deadLetter: deadLetters.get(slot),
+      ...snapshotOf(state, slot),
     },
     batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!),
   );

@@ -24,6 +24,7 @@ import type { Throttling } from './throttling.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
+import { withContinuation } from '../../wire/native/stream-events.ts';
 
 /** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
 const MAX_SCANNED = 4000;
@@ -355,7 +356,7 @@ export class Dispatcher {
   }
 
   private write(slot: number, consumer: Consumer, lease: LeaseId | undefined): void {
-    const { tasks, batches } = this.options.state;
+    const { tasks, batches, streams } = this.options.state;
     const { delivery } = this;
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
@@ -368,6 +369,12 @@ export class Dispatcher {
     delivery.bytes = bytes;
     delivery.start = entryBodyStart(bytes, offset);
     delivery.end = offset + tasks.length[slot]!;
+    const stream = streams.get(slot);
+    if (stream) {
+      delivery.bytes = withContinuation(bytes.subarray(delivery.start, delivery.end), stream);
+      delivery.start = 0;
+      delivery.end = delivery.bytes.length;
+    }
     consumer.sink.deliver(delivery);
   }
 

@@ -18,6 +18,8 @@ const MAX_SPARE = 2;
  * alone is smaller, see `limits.taskBytes`.
  */
 const MAX_COMBINED_BYTES = 6 * 1024 * 1024;
+/** With more full records waiting than this, writers of task events must wait. */
+const MAX_BACKLOG = 64;
 /** Maximum number of leases in one record. */
 const MAX_LEASES = 16_384;
 /** Maximum number of broadcast copies in one record, slightly below the number of tasks that a record can index. */
@@ -88,6 +90,11 @@ export class Journal {
   get idle(): boolean {
     const waiting = this.sealed.length + this.leases.size + this.prologues.length + this.batch.waiters.length;
     return !this.appends.inFlight && waiting === 0 && this.batch.record.empty;
+  }
+
+  /** Whether many full records wait for the log. */
+  get isBacklogged(): boolean {
+    return this.sealed.length > MAX_BACKLOG;
   }
 
   /** How long the record in flight has been unacknowledged, in milliseconds. */

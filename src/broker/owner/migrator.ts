@@ -14,6 +14,7 @@ import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Transitions } from './transitions.ts';
 import { fieldsOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
+import { snapshotOf } from '../../wire/records/task-snapshot.ts';
 
 /** Time between two steps, in milliseconds. */
 const STEP_MS = 5;
@@ -120,7 +121,7 @@ export class Migrator {
       const to = slot === NONE ? undefined : this.destination(slot);
       if (!to || !this.isFree(slot)) continue;
       moved++;
-      bytes += state.tasks.length[slot]!;
+      bytes += state.tasks.length[slot]! + (state.streams.get(slot)?.bytes ?? 0);
       this.move(slot, to);
     }
     if (this.position < this.waiting.length) return this.scheduleStep();
@@ -163,7 +164,7 @@ export class Migrator {
 
   private move(slot: number, { mailbox, shard }: { readonly mailbox: string; readonly shard: number }): void {
     const { state, transitions, clock } = this.options;
-    const { tasks, mailboxes, batches, types, deadLetters } = state;
+    const { tasks, mailboxes, batches, types } = state;
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
     const entry = bytes.subarray(offset, offset + tasks.length[slot]!);
@@ -173,17 +174,7 @@ export class Migrator {
     const from = tasks.flags[slot]! & Flag.once ? broadcastMailboxFor(name) : name;
     if (tasks.kind[slot] !== Kind.result || tasks.state[slot] === State.dead)
       hash[0] = rehashed(hash[0]!, from, sourceMailbox(mailbox));
-    const task = {
-      kind: tasks.kind[slot]!,
-      flags: tasks.flags[slot]!,
-      priority: tasks.priority[slot]!,
-      attempts: tasks.attempts[slot]!,
-      deliveries: tasks.deliveries[slot]!,
-      accepted: tasks.accepted[slot]!,
-      notBefore: tasks.notBefore[slot]!,
-      deadline: tasks.deadline[slot]!,
-      deadLetter: deadLetters.get(slot),
-    };
+    const task = { kind: tasks.kind[slot]!, priority: tasks.priority[slot]!, ...snapshotOf(state, slot) };
     const message = {
       destination: shard,
       mailbox,

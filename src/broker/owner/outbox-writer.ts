@@ -2,9 +2,7 @@ import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { mix } from '../../std/hash/murmur3.ts';
 import { keptMailbox } from '../../core/mailbox-name.ts';
 import type { ShardState } from '../../core/shard/state.ts';
-import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
-import { truncateMessage } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { ResultFieldsScan } from '../../wire/native/task-scan.ts';
 import {
@@ -20,7 +18,6 @@ import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
 import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { outputBytes, writeResult } from '../../wire/native/result.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
-import { addresseeOf } from './task-fields.ts';
 import type { Journal } from './journal.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
@@ -67,22 +64,11 @@ export class OutboxWriter {
     return `its result has ${bytes} bytes, and at most ${MAX_KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
   }
 
-  /**
-   * Sends the result of a task to its requester, if the requester wants one. Also keeps the result of a `keep_result`
-   * task, unless the task becomes a dead letter, which has the same information.
-   */
-  sendResult(
-    slot: number,
-    outcome: number,
-    executor: string,
-    error: string,
-    output: ResultPayload | undefined,
-    now: number,
-    attempts: number,
-  ): void {
+  /** Sends the result of a task to its requester. Returns false if the requester wants none. */
+  sendResult(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined): boolean {
     const { state, journal, shardMap, textCache } = this.options;
     const { tasks, types, batches } = state;
-    if (!this.wantsResult(slot)) return;
+    if (!this.wantsResult(slot)) return false;
     const { address, fields } = this;
     const record = batches.bytes(tasks.batch[slot]!);
     const at = tasks.offset[slot]!;
@@ -93,19 +79,15 @@ export class OutboxWriter {
     if (!(tasks.flags[slot]! & Flag.shared)) writeOrigin(address, '#', record, at);
     const reply = address.written();
     const to = textCache.get(reply, 0, reply.length);
-    const writer = this.begin(shardMap.shardOfBytes(reply, to), to, types.text(tasks.type[slot]!), now);
-    const resultOutcome = {
-      to: addresseeOf(state, slot),
-      outcome,
-      executor,
-      error: truncateMessage(error),
-      attempts,
-      finishedAtMs: now,
-    };
-    writeResult(writer, record, fields, resultOutcome, output);
+    const writer = this.begin(
+      shardMap.shardOfBytes(reply, to),
+      to,
+      types.text(tasks.type[slot]!),
+      outcome.finishedAtMs,
+    );
+    writeResult(writer, record, fields, outcome, output);
     journal.record.endPost();
-    if (fields.keepResult && (outcome === Outcome.succeeded || outcome === Outcome.cancelled))
-      this.keep(slot, resultOutcome, output);
+    return true;
   }
 
   /** Whether the requester wants a result. */
@@ -119,13 +101,13 @@ export class OutboxWriter {
   }
 
   /**
-   * Stores the result of the last scanned task in place of the task, so that the id stays known and leads to the
-   * result. The task's `finish` must precede it in the same record.
+   * If the task whose result was just sent has `keep_result`, stores the result in place of the task, so that the id
+   * stays known and leads to the result. The task's `finish` must precede it in the same record.
    */
-  private keep(slot: number, resultOutcome: ResultOutcome, output: ResultPayload | undefined): void {
+  keepResult(slot: number, resultOutcome: ResultOutcome, output: ResultPayload | undefined): void {
     const { state, journal } = this.options;
     const { tasks, mailboxes, types, batches } = state;
-    if (tasks.flags[slot]! & Flag.once) return;
+    if (!this.fields.keepResult || tasks.flags[slot]! & Flag.once) return;
     const record = batches.bytes(tasks.batch[slot]!);
     const encoded = new ByteWriter(256);
     writeResult(encoded, record, this.fields, resultOutcome, output);

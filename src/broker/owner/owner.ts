@@ -46,6 +46,15 @@ import { Schedules } from './schedules.ts';
 import { OwnershipCheck } from './ownership-check.ts';
 import type { ConsumerSpec, Sink } from './consumer.ts';
 import { Consumer } from './consumer.ts';
+import type { EndedRecord } from '../../core/shard/pending-records.ts';
+import type { History } from '../../history/history.ts';
+import { Archiver } from './archiver.ts';
+import { EndedTasks } from './ended-tasks.ts';
+import { EventWaiters } from './event-waiters.ts';
+import { EventWriter } from './event-writer.ts';
+import type { StreamLimits } from './stream-quota.ts';
+import { StreamQuota } from './stream-quota.ts';
+import { SummaryBatcher } from './summary-batcher.ts';
 
 /** How many schedules create their runs before the timer yields. Computing the times of one takes 0.2 ms. */
 const MAX_SCHEDULES_PER_TICK = 10;
@@ -68,6 +77,10 @@ export interface OwnerOptions {
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   readonly throttles: () => Throttles;
+  readonly streamLimits: StreamLimits;
+  readonly history: History;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
   readonly abortGraceMs?: ThrottlingOptions['abortGraceMs'];
   /** These three are shared by all owners of a broker. */
   readonly groupCommit: GroupCommitWindow;
@@ -115,6 +128,9 @@ export class Owner implements StateListener {
   readonly throttling: Throttling;
   readonly poisonDetector: PoisonDetector;
   readonly watchBuffer: WatchBuffer;
+  readonly events: EventWriter;
+  readonly waiters: EventWaiters;
+  readonly quota: StreamQuota;
 
   /** The log's key for id hashes. */
   readonly idKey: IdKey;
@@ -133,6 +149,8 @@ export class Owner implements StateListener {
   private readonly schedules: Schedules;
   private readonly broadcasts: Broadcasts;
   private readonly outboxRelay: OutboxRelay;
+  private readonly summaries: SummaryBatcher;
+  private readonly archiver: Archiver;
   private reading: ReadHandle | undefined;
   private phase: 'following' | 'serving' | 'leaving' | 'stopped' = 'following';
   private epoch: Epoch = { revision: 0, counter: 0 };
@@ -190,7 +208,20 @@ export class Owner implements StateListener {
     }));
     const watchBuffer = (this.watchBuffer = new WatchBuffer({ ...parts, leaseTable }));
     const outbox = new OutboxWriter(parts);
-    const transitions = (this.transitions = new Transitions({ ...parts, leaseTable, watchBuffer, outbox }));
+    const quota = (this.quota = new StreamQuota(parts));
+    const events = (this.events = new EventWriter({ ...parts, leaseTable, quota }));
+    const waiters = (this.waiters = new EventWaiters(clock));
+    const summaries = (this.summaries = new SummaryBatcher(parts));
+    const endedTasks = new EndedTasks({ ...parts, leaseTable, events, waiters, summaries });
+    const transitions = (this.transitions = new Transitions({
+      ...parts,
+      leaseTable,
+      watchBuffer,
+      outbox,
+      events,
+      endedTasks,
+    }));
+    this.archiver = new Archiver({ ...parts, quota });
     this.schedules = new Schedules({ ...parts, leaseTable, outbox });
     this.broadcasts = new Broadcasts({ ...parts, transitions, audience: this.audience });
     this.migrator = new Migrator({ ...parts, transitions });
@@ -272,6 +303,8 @@ export class Owner implements StateListener {
     this.migrator.close();
     this.timers.close();
     this.dispatcher.close();
+    this.archiver.close();
+    this.summaries.flush();
     this.journal.flushAll(() => {
       metrics.ownership.of('released').add();
       metrics.handover.of('release').observe((clock.now() - since) / 1000);
@@ -288,6 +321,7 @@ export class Owner implements StateListener {
     this.reading?.stop();
     this.journal.close();
     this.outboxRelay.close();
+    this.archiver.close();
     this.migrator.close();
     this.timers.close();
     this.dispatcher.close();
@@ -313,10 +347,12 @@ export class Owner implements StateListener {
       // Give the recipients time to reconnect.
       if (tasks.kind[slot] === Kind.broadcast) this.timers.after(slot, this.options.graceMs);
       else if (tasks.state[slot] === State.leased) this.leaseTable.inherit(slot, this.now);
-      else if (this.ready.has(slot)) this.timers.expiry(slot);
+      else if (this.ready.has(slot) || tasks.state[slot] === State.suspended) this.timers.expiry(slot);
     }
     for (const [, mailbox] of mailboxes.entries()) this.dispatcher.mark(mailbox);
     this.outboxRelay.runAll();
+    for (const record of this.state.records.values()) this.archiver.add(record);
+    this.archiver.run();
   }
 
   // Applying records
@@ -329,7 +365,9 @@ export class Owner implements StateListener {
     if (subject === 'owner') this.journal.caughtUp();
     if (this.phase !== 'serving') return;
     this.readBarrier.advanced();
+    this.waiters.run();
     this.outboxRelay.run();
+    this.archiver.run();
     this.dispatcher.run(this.now);
   }
 
@@ -365,6 +403,7 @@ export class Owner implements StateListener {
     this.uncommitted.ensureCapacity(tasks.capacity);
     this.migrator.movedHere(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
+    else if (tasks.state[slot] === State.suspended) this.timers.expiry(slot);
   }
 
   queued(slot: number): void {
@@ -399,7 +438,24 @@ export class Owner implements StateListener {
       this.uncommitted.transition[slot] = PendingTransition.none;
   }
 
+  eventsAdded(slot: number): void {
+    this.waiters.changed(slot);
+  }
+
+  suspended(slot: number): void {
+    // The task may have been cancelled while its suspension was being written.
+    if (this.uncommitted.transition[slot]! >= PendingTransition.ending) return;
+    this.leaseTable.clear(slot);
+    this.timers.expiry(slot);
+    this.migrator.consider(slot);
+  }
+
+  recordAdded(record: EndedRecord): void {
+    this.archiver.add(record);
+  }
+
   deadLettered(slot: number): void {
+    this.waiters.changed(slot);
     this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.leaseTable.clear(slot);
     this.migrator.consider(slot);
@@ -409,6 +465,8 @@ export class Owner implements StateListener {
     // A replaced schedule ends without a transition, which would have cleared these.
     this.timers.clear(slot);
     this.leaseTable.clear(slot);
+    this.waiters.changed(slot);
+    this.events.clear(slot);
   }
 
   duplicate(order: number, tag: number): void {
@@ -435,6 +493,8 @@ export class Owner implements StateListener {
     this.migrator.reconsider();
     this.dispatcher.pollReplyQueues();
     this.watchBuffer.prune();
+    this.waiters.expire();
+    this.archiver.housekeep();
   }
 
   private onTimers(slots: Iterable<number>): void {
@@ -533,7 +593,7 @@ export class Owner implements StateListener {
   // Requests
 
   /**
-   * Call after `settle`. `durable` is called when the settlements are committed. `lost` is called instead if this owner
+   * Call after `settle` or `applyWrite`. `durable` is called when the settlements are committed. `lost` is called instead if this owner
    * is fenced first; the settlements must then be sent to the next owner.
    */
   settled(durable: Waiter, lost?: Waiter): void {

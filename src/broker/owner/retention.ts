@@ -64,8 +64,9 @@ export class RetentionSweeper {
       transitions.discard(slot, maxAge, now);
     } else if (tasks.kind[slot] !== Kind.schedule) {
       const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
+      const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       if (since + this.retention.taskMs <= now)
-        transitions.expire(slot, 'retention', 'the task was not delivered within its retention time', now);
+        transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
     return undefined;
   }

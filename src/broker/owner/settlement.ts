@@ -1,40 +1,64 @@
+import { Kind } from '../../core/shard/task-table.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 import { textOf } from '../../wire/codec/bytes.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { SuspensionSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { SettlementScan } from '../../wire/native/client-frame.ts';
 import { Verdict } from '../../wire/native/client-frame.ts';
 import type { Lease } from '../../wire/native/lease.ts';
 import type { ResultPayload } from '../../wire/native/result.ts';
+import type { Holder } from './event-writer.ts';
 import type { Owner } from './owner.ts';
 
 /**
- * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. A completion is also accepted from a
- * former holder, and the first one wins. Only the current holder may fail or release the task.
+ * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. Only the current holder may fail,
+ * release or suspend the task. A completion is also accepted from a former holder, and the first one wins, unless the
+ * task has events: the result would not match the output, or would bypass a question.
  *
  * @throws HubError `precondition` if the lease has ended.
  */
 export function settle(
-  { leaseTable, transitions, throttling }: Owner,
+  owner: Owner,
   session: string,
   lease: Lease,
   scan: SettlementScan,
   bytes: Uint8Array,
   now: number,
 ): void {
+  const { leaseTable, transitions, throttling, events } = owner;
   throttling.settled(lease);
+  const slot = leaseTable.slotOfLive(lease);
+  const hasEvents = events.count(slot) > 0;
+  if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
+  if (scan.suspension) return suspend(owner, slot, { session, lease }, scan.suspension, now);
+  if (scan.verdict === Verdict.released)
+    return transitions.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
+  if (hasEvents) events.supersedeOutput(slot, { session, lease }, now);
   if (scan.verdict === Verdict.completed) {
-    const slot = leaseTable.slotOfLive(lease);
     const isHolder = leaseTable.isHolder(slot, session, lease);
     if (!isHolder) leaseTable.abort(slot, 'completed under another lease');
     const executor = isHolder ? leaseTable.executor(slot) : leaseTable.agentOf(session, slot);
     return transitions.succeed(slot, executor, payloadIn(bytes, scan), now);
   }
-  const slot = leaseTable.slotOfHeld(lease, session);
-  if (scan.verdict !== Verdict.failed)
-    return transitions.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
   const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
   if (scan.retryable) transitions.retry(slot, error, scan.retryAfterMs, now, by);
   else transitions.deadLetter(slot, 'rejected', error, now, by);
+}
+
+/** Suspends the task. If its question can't be stored, fails the task, because a retry would ask the same again. */
+function suspend(owner: Owner, slot: number, holder: Holder, suspension: Uint8Array, now: number): void {
+  const { state, leaseTable, transitions, events } = owner;
+  if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
+  try {
+    events.question(slot, holder, decode(SuspensionSchema, suspension), now);
+  } catch (error) {
+    if (!(error instanceof HubError)) throw error;
+    const by = { executor: leaseTable.executor(slot), payload: undefined };
+    return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${error.message}`, now, by);
+  }
+  transitions.suspend(slot, now);
 }
 
 function payloadIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {

@@ -14,12 +14,17 @@ import type {
   CopiedTask,
   OwnerOperations,
   OutboxMessageFields,
+  TaskEnding,
 } from '../../wire/records/owner-record.ts';
 import { readOwner, readOwnerHead } from '../../wire/records/owner-record.ts';
 import type { TasksVisitor } from '../../wire/records/tasks-record.ts';
 import { readTasks } from '../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
+import type { EndedRecord } from '../../core/shard/pending-records.ts';
+import type { Extensions } from '../../wire/records/task-snapshot.ts';
+import { extendStream, restoreSnapshot } from '../../wire/records/task-snapshot.ts';
+import { buildRecord } from './task-fields.ts';
 
 /** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
 export interface StateListener {
@@ -27,12 +32,18 @@ export interface StateListener {
   arrived(slot: number): void;
   /** A task or result has been migrated here from another shard. */
   migratedIn(slot: number): void;
-  /** A task is back in its mailbox, because it was released or redriven. */
+  /** A task is back in its mailbox, because it was released, resumed or redriven. */
   queued(slot: number): void;
   /** A broadcast waits to be fanned out. */
   broadcast(slot: number): void;
   /** The lease of the task is committed. */
   leased(slot: number): void;
+  /** The task has new events. */
+  eventsAdded(slot: number): void;
+  /** The task waits for input. */
+  suspended(slot: number): void;
+  /** A retained task has ended, and its record has to be stored. */
+  recordAdded(record: EndedRecord): void;
   /** The task has become a dead letter, or has been replaced by its kept result. */
   deadLettered(slot: number): void;
   /** The slot is about to be freed. */
@@ -45,8 +56,6 @@ export interface StateListener {
   epochBegan(): void;
 }
 
-type TaskHistory = Pick<CopiedTask, 'attempts' | 'deliveries' | 'deadLetter'>;
-
 /** The listener during a replay. */
 export const NO_LISTENER: StateListener = {
   arrived() {},
@@ -54,6 +63,9 @@ export const NO_LISTENER: StateListener = {
   queued() {},
   broadcast() {},
   leased() {},
+  eventsAdded() {},
+  suspended() {},
+  recordAdded() {},
   deadLettered() {},
   removing() {},
   duplicate() {},
@@ -100,6 +112,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   private typeIds: number[] = [];
   /** Number of tasks that the current owner record has fanned out so far. */
   private fanoutCount = 0;
+  /** The entry of the latest outbox message in the current record. */
+  private posted: Uint8Array | undefined;
   /** The parts of the checkpoint that is being applied. */
   private readonly parts = new CheckpointParts();
 
@@ -135,6 +149,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       for (const id of this.typeIds) if (id !== undefined) state.types.release(id);
       this.mailboxIds = [];
       this.typeIds = [];
+      this.posted = undefined;
       if (this.batch !== NONE) state.batches.release(this.batch);
     }
   }
@@ -252,16 +267,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const slot = state.enqueueMigrated(incoming);
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
-    this.restore(slot, task);
+    restoreSnapshot(state, slot, task);
     this.listener.migratedIn(slot);
-  }
-
-  /** Restores the state of a copied or migrated task. */
-  private restore(slot: number, { attempts, deliveries, deadLetter }: TaskHistory): void {
-    const { tasks } = this.state;
-    tasks.attempts[slot] = attempts;
-    tasks.deliveries[slot] = deliveries;
-    if (deadLetter) this.state.markDead(slot, deadLetter);
   }
 
   lease(session: string, order: number, tag: number, hint: number, resumes: boolean): void {
@@ -395,7 +402,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       state.lease(slot, session, task.notBefore);
       state.sessions.release(session);
     }
-    this.restore(slot, task);
+    restoreSnapshot(state, slot, task);
     if (task.deadLetter) this.listener.deadLettered(slot);
     state.mailboxes.release(incoming.mailbox);
     state.types.release(incoming.type);
@@ -404,6 +411,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   post(message: OutboxMessageFields): void {
     const { destination, number, mailbox, type, entry } = message;
     this.state.outbox.add(destination, { number, mailbox, type, entry, sequence: this.sequence });
+    this.posted = entry;
     this.listener.posted(destination);
   }
 
@@ -440,6 +448,49 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (!whole) return;
     this.state.checkpointFloor = readCheckpointHead(whole[0]!).floor;
     this.state.checkpointEnd = this.sequence;
+  }
+
+  events(order: number, tag: number, hint: number, change: Extensions): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    extendStream(this.state, slot, change);
+    this.listener.eventsAdded(slot);
+  }
+
+  suspend(order: number, tag: number, hint: number, deliveries: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.suspend(slot, deliveries, this.now);
+    this.listener.suspended(slot);
+  }
+
+  resume(order: number, tag: number, hint: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.resume(slot, this.now);
+    this.listener.queued(slot);
+  }
+
+  retain(order: number, tag: number, hint: number, { mailbox, id, startedAt, result }: TaskEnding): void {
+    const { state } = this;
+    const slot = state.find(order, tag, hint);
+    if (slot === NONE) return;
+    const bytes = buildRecord(state, slot, result ?? entryBody(this.posted!, 0), startedAt);
+    const record = { mailbox, id, sequence: this.sequence, bytes };
+    // A replay rebuilds the record from the task's entry and the operations after it.
+    state.records.set(record, state.tasks.batch[slot]!);
+    this.listener.recordAdded(record);
+  }
+
+  copyRecord(record: EndedRecord): void {
+    const { records } = this.state;
+    if ((records.get(record.mailbox, record.id)?.sequence ?? 0) > record.sequence) return;
+    this.openOwnerBatch();
+    records.set(record, this.batch);
+  }
+
+  archived(mailbox: string, id: string, sequence: number): void {
+    this.state.records.delete(mailbox, id, sequence);
   }
 
   private duplicate({ order, tag }: Pick<IncomingTask, 'order' | 'tag'> = this.incoming): void {

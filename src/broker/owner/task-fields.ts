@@ -4,6 +4,11 @@ import { Flag } from '../../core/shard/task-table.ts';
 import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { readTaskFields } from '../../wire/native/task-scan.ts';
 import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
+import { INDEXED_PAYLOAD_BYTES } from '../../history/history.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { NO_BYTES } from '../../wire/native/delivery.ts';
+import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../wire/native/task-record.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from './stream-quota.ts';
 
 /** Decodes the fields of the task in this slot. */
 export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
@@ -31,4 +36,34 @@ export function recipientOf(
 ): string {
   const origin = state.tasks.flags[slot]! & Flag.shared ? '' : originOf(state, slot);
   return origin === '' ? requester : `${requester}#${origin}`;
+}
+
+/**
+ * The serialized `agenthub.v1.TaskRecord` of the task in this slot, which ends with this serialized result. The task's
+ * payload is truncated if the record would otherwise be too large to copy forward.
+ */
+export function buildRecord(state: ShardState, slot: number, result: Uint8Array, startedAt: number): Buffer {
+  const { tasks, batches, streams } = state;
+  const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+  const stream = streams.get(slot);
+  const events = stream?.slice() ?? NO_BYTES;
+  const bytes = events.length + task.length + result.length;
+  const source = {
+    events,
+    eventCount: stream?.count ?? 0,
+    task,
+    result,
+    acceptedAt: tasks.accepted[slot]!,
+    startedAt,
+    payloadBytes: taskPayloadBytes(task),
+    resultBytes: resultPayloadBytes(result),
+  };
+  const writer = new ByteWriter(bytes + 128);
+  writeTaskRecord(
+    writer,
+    source,
+    bytes <= MAX_TASK_WITH_EVENTS_BYTES ? Infinity : INDEXED_PAYLOAD_BYTES,
+    Infinity,
+  );
+  return writer.written();
 }

@@ -12,16 +12,18 @@ import { entryMaxAttempts } from '../../wire/records/entry.ts';
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
-import type { ResultPayload } from '../../wire/native/result.ts';
+import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { outputText } from '../../wire/native/result.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { fieldsOf, recipientOf } from './task-fields.ts';
+import { addresseeOf, fieldsOf, recipientOf } from './task-fields.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import type { Journal } from './journal.ts';
 import type { OutboxWriter } from './outbox-writer.ts';
 import type { WatchBuffer } from './watch-buffer.ts';
 import type { Suspect, PoisonDetector } from './poison-detector.ts';
+import type { EndedTasks } from './ended-tasks.ts';
+import type { EventWriter } from './event-writer.ts';
 
 /** Defaults for tasks that don't set their own values. */
 export interface DeliveryDefaults {
@@ -52,6 +54,8 @@ export interface TransitionsOptions {
   readonly state: ShardState;
   readonly journal: Journal;
   readonly outbox: OutboxWriter;
+  readonly events: EventWriter;
+  readonly endedTasks: EndedTasks;
   readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
   readonly poisonDetector: PoisonDetector;
@@ -63,7 +67,7 @@ export interface TransitionsOptions {
 }
 
 /**
- * The transitions that end a delivery or a task: complete, retry, requeue, dead-letter, cancel. Each is written to the
+ * The transitions that end a delivery or a task: complete, retry, requeue, suspend, dead-letter, cancel. Each is written to the
  * journal in the same record as the result for the requester, so that a crash can't separate them.
  */
 export class Transitions {
@@ -158,6 +162,8 @@ export class Transitions {
 
   /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
   overdue(slot: number, isServed: boolean, now: number): void {
+    if (this.options.state.tasks.state[slot] === State.suspended)
+      return this.expire(slot, 'deadline', 'the deadline passed while the task waited for input', now);
     const failure = this.failureOf(slot);
     // The SDK manual of release 0.1.0 shows this text as program output, so the text must not change.
     const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
@@ -165,12 +171,12 @@ export class Transitions {
     this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
   }
 
-  /** Dead-letters an expired task, if it is still queued. */
+  /** Dead-letters an expired task, if it is still queued or suspended. */
   expire(slot: number, reason: 'deadline' | 'retention', error: string, now: number): void {
     const { state, uncommitted } = this.options;
-    if (uncommitted.transition[slot] !== PendingTransition.none || state.tasks.state[slot] !== State.queued)
-      return;
-    this.deadLetter(slot, reason, error, now);
+    const isWaiting = state.tasks.state[slot] === State.queued || state.tasks.state[slot] === State.suspended;
+    if (isWaiting && uncommitted.transition[slot] === PendingTransition.none)
+      this.deadLetter(slot, reason, error, now);
   }
 
   /**
@@ -203,14 +209,15 @@ export class Transitions {
    * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
    * delivery numbers.
    */
-  redrive(slot: number): boolean {
-    const { state, uncommitted, journal } = this.options;
+  redrive(slot: number, now: number): boolean {
+    const { state, uncommitted, journal, events } = this.options;
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
       return false;
     if (state.isKept(slot)) return false;
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
+    events.restart(slot, now);
     journal.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     journal.touch();
     return true;
@@ -218,7 +225,13 @@ export class Transitions {
 
   /** Ends an entry without sending a result: an acknowledged or expired result, or a purged task. */
   finishSilently(slot: number, outcome: number, now: number): void {
-    const { state, journal, watchBuffer } = this.options;
+    const { state, journal, watchBuffer, endedTasks, leaseTable } = this.options;
+    const { tasks } = state;
+    if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead && outcome !== Outcome.moved) {
+      const error = outcome === Outcome.cancelled ? 'the task was purged' : '';
+      const ended = this.outcomeOf(slot, outcome, '', error, now, leaseTable.attempts(slot));
+      endedTasks.add(slot, ended, undefined, false);
+    }
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
     journal.touch();
     watchBuffer.record(slot, endedState(outcome));
@@ -300,6 +313,26 @@ export class Transitions {
     this.markPending(slot, addFlags & Flag.lost ? PendingTransition.lost : PendingTransition.requeuing, now);
   }
 
+  /** Frees the task's lease without counting an attempt, until {@link resume}. Its question must have been written. */
+  suspend(slot: number, now: number): void {
+    const { state, journal, leaseTable, watchBuffer } = this.options;
+    const deliveries = leaseTable.delivery(slot);
+    if (deliveries >= MAX_DELIVERIES) return this.requeue(slot, now);
+    journal.record.suspend(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, deliveries);
+    journal.touch();
+    watchBuffer.record(slot, TaskState.SUSPENDED);
+    this.markPending(slot, PendingTransition.requeuing, now);
+  }
+
+  /** Requeues a suspended task. Its input must have been written. */
+  resume(slot: number, now: number): void {
+    const { state, journal, watchBuffer } = this.options;
+    journal.record.resume(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
+    journal.touch();
+    watchBuffer.record(slot, TaskState.QUEUED);
+    this.markPending(slot, PendingTransition.requeuing, now);
+  }
+
   /** Dead-letters the task, and sends the failure to its requester. */
   deadLetter(
     slot: number,
@@ -308,7 +341,7 @@ export class Transitions {
     now: number,
     by: Failure = NO_EXECUTOR,
   ): void {
-    const { state, journal, outbox, leaseTable, watchBuffer, metrics } = this.options;
+    const { state, journal, outbox, leaseTable, watchBuffer, endedTasks, metrics } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
     const expired = reason === 'deadline' || reason === 'retention';
@@ -316,6 +349,9 @@ export class Transitions {
     if (tasks.flags[slot]! & Flag.once)
       return this.finish(slot, outcome, by.executor, error, by.payload, now);
     const counts = !expired;
+    const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
+    const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
+    endedTasks.add(slot, ended, by.payload, outbox.sendResult(slot, ended, by.payload));
     journal.record.deadLetter(
       tasks.order[slot]!,
       tasks.tag[slot]!,
@@ -325,8 +361,6 @@ export class Transitions {
       failureText(error, by, by.executor || (leaseTable.isHeld(slot) ? leaseTable.executor(slot) : '')),
       counts,
     );
-    const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
-    outbox.sendResult(slot, outcome, by.executor, error, by.payload, now, attempts);
     journal.touch();
     watchBuffer.record(slot, TaskState.DEAD, error, by.executor);
     this.markPending(slot, PendingTransition.ending, now);
@@ -379,12 +413,31 @@ export class Transitions {
     output: ResultPayload | undefined,
     now: number,
   ): void {
-    const { state, leaseTable, journal, outbox, watchBuffer } = this.options;
-    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
-    outbox.sendResult(slot, outcome, executor, error, output, now, leaseTable.attempts(slot) + 1);
+    const { state, leaseTable, journal, outbox, watchBuffer, endedTasks } = this.options;
+    const { tasks } = state;
+    const ended =
+      tasks.kind[slot] === Kind.task
+        ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + 1)
+        : undefined;
+    const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output);
+    if (ended) endedTasks.add(slot, ended, output, isPosted);
+    journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
+    if (isPosted) outbox.keepResult(slot, ended, output);
     journal.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);
     this.markPending(slot, PendingTransition.ending, now);
+  }
+
+  private outcomeOf(
+    slot: number,
+    outcome: number,
+    executor: string,
+    error: string,
+    now: number,
+    attempts: number,
+  ): ResultOutcome {
+    const to = addresseeOf(this.options.state, slot);
+    return { to, outcome, executor, error: truncateMessage(error), attempts, finishedAtMs: now };
   }
 
   /** Marks the transition as pending, so that the task is not delivered until the transition is committed. */

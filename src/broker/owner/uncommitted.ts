@@ -8,7 +8,7 @@ export const PendingTransition = {
   leasing: 1,
   /** Being requeued because its worker was lost. The worker may still reclaim it. */
   lost: 2,
-  /** Being requeued. */
+  /** Being requeued, suspended or resumed. */
   requeuing: 3,
   /** Completed, cancelled or dead-lettered. */
   ending: 4,

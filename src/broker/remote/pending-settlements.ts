@@ -6,8 +6,9 @@ import type { RelayedSession } from './relayed-session.ts';
 /** The delay before a settlement is resent to an owner that was unavailable, in milliseconds. */
 const RETRY_MS = 100;
 
-/** A serialized settlement in `bytes[start, end)` that no owner has acknowledged yet. */
+/** A serialized settlement or write in `bytes[start, end)` that no owner has acknowledged yet. */
 export interface PendingSettlement {
+  readonly isWrite: boolean;
   readonly relayed: RelayedSession;
   readonly shard: number;
   readonly bytes: Uint8Array;

@@ -92,7 +92,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
     if (!paused) relayed.ackCopies();
   }
 
-  /** Settles a lease with a serialized settlement. `done` is called when the current or a later owner has responded. */
+  /** Sends a serialized settlement or write. `done` is called when the current or a later owner has responded. */
   settle(
     session: LocalSession,
     shard: number,
@@ -100,9 +100,19 @@ export class RelayClient implements LinkListener, OwnerHandler {
     start: number,
     end: number,
     done: (error: HubError | undefined) => void,
+    isWrite = false,
   ): void {
     const relayed = this.relayed(session);
-    const settlement: PendingSettlement = { relayed, shard, bytes, start, end, done, sentTo: undefined };
+    const settlement: PendingSettlement = {
+      isWrite,
+      relayed,
+      shard,
+      bytes,
+      start,
+      end,
+      done,
+      sentTo: undefined,
+    };
     this.settlements.add(this.nextCall(), settlement);
   }
 

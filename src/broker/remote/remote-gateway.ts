@@ -20,6 +20,8 @@ import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
+import { WriteScan } from '../../wire/native/write-scan.ts';
+import { applyWrite } from '../owner/write.ts';
 
 /** Options of {@link RemoteGateway}. */
 export interface RemoteGatewayOptions {
@@ -40,8 +42,9 @@ export class RemoteGateway implements GatewayVisitor {
   private readonly settlements: SettlementDedup;
   private readonly reader = new GatewayOpsReader();
   private readonly scan = new SettlementScan();
+  private readonly writeScan = new WriteScan();
   private readonly lease = new Lease();
-  /** The settlements accepted from the current message, by owner. They are acknowledged once committed. */
+  /** The settlements and writes accepted from the current message, by owner. They are acknowledged once committed. */
   private readonly accepted = new ChurnMap<Owner, number[]>();
   /** When the current message arrived. */
   private now = 0;
@@ -158,9 +161,22 @@ export class RemoteGateway implements GatewayVisitor {
         const { order, tag, delivery } = lease;
         this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery });
       }
-      const calls = this.accepted.get(owner);
-      if (calls) calls.push(call);
-      else this.accepted.set(owner, [call]);
+      this.accept(owner, call);
+    } catch (error) {
+      this.ops.refused(call, toHubError(error));
+    }
+  }
+
+  write(ref: number, call: number, bytes: Buffer, start: number, end: number): void {
+    const remote = this.remote(ref);
+    if (!remote) return;
+    const { writeScan: scan, lease } = this;
+    try {
+      scan.read(bytes, start, end);
+      lease.read(bytes, scan.leaseStart, scan.leaseEnd);
+      const owner = this.owner(lease.shard);
+      applyWrite(owner, remote.session, lease, scan, bytes, this.now);
+      this.accept(owner, call);
     } catch (error) {
       this.ops.refused(call, toHubError(error));
     }
@@ -213,6 +229,12 @@ export class RemoteGateway implements GatewayVisitor {
   }
 
   // Helpers
+
+  private accept(owner: Owner, call: number): void {
+    const calls = this.accepted.get(owner);
+    if (calls) calls.push(call);
+    else this.accepted.set(owner, [call]);
+  }
 
   /** The session with this reference number, unless a later incarnation is known. */
   private remote(ref: number): RemoteSession | undefined {

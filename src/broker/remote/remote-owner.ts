@@ -81,9 +81,10 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.reconcile(relayed.ref, shard, call, relayed.leases.inShard(shard));
   }
 
-  settle(call: number, { relayed, bytes, start, end }: PendingSettlement): void {
+  settle(call: number, { isWrite, relayed, bytes, start, end }: PendingSettlement): void {
     this.introduce(relayed);
-    this.ops.settle(relayed.ref, call, bytes, start, end);
+    if (isWrite) this.ops.write(relayed.ref, call, bytes, start, end);
+    else this.ops.settle(relayed.ref, call, bytes, start, end);
   }
 
   /** Reports the end of the session, which this owner may not know. See `Owner.endSession` for `isLost`. */

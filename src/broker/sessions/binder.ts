@@ -12,6 +12,8 @@ import type { LocalSession, SessionRegistry } from './registry.ts';
 import { settle } from '../owner/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { PoisonDetector } from '../owner/poison-detector.ts';
+import { WriteScan } from '../../wire/native/write-scan.ts';
+import { applyWrite } from '../owner/write.ts';
 
 /** Binds the attachments of local sessions to the owners of their mailboxes, local or remote. */
 export class Binder {
@@ -64,7 +66,7 @@ export class Binder {
     resize(binding, owner);
   }
 
-  /** Sends a settlement to a remote owner. `done` is called when an owner has responded. */
+  /** Sends a settlement or a write to a remote owner. `done` is called when an owner has responded. */
   settleRemotely(
     session: LocalSession,
     shard: number,
@@ -72,11 +74,12 @@ export class Binder {
     start: number,
     end: number,
     done: (error: HubError | undefined) => void,
+    isWrite = false,
   ): void {
     // A local owner may have accepted this before it was fenced. If the session has ended since, it must not be
     // introduced to another owner again.
     if (this.sessions.get(session.session) === session)
-      this.relay.settle(session, shard, bytes, start, end, done);
+      this.relay.settle(session, shard, bytes, start, end, done, isWrite);
   }
 
   /**
@@ -124,18 +127,22 @@ export class Binder {
       for (const binding of session.bindings()) if (binding.shard === shard) yield [session, binding];
   }
 
-  /** Applies a settlement that was meant for a remote owner to the local one. */
-  private settleLocally(owner: Owner, { relayed, bytes, start, end, done }: PendingSettlement): void {
+  /** Applies a settlement or a write that was meant for a remote owner to the local one. */
+  private settleLocally(
+    owner: Owner,
+    { isWrite, relayed, bytes, start, end, done }: PendingSettlement,
+  ): void {
     const { session } = relayed;
-    const scan = new SettlementScan();
+    const scan = isWrite ? new WriteScan() : new SettlementScan();
     const lease = new Lease();
     try {
       scan.read(bytes, start, end);
       lease.read(bytes, scan.leaseStart, scan.leaseEnd);
-      settle(owner, session.session, lease, scan, bytes, this.clock.now());
+      if (scan instanceof WriteScan) applyWrite(owner, session.session, lease, scan, bytes, this.clock.now());
+      else settle(owner, session.session, lease, scan, bytes, this.clock.now());
       owner.settled(
         () => done(undefined),
-        () => this.settleRemotely(session, owner.shard, bytes, start, end, done),
+        () => this.settleRemotely(session, owner.shard, bytes, start, end, done, isWrite),
       );
     } catch (error) {
       done(toHubError(error));

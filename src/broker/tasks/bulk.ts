@@ -60,7 +60,7 @@ export function replay(
     clock,
     deadMailbox(mailbox),
     taskIds,
-    (owner, slot) => owner.transitions.redrive(slot),
+    (owner, slot) => owner.transitions.redrive(slot, clock.now()),
     done,
   );
 }

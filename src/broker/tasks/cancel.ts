@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { checkQualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import {
   Broker as BrokerDescriptor,
   CancelTaskRequestSchema,
@@ -15,7 +15,7 @@ import type { Owner } from '../owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
-import { cancelFound, findInPartitions, isInOutbox } from './views.ts';
+import { cancelFound, findInPartitions, isInOutbox, stillMoving } from './views.ts';
 
 /** The outcome, between brokers only, for a task that is being migrated between shards. */
 const MOVING = CancelOutcome.UNSPECIFIED;
@@ -114,10 +114,4 @@ function cancelLocally(
 
 function isFound({ outcome }: CancelTaskResponse): boolean {
   return outcome === CancelOutcome.CANCELLED || outcome === CancelOutcome.TOO_LATE;
-}
-
-function stillMoving(): HubError {
-  return new HubError('unavailable', 'the task is being moved to another shard; try again', {
-    retryAfterMs: 1000,
-  });
 }

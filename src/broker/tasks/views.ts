@@ -23,6 +23,7 @@ import { causeOf } from './wait-reason.ts';
 import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
+import { decodeEvents } from '../../wire/native/stream-events.ts';
 
 /** A task, as the API shows it. */
 export type TaskView = MessageInitShape<typeof TaskViewSchema>;
@@ -263,11 +264,13 @@ export function viewSlot(
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
+  const isSuspended = taskState === TaskState.SUSPENDED;
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
-    ...(waits ? { waitsFor: causeOf(owner, slot, now) } : {}),
+    ...(waits || isSuspended ? { waitsFor: causeOf(owner, slot, now) } : {}),
+    ...(isSuspended ? viewQuestion(state, slot) : {}),
     type: fields.type,
     requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),
@@ -288,6 +291,16 @@ export function viewSlot(
   };
 }
 
+/** The question of a suspended task, which is its last event. */
+function viewQuestion(
+  { streams }: ShardState,
+  slot: number,
+): Pick<ViewMessage, 'question' | 'questionNumber'> {
+  const stream = streams.get(slot)!;
+  const { event } = decodeEvents(stream.slice(stream.count - 1))[0]!;
+  return { ...(event.case === 'question' ? { question: event.value } : {}), questionNumber: stream.count };
+}
+
 function viewDeadLetter({
   reason,
   error: text,
@@ -300,11 +313,19 @@ function viewDeadLetter({
 /** The state of a task in a slot. */
 export function stateOf(owner: Owner, slot: number, now: number): TaskState {
   const { tasks } = owner.state;
-  if (owner.state.isKept(slot)) return endedState(keptResult(owner.state, slot).outcome);
-  if (tasks.state[slot] === State.dead) return TaskState.DEAD;
-  if (tasks.state[slot] === State.leased || owner.uncommitted.transition[slot] === PendingTransition.leasing)
-    return TaskState.RUNNING;
-  return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
+  switch (tasks.state[slot] as (typeof State)[keyof typeof State]) {
+    case State.dead:
+      return owner.state.isKept(slot) ? endedState(keptResult(owner.state, slot).outcome) : TaskState.DEAD;
+    case State.leased:
+      return TaskState.RUNNING;
+    case State.suspended:
+      return TaskState.SUSPENDED;
+    case State.queued:
+      if (owner.uncommitted.transition[slot] === PendingTransition.leasing) return TaskState.RUNNING;
+      return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
+    case State.free:
+      return TaskState.FINISHED;
+  }
 }
 
 /** Throws HubError `invalid` if this can't be the id of a task. */
@@ -313,4 +334,20 @@ export function checkTaskId(id: string): void {
   if (Buffer.byteLength(id) > MAX_ID_BYTES) {
     throw new HubError('invalid', `task_id must have at most ${MAX_ID_BYTES} bytes`, { field: 'task_id' });
   }
+}
+
+/** The error for a task that is in transit between two shards for too long. */
+export function stillMoving(): HubError {
+  return new HubError('unavailable', 'the task is being moved to another shard; try again', {
+    retryAfterMs: 1000,
+  });
+}
+
+/** The error for a task that is not known, or that the caller may not see. */
+export function taskNotFound({ taskId, mailbox }: { taskId: string; mailbox: string }): HubError {
+  const task =
+    mailbox === ''
+      ? `unfinished task ${taskId}; if it has ended, name its mailbox`
+      : `task ${taskId} in ${mailbox}`;
+  return new HubError('not_found', `there is no ${task}`);
 }

@@ -21,6 +21,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
   if (uncommitted.transition[slot]! >= PendingTransition.ending) return { cause: WaitCause.ENDING, mailbox };
+  if (tasks.state[slot] === State.suspended) return { cause: WaitCause.INPUT, mailbox };
   const error = transitions.failureOf(slot);
   if (leaseTable.isHeld(slot)) {
     return {
@@ -49,10 +50,11 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   };
 }
 
-/** What a queued or delayed task is waiting for. Cheap enough to call for each task of a list. */
+/** What a queued, delayed or suspended task is waiting for. Cheap enough to call for each task of a list. */
 export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   const { state, ready, subscriptions } = owner;
   const { tasks, types } = state;
+  if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;

@@ -11,8 +11,9 @@ const KEPT = keptMailbox('');
  * refers to it, so unused names cost nothing.
  */
 export class Mailboxes {
-  /** Queued tasks, including those that may not be delivered yet. */
+  /** The tasks that are not leased, including delayed and suspended ones. */
   queued = new Uint32Array(0);
+  suspended = new Uint32Array(0);
   leased = new Uint32Array(0);
   /** The size in bytes of the envelopes and payloads of all its tasks. */
   bytes = new Float64Array(0);
@@ -95,6 +96,7 @@ export class Mailboxes {
   private grow(): void {
     const size = Math.max(16, this.queued.length * 2);
     this.queued = grown(this.queued, size);
+    this.suspended = grown(this.suspended, size);
     this.leased = grown(this.leased, size);
     this.bytes = grown(this.bytes, size);
     this.references = grown(this.references, size);

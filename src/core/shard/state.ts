@@ -8,6 +8,8 @@ import { StringInterner } from '../../std/collections/string-interner.ts';
 import { Outbox } from './outbox.ts';
 import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
 import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
+import { PendingRecords } from './pending-records.ts';
+import { TaskStreams } from './task-streams.ts';
 
 /**
  * How a task ended, with the numbers of `agenthub.v1.Outcome`. In addition, `moved` means that the task has not ended,
@@ -70,7 +72,7 @@ export function outranks(b: Epoch, a: Epoch): boolean {
 }
 
 /**
- * The replicated state of a shard: its tasks, leases, dead letters, deduplication window and outbox. It depends only on
+ * The replicated state of a shard: its tasks, leases, events, dead letters, deduplication window and outbox. It depends only on
  * the retained log, so a replay always gives the same state.
  *
  * The time, connected sessions and delivery order are kept elsewhere, see `ReadyQueues` and `Subscriptions`. Methods
@@ -80,6 +82,8 @@ export class ShardState {
   readonly tasks = new TaskTable();
   readonly mailboxes = new Mailboxes();
   readonly batches = new RetainedRecords();
+  readonly streams = new TaskStreams();
+  readonly records = new PendingRecords(this.batches);
   readonly types = new StringInterner();
   readonly sessions = new StringInterner();
   readonly dedup: Dedup;
@@ -121,6 +125,11 @@ export class ShardState {
   constructor(shards: number, dedupCapacity?: number) {
     this.outbox = new Outbox(shards);
     this.dedup = new Dedup(dedupCapacity);
+  }
+
+  /** The size of everything that copy-forward has to keep: tasks, their events, and pending records. */
+  get liveBytes(): number {
+    return this.bytes + this.streams.bytes + this.records.bytes;
   }
 
   /** The slot of the task with that order, or `NONE`. */
@@ -224,7 +233,7 @@ export class ShardState {
    */
   lease(slot: number, session: number, since: number, resumes = false): void {
     const { tasks } = this;
-    this.unlease(slot);
+    this.makeQueued(slot);
     const mailbox = tasks.mailbox[slot]!;
     this.mailboxes.queued[mailbox]!--;
     this.mailboxes.leased[mailbox]!++;
@@ -259,11 +268,26 @@ export class ShardState {
    * cleared first, because it describes only the last worker.
    */
   release(slot: number, deliveries: number, notBefore: number, counts: boolean, addFlags = 0): void {
-    this.unlease(slot);
+    this.makeQueued(slot);
     this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~Flag.lost) | addFlags;
     this.tasks.deliveries[slot] = deliveries;
     this.tasks.notBefore[slot] = notBefore;
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
+  }
+
+  /** Suspends the task until {@link resume}. Like {@link release}, but its worker has not failed or crashed. */
+  suspend(slot: number, deliveries: number, now: number): void {
+    const { tasks } = this;
+    this.release(slot, deliveries, now, false);
+    tasks.flags[slot] = tasks.flags[slot]! & ~Flag.suspect;
+    tasks.state[slot] = State.suspended;
+    this.mailboxes.suspended[tasks.mailbox[slot]!]!++;
+  }
+
+  /** Requeues a suspended task. Its retention time starts again. */
+  resume(slot: number, now: number): void {
+    this.makeQueued(slot);
+    this.tasks.notBefore[slot] = now;
   }
 
   /** Sets the times of a schedule: its last run was due at `last`, and its next one is due at `next`. */
@@ -290,7 +314,7 @@ export class ShardState {
   /** Makes the task a dead letter in `dead:<mailbox>`. */
   deadLetter(slot: number, deliveries: number, info: DeadLetterInfo, counts: boolean): void {
     const { tasks } = this;
-    this.unlease(slot);
+    this.makeQueued(slot);
     tasks.deliveries[slot] = deliveries;
     if (counts && tasks.attempts[slot]! < 255) tasks.attempts[slot]!++;
     this.moveToMailbox(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
@@ -368,7 +392,7 @@ export class ShardState {
 
   private remove(slot: number): void {
     const { tasks, mailboxes } = this;
-    this.unlease(slot);
+    this.makeQueued(slot);
     const mailbox = tasks.mailbox[slot]!;
     mailboxes.queued[mailbox]!--;
     mailboxes.bytes[mailbox]! -= tasks.length[slot]!;
@@ -376,14 +400,20 @@ export class ShardState {
     if (tasks.state[slot] === State.dead) this.deadLetters.delete(slot);
     else if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
     this.types.release(tasks.type[slot]!);
+    this.streams.delete(slot);
     if (this.relocated.size > 0) this.relocated.delete(tasks.order[slot]!);
     this.batches.release(tasks.batch[slot]!);
     mailboxes.release(mailbox);
     tasks.free(slot);
   }
 
-  private unlease(slot: number): void {
+  /** Makes a leased or suspended task a queued one. */
+  private makeQueued(slot: number): void {
     const { tasks } = this;
+    if (tasks.state[slot] === State.suspended) {
+      tasks.state[slot] = State.queued;
+      this.mailboxes.suspended[tasks.mailbox[slot]!]!--;
+    }
     if (tasks.state[slot] !== State.leased) return;
     const session = tasks.session[slot]!;
     const next = tasks.next[slot]!;

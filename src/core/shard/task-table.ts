@@ -10,7 +10,7 @@ export const MAX_RECORD_TASKS = 8192;
 export const MAX_DELIVERIES = 0xffff;
 
 /** The state of a slot, according to the log. */
-export const State = { free: 0, queued: 1, leased: 2, dead: 3 } as const;
+export const State = { free: 0, queued: 1, leased: 2, dead: 3, suspended: 4 } as const;
 
 /**
  * The kinds of entries in mailboxes. `moved` wraps an entry of another kind, see `wire/records/moved-entry.ts`. A
@@ -90,7 +90,7 @@ export class TaskTable {
   accepted = new Float64Array(0);
   /**
    * The time before which a queued task must not be delivered. For a leased task, the time when its session got it, or
-   * 0 if unknown.
+   * 0 if unknown. For a suspended task, the time of its suspension.
    */
   notBefore = new Float64Array(0);
   deadline = new Float64Array(0);

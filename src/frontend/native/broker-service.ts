@@ -10,23 +10,31 @@ import type { Implementation } from '../../transport/grpc/service.ts';
 import { streaming, unary } from '../../transport/grpc/service.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
-import { Broker, PublishResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  Broker,
+  PublishResponseSchema,
+  ReadEventsRequestSchema,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { addIndexes, Ranges } from '../../wire/native/client-frame.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
+import { decode } from '../../wire/codec/decode.ts';
 
-/** The service `agenthub.v1.Broker`. `Connect` and `Publish` pass tasks on without decoding them. */
+/** The service `agenthub.v1.Broker`. `Connect`, `Publish` and `ReadEvents` pass tasks and events on without decoding them. */
 export function brokerService(api: Api): Service {
-  const implementation: Implementation<typeof Broker, 'connect' | 'publish'> = {
+  const implementation: Implementation<typeof Broker, 'connect' | 'publish' | 'readEvents'> = {
     connect: streaming(api, connect),
     publish: unary(api, publish),
     getTask: unary(api, (client, request) => client.getTask(request)),
     cancelTask: unary(api, (client, request) => client.cancelTask(request)),
     listTasks: unary(api, (client, request) => client.listTasks(request)),
     watchTasks: unary(api, (client, request) => client.watchTasks(request)),
+    readEvents: streaming(api, readEvents),
+    sendInput: unary(api, (client, request) => client.sendInput(request)),
+    searchTasks: unary(api, (client, request) => client.searchTasks(request)),
     locate: unary(api, (client, request) => client.locate(request)),
     describeCluster: unary(api, (client, request) => client.describeCluster(request)),
   };
-  return { definition: serviceDefinition(Broker, ['connect', 'publish']), implementation };
+  return { definition: serviceDefinition(Broker, ['connect', 'publish', 'readEvents']), implementation };
 }
 
 function connect(client: Client, call: ServerCall<Buffer, Buffer>): void {
@@ -52,6 +60,25 @@ function connect(client: Client, call: ServerCall<Buffer, Buffer>): void {
     call.end();
   });
   call.on('close', () => session.closed());
+}
+
+function readEvents(client: Client, call: ServerCall<Buffer, Buffer>): void {
+  const request = decode(ReadEventsRequestSchema, call.request);
+  const closed = new AbortController();
+  let wake = (): void => {};
+  call.on('close', () => {
+    closed.abort();
+    wake();
+  });
+  const send = async (): Promise<void> => {
+    for await (const { bytes } of client.events(request, closed.signal)) {
+      if (closed.signal.aborted) return;
+      // The next page is read when this one has reached the socket, so a slow client makes the broker buffer nothing.
+      await new Promise<void>((resolve) => call.write(bytes, (wake = resolve)));
+    }
+    call.end();
+  };
+  send().catch((error: unknown) => call.fail(statusOf(error)));
 }
 
 function publish(client: Client, request: Buffer, { metadata }: ServerCall<Buffer, Buffer>): Promise<Buffer> {

@@ -27,6 +27,9 @@ const shard = {
 const broker = {
   broker: z.string().min(1).describe('Id of the broker, which changes with each restart.'),
   version: z.string().describe('Version of the broker.'),
+  featureLevel: count
+    .optional()
+    .describe('The highest feature level that the broker supports. Absent: 2 or lower.'),
   workers: count
     .min(1)
     .optional()

@@ -42,6 +42,7 @@ const Field = {
   heartbeat: 10,
   inFlight: 11,
   goodbye: 12,
+  write: 13,
 } as const;
 
 /**
@@ -107,6 +108,8 @@ export interface ClientFrameVisitor {
   ): void;
   /** `settlements` are the positions of serialized settlements in `bytes`, to be read with {@link SettlementScan}. */
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void;
+  /** `writes` are the positions of serialized writes in `bytes`, to be read with `WriteScan`. */
+  write(batch: number, bytes: Uint8Array, writes: Ranges): void;
   extend(extend: Extend): void;
   progress(progress: ProgressUpdate): void;
   cancel(cancel: CancelCall): void;
@@ -133,14 +136,23 @@ export class ClientFrameReader {
         if (frame.wireType === 0 && frame.value !== 0) visitor.goodbye();
         continue;
       }
-      if (frame.field > Field.goodbye) continue;
+      if (frame.field > Field.write) continue;
       frame.expectBytes(`frame field ${frame.field}`);
       switch (frame.field) {
         case Field.publish:
           this.publish(bytes, frame.start, frame.stop, visitor);
           break;
         case Field.settle:
-          this.settle(bytes, frame.start, frame.stop, visitor);
+          visitor.settle(
+            this.batch(bytes, frame.start, frame.stop, 'settle.settlements'),
+            bytes,
+            this.ranges,
+          );
+          this.ranges.clear();
+          break;
+        case Field.write:
+          visitor.write(this.batch(bytes, frame.start, frame.stop, 'write.writes'), bytes, this.ranges);
+          this.ranges.clear();
           break;
         default:
           control(frame.field, bytes.subarray(frame.start, frame.stop), visitor);
@@ -171,7 +183,8 @@ export class ClientFrameReader {
     ranges.clear();
   }
 
-  private settle(bytes: Uint8Array, start: number, end: number, visitor: ClientFrameVisitor): void {
+  /** Reads the items of a `Settle` or a `WriteBatch` into {@link ranges}, and returns the number of the batch. */
+  private batch(bytes: Uint8Array, start: number, end: number, field: string): number {
     const { inner, ranges } = this;
     let batch = 0;
     ranges.clear();
@@ -179,12 +192,11 @@ export class ClientFrameReader {
     while (inner.next()) {
       if (inner.field === 1) batch = batchIn(inner);
       else if (inner.field === 2) {
-        inner.expectBytes('settle.settlements');
+        inner.expectBytes(field);
         ranges.add(inner.start, inner.stop);
       }
     }
-    visitor.settle(batch, bytes, ranges);
-    ranges.clear();
+    return batch;
   }
 }
 
@@ -252,6 +264,8 @@ export class SettlementScan {
   retryable = false;
   /** The minimum time before a failed or released task is delivered again; 0 for the default. */
   retryAfterMs = 0;
+  /** The serialized `agenthub.v1.Suspension` of a released task. */
+  suspension: Uint8Array | undefined;
   /** The positions of the result's headers, as serialized entries. */
   readonly headers = new Ranges();
   private readonly outer = new Scanner();
@@ -274,6 +288,7 @@ export class SettlementScan {
     this.stackEnd = 0;
     this.retryable = false;
     this.retryAfterMs = 0;
+    this.suspension = undefined;
     this.headers.clear();
     outer.open(bytes, start, end);
     while (outer.next()) {
@@ -286,6 +301,8 @@ export class SettlementScan {
       else if (outer.field === 3) this.failed(bytes, outer.start, outer.stop);
       else this.released(bytes, outer.start, outer.stop);
     }
+    // Of several verdicts, the last one counts.
+    if (this.verdict !== Verdict.released) this.suspension = undefined;
   }
 
   private completed(bytes: Uint8Array, start: number, end: number): void {
@@ -342,7 +359,13 @@ export class SettlementScan {
     const { inner } = this;
     this.verdict = Verdict.released;
     inner.open(bytes, start, end);
-    while (inner.next()) if (inner.field === 1) this.retryAfterMs = uint32(inner.value);
+    while (inner.next()) {
+      if (inner.field === 1) this.retryAfterMs = uint32(inner.value);
+      else if (inner.field === 2) {
+        inner.expectBytes('released.suspension');
+        this.suspension = bytes.subarray(inner.start, inner.stop);
+      }
+    }
   }
 }
 

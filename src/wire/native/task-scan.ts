@@ -15,7 +15,7 @@ import type { TextCache } from '../codec/text-cache.ts';
 import { isAscii } from '../codec/text-cache.ts';
 
 /** Field numbers of `agenthub.v1.Task`. */
-const TaskField = {
+export const TaskField = {
   id: 1,
   to: 2,
   type: 3,
@@ -34,6 +34,9 @@ const TaskField = {
   ttl: 16,
   keepResult: 17,
   repeat: 18,
+  retain: 19,
+  noReply: 20,
+  continuation: 21,
 } as const;
 
 /** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
@@ -60,6 +63,7 @@ export class TaskScan {
   delay = 0;
   /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
   ttl = 0;
+  retain = false;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NO_REPEAT;
   /** FNV-1a-32 of the mailbox, which determines its shard. */
@@ -112,7 +116,9 @@ export class TaskScan {
     head.notBefore = 0;
     this.delay = 0;
     this.ttl = 0;
+    this.retain = false;
     let repeats = false;
+    let noReply = false;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       switch (scanner.field) {
@@ -174,6 +180,16 @@ export class TaskScan {
         case TaskField.keepResult:
           scanner.expectVarint('task.keep_result');
           break;
+        case TaskField.retain:
+          scanner.expectVarint('task.retain');
+          this.retain = scanner.value !== 0;
+          break;
+        case TaskField.noReply:
+          scanner.expectVarint('task.no_reply');
+          noReply = scanner.value !== 0;
+          break;
+        case TaskField.continuation:
+          throw invalidField('task.continuation', 'is set by the broker, and must not be published');
         case TaskField.repeat:
           scanner.expectBytes('task.repeat');
           this.repeat = readRepeat(
@@ -223,7 +239,7 @@ export class TaskScan {
     }
     this.requester = '';
     if (requesterEnd > requesterStart) {
-      head.flags |= Flag.wantsResult;
+      if (!noReply) head.flags |= Flag.wantsResult;
       this.requesters.set(bytes, requesterStart, requesterEnd);
       this.requester = this.requesters.text;
     }
@@ -384,6 +400,8 @@ export class ResultFieldsScan {
   contextEnd = 0;
   /** Whether the result is to be kept. */
   keepResult = false;
+  retain = false;
+  payloadBytes = 0;
   private readonly scanner = new Scanner();
 
   /** Reads the task in `bytes[start, end)`, which was checked when it was accepted. */
@@ -393,7 +411,8 @@ export class ResultFieldsScan {
     this.typeStart = this.typeEnd = 0;
     this.requesterStart = this.requesterEnd = 0;
     this.contextStart = this.contextEnd = 0;
-    this.keepResult = false;
+    this.keepResult = this.retain = false;
+    this.payloadBytes = 0;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       switch (scanner.field) {
@@ -415,6 +434,12 @@ export class ResultFieldsScan {
           break;
         case TaskField.keepResult:
           this.keepResult = scanner.value !== 0;
+          break;
+        case TaskField.retain:
+          this.retain = scanner.value !== 0;
+          break;
+        case TaskField.payload:
+          this.payloadBytes = scanner.stop - scanner.start;
           break;
         default:
       }

@@ -21,6 +21,7 @@ const Op = {
   endSession: 11,
   taken: 12,
   moved: 13,
+  write: 14,
 } as const;
 
 /** A session's attachment to a mailbox, as it is sent to the mailbox's owner. */
@@ -67,6 +68,8 @@ export interface GatewayVisitor {
   reported(shard: number, revision: number, counter: number): void;
   /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The response repeats `call`. */
   settle(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
+  /** Like {@link settle}, for an `agenthub.v1.Write`. Sent only from feature level 3 on. */
+  write(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
   /** Renews the time that the task may run; 0 means the task's own limit. */
   extend(ref: number, lease: Lease, runMs: number): void;
   /** A serialized `agenthub.v1.ProgressUpdate` in `bytes[start, end)`. */
@@ -144,6 +147,13 @@ export class GatewayOps extends OpsWriter {
     this.end();
   }
 
+  write(ref: number, call: number, bytes: Uint8Array, start: number, end: number): void {
+    this.op(Op.write, ref);
+    this.writer.u32(call);
+    this.message(bytes, start, end);
+    this.end();
+  }
+
   extend(ref: number, lease: LeaseId, runMs: number): void {
     this.op(Op.extend, ref);
     this.lease(lease);
@@ -199,11 +209,12 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
   protected next(code: number, visitor: GatewayVisitor): void {
     const { reader } = this;
     switch (code) {
-      case Op.settle: {
+      case Op.settle:
+      case Op.write: {
         const ref = reader.u32();
         const call = reader.u32();
         const from = this.message();
-        return visitor.settle(ref, call, reader.bytes, from, reader.at);
+        return visitor[code === Op.settle ? 'settle' : 'write'](ref, call, reader.bytes, from, reader.at);
       }
       case Op.session:
         return visitor.session(reader.u32(), {

@@ -4,12 +4,19 @@ import type { ByteReader } from '../codec/bytes.ts';
 import { asBuffer, ByteWriter } from '../codec/bytes.ts';
 
 /**
- * The version of records with a schedule, which an older broker would deliver like a task. All other records have
- * version 1. A record is written only when the cluster's feature level is at least its version.
+ * The version of records with a schedule, which an older broker would deliver like a task. Records have the lowest
+ * version that their contents allow, and are written only when the cluster's feature level is at least that version.
  */
 export const SCHEDULE_VERSION = 2;
+/** The version of records with task events, suspensions or task records. */
+export const STREAMS_VERSION = 3;
 /** The latest version of records that this code reads. */
-const RECORD_VERSION = SCHEDULE_VERSION;
+const RECORD_VERSION = STREAMS_VERSION;
+
+/** Set in the dead-letter reason of a task snapshot that has extensions, see `task-snapshot.ts`. */
+export const HAS_EXTENSIONS = 0x80;
+/** The position of that byte in the body of a moved entry. */
+const MOVED_REASON_AT = 29;
 
 /**
  * The size of an entry's header. An entry is one task in a record of the log, little-endian, with these byte offsets:
@@ -238,8 +245,17 @@ export class Entry {
 
 /** The minimum version of a record that contains this entry. */
 export function versionOf(entry: Uint8Array): number {
-  const kind = entry[8] === Kind.moved ? entry[entryBodyStart(entry, 0)] : entry[8];
-  return kind === Kind.schedule ? SCHEDULE_VERSION : 1;
+  const isMoved = entry[8] === Kind.moved;
+  const body = entryBodyStart(entry, 0);
+  if (isMoved && entry[body + MOVED_REASON_AT]! & HAS_EXTENSIONS) return STREAMS_VERSION;
+  return (isMoved ? entry[body] : entry[8]) === Kind.schedule ? SCHEDULE_VERSION : 1;
+}
+
+/** The error for task events while the cluster's feature level is below {@link STREAMS_VERSION}. */
+export function streamsUnsupported(field?: string): HubError {
+  const message =
+    'some brokers of the cluster have an earlier version, without output streams, suspension and retained tasks; update them first';
+  return new HubError('precondition', field === undefined ? message : `${field}: ${message}`, { field });
 }
 
 /** Whether this is a record of that kind, in a version that this code reads. */

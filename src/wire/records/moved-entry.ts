@@ -1,22 +1,13 @@
-import type { DeadLetterInfo } from '../../core/shard/state.ts';
-import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { beginEntry, endEntry, entryBodyStart, entryHead, setEntryHash } from './entry.ts';
+import type { TaskSnapshot } from './task-snapshot.ts';
+import { readSnapshotTail, writeSnapshotTail } from './task-snapshot.ts';
 
 /** The state that migrates with a task to another shard, besides its entry. */
-export interface MovedTask {
+export interface MovedTask extends TaskSnapshot {
   readonly kind: number;
-  readonly flags: number;
   readonly priority: number;
-  readonly attempts: number;
-  readonly deliveries: number;
-  /** Unix milliseconds, like the other times. */
-  readonly accepted: number;
-  readonly notBefore: number;
-  readonly deadline: number;
-  /** Only for dead letters. */
-  readonly deadLetter: DeadLetterInfo | undefined;
 }
 
 /**
@@ -24,8 +15,7 @@ export interface MovedTask {
  * the hash of its id in the new mailbox.
  *
  * The task's own entry is preceded by `u8 kind | u8 flags | u8 attempts | u16 deliveries | f64 accepted | f64 not
- * before | f64 deadline | u8 dead-letter reason, counted from 1 (0: not a dead letter)`, and for a dead letter `text
- * error | f64 time`.
+ * before | f64 deadline`, and the tail of its snapshot, see `writeSnapshotTail`.
  */
 export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array): Buffer {
   const writer = new ByteWriter(entry.length + 128);
@@ -37,11 +27,7 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
   writer.f64(task.accepted);
   writer.f64(task.notBefore);
   writer.f64(task.deadline);
-  writer.u8(task.deadLetter ? DEAD_LETTER_REASONS.indexOf(task.deadLetter.reason) + 1 : 0);
-  if (task.deadLetter) {
-    writer.text(task.deadLetter.error);
-    writer.f64(task.deadLetter.at);
-  }
+  writeSnapshotTail(writer, task);
   const inner = writer.length;
   writer.bytes(entry);
   endEntry(writer, at);
@@ -61,14 +47,10 @@ export function readMoved(record: Uint8Array, offset: number): { task: MovedTask
   const accepted = reader.f64();
   const notBefore = reader.f64();
   const deadline = reader.f64();
-  const reason = reader.u8();
-  const deadLetter =
-    reason === 0
-      ? undefined
-      : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
+  const tail = readSnapshotTail(reader);
   const priority = record[offset + 9]!;
   return {
-    task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, deadLetter },
+    task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, ...tail },
     start: reader.at,
   };
 }

@@ -9,12 +9,16 @@ import {
   isReadable,
   SCHEDULE_VERSION,
   sessionOf,
+  STREAMS_VERSION,
   tooNew,
   unreadable,
   versionOf,
   writeSession,
 } from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
+import type { EndedRecord } from '../../core/shard/pending-records.ts';
+import type { Extensions, TaskSnapshot } from './task-snapshot.ts';
+import { decodeExtensions, readSnapshotTail, writeExtensions, writeSnapshotTail } from './task-snapshot.ts';
 
 /**
  * The first byte of an owner's record in a shard's log (subject `owner`). The format, little-endian, is `u8 'O' | u8
@@ -36,23 +40,28 @@ export interface OutboxMessageFields {
 }
 
 /** A task that compaction copies to the end of the log, with its state. */
-export interface CopiedTask {
+export interface CopiedTask extends TaskSnapshot {
   readonly order: number;
   readonly tag: number;
   readonly slot: number;
   readonly mailbox: string;
   readonly type: string;
-  readonly accepted: number;
-  readonly attempts: number;
-  readonly deliveries: number;
-  readonly notBefore: number;
-  readonly deadline: number;
-  readonly flags: number;
   /** The session that holds the task, or ''. */
   readonly session: string;
-  /** Only for dead letters. */
-  readonly deadLetter:
-    { readonly reason: DeadLetterReason; readonly error: string; readonly at: number } | undefined;
+}
+
+/** What the record of a retained task needs besides the task and its events. */
+export interface TaskEnding {
+  /** The mailbox that the publisher named. */
+  readonly mailbox: string;
+  readonly id: string;
+  /** When its last worker received it, in Unix milliseconds; 0 if no worker holds it. */
+  readonly startedAt: number;
+  /**
+   * A serialized `agenthub.v1.Result`. `undefined` means the one that the preceding `post` sends, because a large result
+   * fits into a record only once.
+   */
+  readonly result: Uint8Array | undefined;
 }
 
 /**
@@ -102,6 +111,18 @@ export interface OwnerOperations {
    * see {@link checkpointOf}.
    */
   checkpoint(bytes: Uint8Array, number: number, count: number): void;
+  /** Appends events to the task's stream, and replaces its writer and its saved state where they are set. */
+  events(order: number, tag: number, slot: number, change: Extensions): void;
+  /** The task waits for input. Follows its question. */
+  suspend(order: number, tag: number, slot: number, deliveries: number): void;
+  /** The task is queued again. Follows its input. */
+  resume(order: number, tag: number, slot: number): void;
+  /** Creates the pending record of a task. Precedes the operation that ends the task. */
+  retain(order: number, tag: number, slot: number, ending: TaskEnding): void;
+  /** A pending record that compaction copies to the end of the log. */
+  copyRecord(record: EndedRecord): void;
+  /** The history has the record that the log record `sequence` created. */
+  archived(mailbox: string, id: string, sequence: number): void;
 }
 
 /** The size of a task reference in an operation: `u48 sequence | u16 index | u32 tag | u32 slot`. */
@@ -133,6 +154,12 @@ const Op = {
   checkpoint: 13,
   part: 14,
   repeat: 15,
+  events: 16,
+  suspend: 17,
+  resume: 18,
+  retain: 19,
+  copyRecord: 20,
+  archived: 21,
 } as const;
 
 /** Collects an owner's operations into one record. */
@@ -240,7 +267,7 @@ export class OwnerRecordWriter implements OwnerOperations {
 
   repeat(order: number, tag: number, slot: number, last: number, next: number): void {
     this.op(Op.repeat);
-    this.version = SCHEDULE_VERSION;
+    this.version = Math.max(this.version, SCHEDULE_VERSION);
     this.name(order, tag, slot);
     this.writer.f64(last);
     this.writer.f64(next);
@@ -267,11 +294,8 @@ export class OwnerRecordWriter implements OwnerOperations {
     writer.f64(task.deadline);
     writer.u8(task.flags);
     writeSession(writer, task.session);
-    writer.u8(task.deadLetter ? DEAD_LETTER_REASONS.indexOf(task.deadLetter.reason) + 1 : 0);
-    if (task.deadLetter) {
-      writer.text(task.deadLetter.error);
-      writer.f64(task.deadLetter.at);
-    }
+    writeSnapshotTail(writer, task);
+    if (task.extensions) this.version = Math.max(this.version, STREAMS_VERSION);
     this.entry(entry);
   }
 
@@ -336,6 +360,59 @@ export class OwnerRecordWriter implements OwnerOperations {
     }
     this.writer.u32(bytes.length);
     this.writer.bytes(bytes);
+  }
+
+  events(order: number, tag: number, slot: number, change: Extensions): void {
+    const { writer } = this;
+    this.streamsOp(Op.events);
+    this.name(order, tag, slot);
+    const lengthAt = writer.claim(4);
+    writeExtensions(writer, change);
+    writer.setU32(lengthAt, writer.length - lengthAt - 4);
+  }
+
+  suspend(order: number, tag: number, slot: number, deliveries: number): void {
+    this.streamsOp(Op.suspend);
+    this.name(order, tag, slot);
+    this.writer.u16(deliveries);
+  }
+
+  resume(order: number, tag: number, slot: number): void {
+    this.streamsOp(Op.resume);
+    this.name(order, tag, slot);
+  }
+
+  retain(order: number, tag: number, slot: number, { mailbox, id, startedAt, result }: TaskEnding): void {
+    const { writer } = this;
+    this.streamsOp(Op.retain);
+    this.name(order, tag, slot);
+    writer.text(mailbox);
+    writer.text(id);
+    writer.f64(startedAt);
+    writer.u32(result?.length ?? 0);
+    if (result) writer.bytes(result);
+  }
+
+  copyRecord({ mailbox, id, sequence, bytes }: EndedRecord): void {
+    this.recordOp(Op.copyRecord, mailbox, id, sequence);
+    this.writer.u32(bytes.length);
+    this.writer.bytes(bytes);
+  }
+
+  archived(mailbox: string, id: string, sequence: number): void {
+    this.recordOp(Op.archived, mailbox, id, sequence);
+  }
+
+  private recordOp(code: number, mailbox: string, id: string, sequence: number): void {
+    this.streamsOp(code);
+    this.writer.text(mailbox);
+    this.writer.text(id);
+    this.writer.u48(sequence);
+  }
+
+  private streamsOp(code: number): void {
+    this.op(code);
+    this.version = Math.max(this.version, STREAMS_VERSION);
   }
 
   /** Appends the operations of another writer. */
@@ -447,6 +524,7 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
     return orderOf(sequence, reader.u16());
   };
   const entry = (): Buffer => reader.take(reader.u32At(reader.at));
+  const sized = (): Buffer => reader.take(reader.u32());
   while (!reader.done) {
     const code = reader.u8();
     switch (code) {
@@ -514,12 +592,7 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
           flags: reader.u8(),
           session: sessionOf(reader.u32(), reader.u32()),
         };
-        const reason = reader.u8();
-        const deadLetter =
-          reason === 0
-            ? undefined
-            : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
-        visitor.copy({ ...task, deadLetter }, entry());
+        visitor.copy({ ...task, ...readSnapshotTail(reader) }, entry());
         break;
       }
       case Op.post:
@@ -543,6 +616,32 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
       case Op.checkpoint:
       case Op.part:
         visitor.checkpoint(...readPart(reader, code));
+        break;
+      case Op.events:
+        visitor.events(order(), reader.u32(), reader.u32(), decodeExtensions(sized()));
+        break;
+      case Op.suspend:
+        visitor.suspend(order(), reader.u32(), reader.u32(), reader.u16());
+        break;
+      case Op.resume:
+        visitor.resume(order(), reader.u32(), reader.u32());
+        break;
+      case Op.retain: {
+        const [taskOrder, tag, slot] = [order(), reader.u32(), reader.u32()];
+        const [mailbox, id, startedAt, result] = [name(), reader.text(), reader.f64(), sized()];
+        visitor.retain(taskOrder, tag, slot, {
+          mailbox,
+          id,
+          startedAt,
+          result: result.length > 0 ? result : undefined,
+        });
+        break;
+      }
+      case Op.copyRecord:
+        visitor.copyRecord({ mailbox: name(), id: reader.text(), sequence: reader.u48(), bytes: sized() });
+        break;
+      case Op.archived:
+        visitor.archived(name(), reader.text(), reader.u48());
         break;
       default:
         throw tooNew();

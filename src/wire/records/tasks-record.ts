@@ -44,7 +44,7 @@ export class TasksRecordWriter {
     const mailboxName = this.name(mailbox);
     const typeName = this.name(type);
     writeEntry(this.writer, mailboxName, typeName, head, body, start, end);
-    if (head.kind === Kind.schedule) this.writer.setU8(1, SCHEDULE_VERSION);
+    if (head.kind === Kind.schedule) this.raiseVersion(SCHEDULE_VERSION);
     this.count++;
   }
 
@@ -64,7 +64,7 @@ export class TasksRecordWriter {
     this.writer.bytes(entry);
     this.writer.setU16(at + 4, this.name(mailbox));
     this.writer.setU16(at + 6, this.name(type));
-    if (versionOf(entry) > 1) this.writer.setU8(1, SCHEDULE_VERSION);
+    this.raiseVersion(versionOf(entry));
     this.count++;
   }
 
@@ -87,6 +87,10 @@ export class TasksRecordWriter {
     const record = writer.take();
     this.reset();
     return record;
+  }
+
+  private raiseVersion(version: number): void {
+    if (version > this.writer.target[1]!) this.writer.setU8(1, version);
   }
 
   private reset(): void {

@@ -160,7 +160,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
 
   /**
    * Keeps the task and its whole result in the history, from which `ReadEvents` and `GetTask` return them. A task with
-   * output or a question is retained anyway. `to` can't be `*`.
+   * output or a question is retained anyway.
    *
    * @generated from field: bool retain = 19;
    */

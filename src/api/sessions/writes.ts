@@ -1,0 +1,63 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import { applyWrite } from '../../broker/owner/write.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import { limitReached, toHubError } from '../../std/errors.ts';
+import type { Ranges } from '../../wire/native/client-frame.ts';
+import { WriteScan } from '../../wire/native/write-scan.ts';
+import { STREAMS_VERSION, streamsUnsupported } from '../../wire/records/entry.ts';
+import type { SessionLeases } from './leases.ts';
+
+/** How much larger than its contents a write may be, in bytes. */
+const MAX_OVERHEAD_BYTES = 1024;
+
+/** Shared by all sessions, because each needs it only while it applies a write. */
+const scan = new WriteScan();
+
+/** The dependencies of {@link processWrites}. */
+export interface WriteContext {
+  readonly session: LocalSession;
+  readonly leases: SessionLeases;
+  readonly broker: Broker;
+  readonly clock: Clock;
+}
+
+/** Applies the serialized writes in `bytes` at the owners of their leases, and reports the outcome of each to `ack`. */
+export function processWrites(context: WriteContext, bytes: Uint8Array, writes: Ranges, ack: BatchAck): void {
+  const { session, leases, broker, clock } = context;
+  const { streamBytes } = broker.streamLimits;
+  const now = clock.now();
+  /** For each owner on this broker, a function for each accepted write that sends the write to the next owner. */
+  const accepted = new Map<Owner, (() => void)[]>();
+  for (let index = 0; index < writes.count; index++) {
+    const [start, end] = [writes.start(index), writes.end(index)];
+    try {
+      if (broker.cluster.level < STREAMS_VERSION) throw streamsUnsupported();
+      // The write must fit into a link frame, because its owner may be on another broker.
+      if (end - start > streamBytes + MAX_OVERHEAD_BYTES)
+        throw limitReached('limits.streamBytes', `the write has more than ${streamBytes} bytes`);
+      scan.read(bytes, start, end);
+      const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
+      const { shard } = leases.lease;
+      const done = (error: HubError | undefined): void => (error ? ack.refuse(index, error) : ack.done(1));
+      const relay = (): void => broker.binder.settleRemotely(session, shard, bytes, start, end, done, true);
+      if (!owner) relay();
+      else {
+        applyWrite(owner, session.session, leases.lease, scan, bytes, now);
+        if (!accepted.has(owner)) accepted.set(owner, []);
+        accepted.get(owner)!.push(relay);
+      }
+    } catch (error) {
+      ack.refuse(index, toHubError(error));
+    }
+  }
+  for (const [owner, relays] of accepted) {
+    owner.settled(
+      () => ack.done(relays.length),
+      () => relays.forEach((relay) => relay()),
+    );
+  }
+}

@@ -1,0 +1,122 @@
+import { fromBinary, toBinary } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import type { EventsRead } from '../../broker/tasks/events.ts';
+import { readRecord } from '../../broker/tasks/events.ts';
+import { taskNotFound } from '../../broker/tasks/views.ts';
+import { HubError, limitReached } from '../../std/errors.ts';
+import { asBuffer } from '../../wire/codec/bytes.ts';
+import type { ReadEventsRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { EventPage } from '../../wire/native/event-page.ts';
+import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
+import type { Clock } from '../../std/clock.ts';
+import { mayReadOutput, refuseOutput } from './output-access.ts';
+
+/** How often an open reader's credentials and permissions are checked again, in milliseconds. */
+const REAUTHORIZE_MS = 1000;
+
+/** Streams the events of tasks to callers who may read them. */
+export class TaskEvents {
+  /** The number of open readers. */
+  readers = 0;
+  private readonly broker: Broker;
+  private readonly clock: Clock;
+  private readonly maxReaders: number;
+
+  constructor(broker: Broker, clock: Clock, maxReaders: number) {
+    this.broker = broker;
+    this.clock = clock;
+    this.maxReaders = maxReaders;
+  }
+
+  /** See `Client.events`. */
+  async *read(request: ReadEventsRequest, caller: Caller, signal: AbortSignal): AsyncGenerator<EventPage> {
+    const { broker, clock, maxReaders } = this;
+    const { names } = caller;
+    const { taskId } = request;
+    const mailbox = names.qualify(request.mailbox, 'mailbox');
+    if (this.readers >= maxReaders) {
+      broker.metrics.limits.of('limits.readers').add();
+      throw limitReached(
+        'limits.readers',
+        `this broker has ${maxReaders} readers of task events already`,
+        1000,
+      );
+    }
+    let wake = (): void => {};
+    const onAbort = (): void => wake();
+    signal.addEventListener('abort', onAbort);
+    this.readers++;
+    try {
+      let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
+      for (let { after } = request; !signal.aborted;) {
+        let read = await new Promise<EventsRead | undefined>((resolve, reject) => {
+          wake = () => resolve(undefined);
+          broker.events.read(mailbox, taskId, after, checked !== undefined, (error, result) =>
+            error ? reject(error) : resolve(result),
+          );
+        });
+        if (isAborted(signal)) return;
+        if (read?.requester === undefined) read = (await this.readSummary(mailbox, taskId, after)) ?? read;
+        if (!read) return refuseUnknown(caller, { mailbox, taskId }, after);
+        const { page } = read;
+        const requester = read.requester ?? checked?.requester;
+        if (!checked || checked.requester !== requester || clock.elapsed() - checked.at >= REAUTHORIZE_MS) {
+          authorize(caller, mailbox, requester, clock.now());
+          checked = { requester, at: clock.elapsed() };
+        }
+        if (page.count > 0 || !page.isLast) yield page.isLast ? unqualified(page, names) : page;
+        if (page.isLast) return;
+        after += page.count;
+      }
+    } catch (error) {
+      throw names.error(error);
+    } finally {
+      this.readers--;
+      signal.removeEventListener('abort', onAbort);
+    }
+  }
+
+  /** Reads the end of a task that is not retained from the search index, if that is available. */
+  private async readSummary(mailbox: string, id: string, after: number): Promise<EventsRead | undefined> {
+    const summary = await this.broker.history.index?.get(mailbox, id).catch(() => undefined);
+    return summary && readRecord(toBinary(TaskRecordSchema, summary), after);
+  }
+}
+
+/** A function, because the compiler assumes that `aborted` does not change across an `await`. */
+function isAborted(signal: AbortSignal): boolean {
+  return signal.aborted;
+}
+
+/** An unknown `requester` means that the page reveals only the outcome, as republishing the id would. */
+function authorize(caller: Caller, mailbox: string, requester: string | undefined, now: number): void {
+  if (!caller.isStillValid() || caller.principal.expiresAt <= now)
+    caller.refuse(new HubError('unauthenticated', 'the credentials have expired or were revoked'));
+  const permissions = caller.currentPermissions();
+  if (requester === undefined && permissions.mayPublishTo(mailbox)) return;
+  if (!mayReadOutput(permissions, mailbox, requester ?? '')) refuseOutput(caller, mailbox);
+}
+
+function refuseUnknown(caller: Caller, task: { mailbox: string; taskId: string }, after: number): never {
+  const permissions = caller.currentPermissions();
+  // A caller that has nothing to do with the mailbox must not learn whether the task exists.
+  if (!permissions.mayPublishTo(task.mailbox) && !mayReadOutput(permissions, task.mailbox, ''))
+    refuseOutput(caller, task.mailbox);
+  if (after === 0) throw taskNotFound(task);
+  throw new HubError('not_found', `no events of a task ${task.taskId} in ${task.mailbox} are stored`);
+}
+
+/** Removes the namespace from a last page. Of all events, only the end has qualified names. */
+function unqualified(page: EventPage, names: NamespaceMapper): EventPage {
+  if (names.isDefault) return page;
+  const response = names.unqualifyMessage(fromBinary(ReadEventsResponseSchema, page.bytes));
+  return new EventPage(
+    page.firstNumber,
+    page.count,
+    true,
+    asBuffer(toBinary(ReadEventsResponseSchema, response)),
+  );
+}

@@ -1,0 +1,128 @@
+import { create, fromBinary } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { BROADCAST, replyMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { HubError, invalid } from '../../std/errors.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { endedState } from '../../wire/native/task-state.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { pageSize } from '../page.ts';
+import { mayReadOutput } from './output-access.ts';
+import type { TaskLookup } from './lookup.ts';
+
+const SEARCHABLE: ReadonlySet<TaskState> = new Set([
+  TaskState.SUCCEEDED,
+  TaskState.FAILED,
+  TaskState.CANCELLED,
+  TaskState.EXPIRED,
+  TaskState.DELIVERED,
+]);
+const ENDED: ReadonlySet<TaskState> = new Set([...SEARCHABLE, TaskState.DEAD, TaskState.FINISHED]);
+
+/** Reads the history of ended tasks, within the caller's permissions. */
+export class TaskHistory {
+  private readonly broker: Broker;
+  private readonly lookup: TaskLookup;
+  private readonly clock: Clock;
+
+  constructor(broker: Broker, lookup: TaskLookup, clock: Clock) {
+    this.broker = broker;
+    this.lookup = lookup;
+    this.clock = clock;
+  }
+
+  /**
+   * Like `TaskLookup.get`. If the request asks for it, adds the record of an ended task, and completes a view that has
+   * only the outcome.
+   */
+  async get(request: pb.GetTaskRequest, caller: Caller): Promise<pb.GetTaskResponse> {
+    const { mailbox, taskId, includeHistory } = request;
+    const lookUp = (): Promise<pb.GetTaskResponse> =>
+      promised((done) => this.lookup.get(request, caller, done));
+    if (!includeHistory || mailbox === '') return lookUp();
+    // The requester of a task that its shard has forgotten may not be allowed to read the mailbox.
+    const response = await promised<pb.GetTaskResponse>((done) =>
+      this.lookup.getVisible(request, caller, done),
+    );
+    const { task: view } = response;
+    if (view && !ENDED.has(view.state)) return response;
+    const record = await this.find(mailbox, taskId);
+    const result = record?.result;
+    if (!result || !mayReadOutput(caller.currentPermissions(), mailbox, result.requester))
+      return view ? response : lookUp();
+    response.record = record;
+    if (view && view.acceptedAtMs > 0n) return response;
+    const { type, requester, executor, attempts } = result;
+    response.task = create(TaskViewSchema, {
+      id: taskId,
+      mailbox,
+      state: endedState(result.outcome),
+      type,
+      requester,
+      executor,
+      attempts,
+      priority: record.task?.priority ?? 0,
+      acceptedAtMs: record.acceptedAtMs,
+      shard: view?.shard ?? this.broker.shardOf(mailbox),
+    });
+    return response;
+  }
+
+  /**
+   * Returns one page of a search, without the tasks whose output the caller may not read. The filters must name a
+   * mailbox or a requester that the caller may read, unless it may read all mailboxes.
+   */
+  async search(request: pb.SearchTasksRequest, caller: Caller): Promise<pb.SearchTasksResponse> {
+    const { broker, clock } = this;
+    const { mailbox, requester, states } = request;
+    const permissions = caller.currentPermissions();
+    if (mailbox !== '') checkQualified(mailbox, 'mailbox');
+    const isAllowed =
+      (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) ||
+      (mailbox !== '' && permissions.may({ verb: 'manage', resource: mailbox }));
+    if (!isAllowed)
+      caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
+    if (!states.every((state) => SEARCHABLE.has(state)))
+      throw invalid(
+        'states',
+        'the history has only succeeded, failed, cancelled, expired and delivered tasks',
+      );
+    const { index } = broker.history;
+    if (!index)
+      throw new HubError(
+        'precondition',
+        'the history is turned off; see history.enabled and the log of the broker',
+      );
+    const began = clock.elapsed();
+    const page = await index.search(caller.names.namespace, {
+      ...request,
+      pageSize: pageSize(request.pageSize),
+    });
+    broker.metrics.searchSeconds.observe((clock.elapsed() - began) / 1000);
+    page.records = page.records.filter(
+      ({ result }) => result && mayReadOutput(permissions, result.to, result.requester),
+    );
+    return page;
+  }
+
+  /** The latest record of a task, without its events. The index has the latest if a plain task has reused the id. */
+  private async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
+    const { records, history, cluster } = this.broker;
+    const [stored, summary] = await Promise.all([
+      cluster.level < STREAMS_VERSION
+        ? undefined
+        : promised<Uint8Array | undefined>((done) => records.get({ mailbox, id }, done)),
+      history.index?.get(mailbox, id).catch(() => undefined),
+    ]);
+    if (!stored) return summary;
+    const record = fromBinary(TaskRecordSchema, stored.subarray(readTaskRecord(stored).events.length));
+    return (summary?.result?.finishedAtMs ?? 0n) > (record.result?.finishedAtMs ?? 0n) ? summary : record;
+  }
+}

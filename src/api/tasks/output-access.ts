@@ -1,0 +1,22 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
+import { HubError } from '../../std/errors.ts';
+
+/**
+ * Whether the principal may read what a task has produced: its events, its question and its record in the history. Like
+ * a result, they belong to the requester. Workers of the mailbox may not read each other's output.
+ */
+export function mayReadOutput(permissions: Permissions, mailbox: string, requester: string): boolean {
+  return (
+    permissions.may({ verb: 'read', resource: requester === '' ? mailbox : replyMailbox(requester) }) ||
+    permissions.may({ verb: 'manage', resource: mailbox })
+  );
+}
+
+/** Audits and throws the error for a caller that fails {@link mayReadOutput}. The error does not name the requester. */
+export function refuseOutput(caller: Caller, mailbox: string): never {
+  const { name } = caller.principal;
+  const message = `${name} may not read the output of this task in ${mailbox}: that takes permission to read the results of its requester, or to manage the mailbox`;
+  caller.refuse(new HubError('permission', message, { field: 'mailbox' }));
+}

@@ -1,0 +1,77 @@
+import type { ShardState } from '../../core/shard/state.ts';
+import { Kind } from '../../core/shard/task-table.ts';
+import type { History } from '../../history/history.ts';
+import { INDEXED_PAYLOAD_BYTES } from '../../history/history.ts';
+import { ByteWriter, textOf } from '../../wire/codec/bytes.ts';
+import { NO_BYTES } from '../../wire/native/delivery.ts';
+import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
+import { writeResult } from '../../wire/native/result.ts';
+import { ResultFieldsScan } from '../../wire/native/task-scan.ts';
+import { entryBody, STREAMS_VERSION } from '../../wire/records/entry.ts';
+import type { EventWaiters } from './event-waiters.ts';
+import type { EventWriter } from './event-writer.ts';
+import type { Journal } from './journal.ts';
+import type { LeaseTable } from './lease-table.ts';
+import type { SummaryBatcher } from './summary-batcher.ts';
+
+/** Options of {@link EndedTasks}. */
+export interface EndedTasksOptions {
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly leaseTable: LeaseTable;
+  readonly events: EventWriter;
+  readonly waiters: EventWaiters;
+  readonly summaries: SummaryBatcher;
+  readonly history: History;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
+}
+
+/** Passes each task that ends to the history, and its result to the readers of its events. */
+export class EndedTasks {
+  private readonly options: EndedTasksOptions;
+  private readonly fields = new ResultFieldsScan();
+  private readonly result = new ByteWriter();
+
+  constructor(options: EndedTasksOptions) {
+    this.options = options;
+  }
+
+  /**
+   * Call before the operation that ends the task is written, and while its lease still exists. `isPosted` says that the
+   * preceding operation has sent the result to the requester.
+   */
+  add(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined, isPosted: boolean): void {
+    const { state, journal, leaseTable, events, waiters, summaries, history, level } = this.options;
+    const { tasks, batches } = state;
+    const { fields } = this;
+    if (tasks.kind[slot] !== Kind.task) return;
+    const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    fields.read(task, 0, task.length);
+    const eventCount = events.count(slot);
+    const isRetained = eventCount > 0 || (fields.retain && level() >= STREAMS_VERSION);
+    const isIndexed = summaries.admit(outcome.finishedAtMs);
+    if (!isRetained && !isIndexed && !waiters.has(slot)) return;
+    this.result.clear();
+    writeResult(this.result, task, fields, outcome, output);
+    const result = this.result.written();
+    const startedAt = leaseTable.since(slot);
+    if (isRetained) {
+      const id = textOf(task, fields.idStart, fields.idEnd);
+      const ending = { mailbox: outcome.to, id, startedAt, result: isPosted ? undefined : result };
+      journal.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
+    } else if (waiters.has(slot)) waiters.ending(slot, Buffer.from(result));
+    if (!isIndexed) return;
+    const summary = {
+      events: NO_BYTES,
+      eventCount,
+      task,
+      result,
+      acceptedAt: tasks.accepted[slot]!,
+      startedAt,
+      payloadBytes: fields.payloadBytes,
+      resultBytes: output ? output.payloadEnd - output.payloadStart : 0,
+    };
+    summaries.add(summary, history.storesPayloads(outcome.to) ? INDEXED_PAYLOAD_BYTES : 0);
+  }
+}

@@ -1,0 +1,95 @@
+import type { ShardState } from '../../core/shard/state.ts';
+import type { Log } from '../../log/log.ts';
+import type { HubError } from '../../std/errors.ts';
+import { limitReached } from '../../std/errors.ts';
+import type { Journal } from './journal.ts';
+
+/** The limits on task events. Errors name the configuration key of the limit that was reached. */
+export interface StreamLimits {
+  readonly chunkBytes: number;
+  readonly streamBytes: number;
+  readonly shardStreamBytes: number;
+  readonly inputsPerTask: number;
+}
+
+/**
+ * The largest size of a task or a result together with the task's events, in bytes. Copy-forward and migration write
+ * them into one record, and logs accept 8 MiB.
+ */
+export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
+
+/** Events may take 1/4 of a log's capacity, so that they never keep plain tasks out. */
+const LOG_SHARE = 4;
+/** How long a writer waits before it sends a refused write again, in milliseconds. */
+const RETRY_MS = 250;
+const LIMIT = 'limits.shardStreamBytes';
+
+/** Options of {@link StreamQuota}. */
+export interface StreamQuotaOptions {
+  readonly shard: number;
+  readonly log: Log;
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly streamLimits: StreamLimits;
+  /** Whether the log is so full that it must be compacted first. */
+  readonly deliveryBlocked: () => boolean;
+}
+
+/**
+ * Bounds the events and pending task records of a shard. They need a quota of their own, because the appends of an
+ * owner bypass the size limit of the log.
+ */
+export class StreamQuota {
+  readonly limits: StreamLimits;
+  private readonly options: StreamQuotaOptions;
+
+  constructor(options: StreamQuotaOptions) {
+    this.options = options;
+    this.limits = options.streamLimits;
+  }
+
+  /** The used share of the quota. */
+  get fill(): number {
+    const { streams, records } = this.options.state;
+    return (streams.bytes + records.bytes) / this.bytes;
+  }
+
+  /** The error for new retained tasks while the history is too far behind. */
+  recordsFull(): HubError | undefined {
+    const { records } = this.options.state;
+    return records.bytes > 0 && records.bytes >= this.bytes ? historyBehind() : undefined;
+  }
+
+  /** @throws HubError `exhausted` if a write has to wait, or like {@link checkNotFull}. */
+  checkRoom(): void {
+    const { journal, deliveryBlocked } = this.options;
+    this.checkNotFull();
+    if (this.fill >= 1) throw historyBehind();
+    if (journal.isBacklogged || deliveryBlocked())
+      throw limitReached(LIMIT, 'the log is not keeping up with the output of tasks', RETRY_MS);
+  }
+
+  /**
+   * @throws HubError `exhausted`, without a retry delay, if live tasks and dead letters alone use up the quota. Waiting
+   * would deadlock, because no task could write its way to an end.
+   */
+  checkNotFull(): void {
+    const { bytes } = this;
+    if (this.options.state.streams.bytes < bytes) return;
+    throw limitReached(
+      LIMIT,
+      `the tasks and dead letters of this shard hold ${bytes} bytes of events already; answer, cancel or purge some`,
+    );
+  }
+
+  private get bytes(): number {
+    const { log, shard } = this.options;
+    const share = log.usage(shard).limit / LOG_SHARE / (log.shared ? log.shards : 1);
+    return Math.min(this.limits.shardStreamBytes, Math.floor(share));
+  }
+}
+
+/** The error for writes and retained tasks that have to wait for the history. */
+export function historyBehind(): HubError {
+  return limitReached(LIMIT, 'the history has not stored earlier tasks yet; check its store', RETRY_MS);
+}

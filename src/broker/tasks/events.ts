@@ -1,0 +1,171 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import { State } from '../../core/shard/task-table.ts';
+import type { History } from '../../history/history.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
+import type { Done } from '../../std/done.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/event-page.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { fieldsOf } from '../owner/task-fields.ts';
+import type { RpcMethod } from '../rpc/method.ts';
+import type { Router } from '../rpc/router.ts';
+import type { MailboxLocator } from './cancel.ts';
+import { pendingRecord } from './records.ts';
+import type { TaskCall, TaskName, TaskResponse } from './task-rpc.ts';
+import { Presence, TaskRpc } from './task-rpc.ts';
+import type { Found } from './views.ts';
+import { resultOf } from './views.ts';
+
+/** A page of events, and whose they are. */
+export interface EventsRead {
+  readonly page: EventPage;
+  /** `undefined` if only the outcome of the task is known. The page then has nothing but an incomplete end. */
+  readonly requester: string | undefined;
+}
+
+interface Cursor {
+  readonly after: number;
+  /** Whether the owner waits a few seconds for an event, instead of responding with an empty page. */
+  readonly wait: boolean;
+}
+
+/**
+ * Reads the committed events of any task: from its owner, or from the history after the owner has released the task.
+ *
+ * Readers pull one page after the other. So the owner keeps no state for them that a failover could lose, and a slow
+ * reader makes nobody buffer.
+ */
+export class EventReader {
+  private readonly history: History;
+  private readonly rpc: TaskRpc<Cursor, EventsRead>;
+  /** The readers that wait for the same page share one call. */
+  private readonly waiting = new ChurnMap<string, Done<EventsRead | undefined>[]>();
+
+  constructor(router: Router, broker: MailboxLocator, history: History) {
+    this.history = history;
+    this.rpc = new TaskRpc(router, broker, READ_EVENTS, (call, done) => this.readLocally(call, done));
+  }
+
+  /** Reads the page that follows the event `after`. The result is `undefined` if no such events are stored. */
+  read(mailbox: string, id: string, after: number, wait: boolean, done: Done<EventsRead | undefined>): void {
+    if (!wait) return this.fetch({ mailbox, id }, { after, wait }, done);
+    const key = `${after}\n${mailbox}\n${id}`;
+    const shared = this.waiting.get(key);
+    if (shared) return void shared.push(done);
+    const readers = [done];
+    this.waiting.set(key, readers);
+    this.fetch({ mailbox, id }, { after, wait }, (...outcome) => {
+      this.waiting.delete(key);
+      for (const reader of readers) reader(...outcome);
+    });
+  }
+
+  private fetch(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
+    const { records } = this.history;
+    this.rpc.call(task, cursor, (error, response) => {
+      if (error) return done(error, undefined);
+      if (response.presence === Presence.here || !records) return done(undefined, response.value);
+      records.get(task.mailbox, task.id, (storeError, record) => {
+        if (storeError) return done(storeError, undefined);
+        const read = record ? tryReadRecord(record, cursor.after) : response.value;
+        if (read instanceof Error) done(read, undefined);
+        else done(undefined, read);
+      });
+    });
+  }
+
+  private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {
+    const { after, wait } = call.argument;
+    const respond = (value: EventsRead): void => done(undefined, { presence: Presence.here, value });
+    const found = call.find();
+    if (!found || !('slot' in found) || found.owner.state.tasks.state[found.slot] === State.dead) {
+      const record = pendingRecord(call);
+      if (record) return respond(readRecord(record, after));
+      if (!found) return done(undefined, { presence: Presence.unknown });
+      return done(undefined, { presence: Presence.ended, value: this.readRemains(call, found) });
+    }
+    const { owner, slot } = found;
+    const stream = owner.state.streams.get(slot);
+    const { requester } = fieldsOf(owner.state, slot);
+    if (!wait || after < (stream?.count ?? 0)) return respond({ page: livePage(stream, after), requester });
+    owner.waiters.add(slot, (result) => {
+      if (!result) return this.readLocally({ ...call, argument: { after, wait: false } }, done);
+      respond({
+        page: endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after),
+        requester,
+      });
+    });
+  }
+
+  /** Reads what a shard still has of an ended task: a dead letter with its events, a kept result, or the outcome. */
+  private readRemains(
+    { mailbox, id, argument: { after } }: TaskCall<Cursor>,
+    found: Found,
+  ): EventsRead | undefined {
+    const isDeadLetter = 'slot' in found;
+    if (!isDeadLetter && after > 0) return undefined;
+    const stream = isDeadLetter ? found.owner.state.streams.get(found.slot) : undefined;
+    const stored = resultOf(found);
+    const outcome: Outcome = 'outcome' in found ? found.outcome : 0;
+    const result = toBinary(
+      ResultSchema,
+      stored ?? create(ResultSchema, { taskId: id, to: mailbox, outcome }),
+    );
+    // Without a record store, nothing shows whether the task of a kept result had events.
+    const isResultComplete = isDeadLetter || (stored !== undefined && this.history.records !== undefined);
+    const page = endedPage(stream, { eventCount: stream?.count ?? 0, result, isResultComplete }, after);
+    return { page, requester: stored?.requester };
+  }
+}
+
+/** Reads a page of a serialized `agenthub.v1.TaskRecord`. */
+export function readRecord(record: Uint8Array, after: number): EventsRead {
+  const parts = readTaskRecord(record);
+  return { page: recordPage(parts, after), requester: parts.requester };
+}
+
+function tryReadRecord(record: Uint8Array, after: number): EventsRead | HubError {
+  try {
+    return readRecord(record, after);
+  } catch (error) {
+    return toHubError(error);
+  }
+}
+
+/** Request: `u32 after | u8 wait`. Response: `u32 first | u32 count | u8 last | u8 known | requester | page`. */
+const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
+  name: 'ReadEvents',
+  request: {
+    write({ after, wait }) {
+      const bytes = Buffer.alloc(5, wait ? 1 : 0);
+      bytes.writeUInt32LE(after);
+      return bytes;
+    },
+    read: (bytes) => ({ after: bytes.readUInt32LE(), wait: bytes[4] === 1 }),
+  },
+  response: {
+    write({ page, requester }) {
+      const writer = new ByteWriter(page.bytes.length + 64);
+      writer.u32(page.firstNumber);
+      writer.u32(page.count);
+      writer.u8(page.isLast ? 1 : 0);
+      writer.u8(requester === undefined ? 0 : 1);
+      writer.longText(requester ?? '');
+      writer.bytes(page.bytes);
+      return writer.written();
+    },
+    read(bytes) {
+      const reader = new BoundedReader('task events from another broker');
+      reader.open(bytes, 0, bytes.length);
+      const [firstNumber, count, isLast] = [reader.u32(), reader.u32(), reader.u8() === 1];
+      const [isKnown, requester] = [reader.u8() === 1, reader.longText()];
+      const page = new EventPage(firstNumber, count, isLast, bytes.subarray(reader.at));
+      return { page, requester: isKnown ? requester : undefined };
+    },
+  },
+};

@@ -1,0 +1,107 @@
+import { create } from '@bufbuild/protobuf';
+import { TaskStream } from '../../core/shard/task-streams.ts';
+import { State } from '../../core/shard/task-table.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
+import { HubError, invalid, toHubError } from '../../std/errors.ts';
+import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { appendEvents, findInput } from '../../wire/native/stream-events.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import type { Owner } from '../owner/owner.ts';
+import { PendingTransition } from '../owner/uncommitted.ts';
+import { rpcMethodOf } from '../rpc/method.ts';
+import type { Router } from '../rpc/router.ts';
+import type { MailboxLocator } from './cancel.ts';
+import type { RecordReader } from './records.ts';
+import type { TaskCall, TaskResponse } from './task-rpc.ts';
+import { Presence, TaskRpc } from './task-rpc.ts';
+import { taskNotFound } from './views.ts';
+
+/** Gives suspended tasks their input, whichever broker owns their mailbox. */
+export class Inputs {
+  private readonly records: RecordReader;
+  private readonly clock: Clock;
+  private readonly random: Random;
+  private readonly rpc: TaskRpc<SendInputRequest, SendInputResponse>;
+
+  constructor(router: Router, broker: MailboxLocator, records: RecordReader, random: Random) {
+    this.records = records;
+    this.clock = router.options.clock;
+    this.random = random;
+    const method = rpcMethodOf(BrokerDescriptor.method.sendInput);
+    this.rpc = new TaskRpc(router, broker, method, (call, done) => this.sendLocally(call, done));
+  }
+
+  /** Calls `done` when the input is committed. The error is `precondition` if the task does not wait for the input. */
+  send(request: SendInputRequest, done: Done<SendInputResponse>): void {
+    const task = { mailbox: request.mailbox, id: request.taskId };
+    if (Buffer.byteLength(request.inputId) > MAX_ID_BYTES)
+      return done(invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`), undefined);
+    // The router may repeat the call, so every input needs an id.
+    const inputId = request.inputId || this.random.token(12);
+    this.rpc.call(task, { ...request, inputId }, (error, response) => {
+      if (error) return done(error, undefined);
+      if (response.value) return done(undefined, response.value);
+      // An earlier copy of this input may be what let the task end.
+      this.records.get(task, (recordError, record) => {
+        if (recordError) return done(recordError, undefined);
+        const stream = new TaskStream();
+        if (record) appendEvents(stream, readTaskRecord(record).events);
+        const duplicate = duplicateIn(stream, inputId);
+        if (duplicate) done(undefined, duplicate);
+        else if (record || response.presence === Presence.ended) done(notWaiting('has ended'), undefined);
+        else done(taskNotFound(request), undefined);
+      });
+    });
+  }
+
+  private sendLocally(call: TaskCall<SendInputRequest>, done: Done<TaskResponse<SendInputResponse>>): void {
+    const found = call.find();
+    if (!found || !('slot' in found))
+      return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
+    const { owner, slot } = found;
+    const { journal, readBarrier } = owner;
+    const respond = (value: SendInputResponse): void => done(undefined, { presence: Presence.here, value });
+    const transition = owner.uncommitted.transition[slot];
+    if (transition === PendingTransition.migrating) return done(undefined, { presence: Presence.moving });
+    // The task may be about to be suspended or resumed.
+    if (transition === PendingTransition.requeuing)
+      return journal.after(() => readBarrier.waitFor(journal.written, () => this.sendLocally(call, done)));
+    const duplicate = duplicateIn(owner.state.streams.get(slot), call.argument.inputId);
+    if (duplicate) return respond(duplicate);
+    try {
+      const number = this.resume(owner, slot, call.argument);
+      owner.settled(() => respond(create(SendInputResponseSchema, { number })));
+    } catch (error) {
+      done(toHubError(error), undefined);
+    }
+  }
+
+  /** Writes the input, and returns its event number. */
+  private resume(owner: Owner, slot: number, { inputId, content, questionNumber }: SendInputRequest): number {
+    const { state, leaseTable, events, transitions } = owner;
+    const now = this.clock.now();
+    if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
+    if (state.tasks.state[slot] !== State.suspended)
+      throw notWaiting(leaseTable.isHeld(slot) ? 'is running' : 'is queued');
+    const question = events.count(slot);
+    if (questionNumber !== 0 && questionNumber !== question) {
+      const message = `the task waits for the answer to question ${question}, not ${questionNumber}`;
+      throw new HubError('precondition', message, { field: 'question_number' });
+    }
+    events.input(slot, inputId, content, now);
+    transitions.resume(slot, now);
+    return question + 1;
+  }
+}
+
+function duplicateIn(stream: TaskStream | undefined, inputId: string): SendInputResponse | undefined {
+  const number = stream ? findInput(stream, inputId) : 0;
+  return number === 0 ? undefined : create(SendInputResponseSchema, { number, duplicate: true });
+}
+
+function notWaiting(state: string): HubError {
+  return new HubError('precondition', `the task does not wait for input: it ${state}`);
+}

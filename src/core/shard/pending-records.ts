@@ -1,0 +1,69 @@
+import type { RetainedRecords } from './retained-records.ts';
+
+/** The record of an ended task. */
+export interface EndedRecord {
+  /** The mailbox that the publisher named. */
+  readonly mailbox: string;
+  readonly id: string;
+  /** The sequence number of the log record that ended the task. Orders the records of a reused id. */
+  readonly sequence: number;
+  /** A serialized `agenthub.v1.TaskRecord`. */
+  readonly bytes: Uint8Array;
+}
+
+/**
+ * The records of retained tasks that the history has not stored yet. Each keeps a log record from being truncated: the
+ * one from which a replay can rebuild it.
+ */
+export class PendingRecords {
+  /** The size of all records, in bytes. */
+  bytes = 0;
+  private readonly batches: RetainedRecords;
+  private readonly byTask = new Map<string, { readonly record: EndedRecord; readonly batch: number }>();
+  private readonly byBatch = new Map<number, Set<EndedRecord>>();
+
+  constructor(batches: RetainedRecords) {
+    this.batches = batches;
+  }
+
+  get(mailbox: string, id: string): EndedRecord | undefined {
+    return this.byTask.get(recordKey(mailbox, id))?.record;
+  }
+
+  *values(): Generator<EndedRecord> {
+    for (const { record } of this.byTask.values()) yield record;
+  }
+
+  /** The records that depend on this log record. */
+  inBatch(batch: number): Iterable<EndedRecord> {
+    return this.byBatch.get(batch) ?? [];
+  }
+
+  /** Adds a record in place of any other one of its task. */
+  set(record: EndedRecord, batch: number): void {
+    this.batches.retain(batch);
+    this.delete(record.mailbox, record.id, Infinity);
+    this.byTask.set(recordKey(record.mailbox, record.id), { record, batch });
+    this.byBatch.set(batch, (this.byBatch.get(batch) ?? new Set<EndedRecord>()).add(record));
+    this.bytes += record.bytes.length;
+  }
+
+  /** Removes the record of a task, unless the task has ended again after `sequence`. */
+  delete(mailbox: string, id: string, sequence: number): void {
+    const key = recordKey(mailbox, id);
+    const pending = this.byTask.get(key);
+    if (!pending || pending.record.sequence > sequence) return;
+    const { record, batch } = pending;
+    const siblings = this.byBatch.get(batch)!;
+    siblings.delete(record);
+    if (siblings.size === 0) this.byBatch.delete(batch);
+    this.byTask.delete(key);
+    this.batches.release(batch);
+    this.bytes -= record.bytes.length;
+  }
+}
+
+/** Identifies a task by mailbox and id. Mailbox names contain no line breaks. */
+export function recordKey(mailbox: string, id: string): string {
+  return `${mailbox}\n${id}`;
+}

@@ -1,0 +1,148 @@
+import { ByteWriter, textOf } from '../codec/bytes.ts';
+import { Scanner } from '../codec/scanner.ts';
+import { writeField } from './stream-events.ts';
+import { TaskField } from './task-scan.ts';
+
+/** Field numbers of `agenthub.v1.TaskRecord` and `agenthub.v1.Result`. */
+const RecordField = {
+  events: 1,
+  task: 2,
+  result: 3,
+  acceptedAt: 4,
+  startedAt: 5,
+  payloadBytes: 6,
+  resultBytes: 7,
+  eventCount: 8,
+} as const;
+const ResultField = { requester: 4, payload: 7, headers: 12 } as const;
+
+/** How many bytes of headers a truncated task or result keeps, and as many of its other fields. */
+const MAX_METADATA_BYTES = 16 * 1024;
+
+const scanner = new Scanner();
+
+/** What an `agenthub.v1.TaskRecord` is written from. */
+export interface RecordSource {
+  /** A list of events, see `stream-events.ts`. Empty if they are not stored. */
+  readonly events: Uint8Array;
+  readonly eventCount: number;
+  /** A serialized `agenthub.v1.Task` and `agenthub.v1.Result`. */
+  readonly task: Uint8Array;
+  readonly result: Uint8Array;
+  /** Unix milliseconds. */
+  readonly acceptedAt: number;
+  readonly startedAt: number;
+  /** The full sizes of the payloads. */
+  readonly payloadBytes: number;
+  readonly resultBytes: number;
+}
+
+/** A task record that is split into its fields, but not decoded. */
+export interface RecordParts extends RecordSource {
+  readonly requester: string;
+  /** Whether the result has its whole payload. */
+  readonly isResultComplete: boolean;
+}
+
+/** Writes a task record, with at most that many bytes of the task's payload and of the result's. */
+export function writeTaskRecord(
+  writer: ByteWriter,
+  source: RecordSource,
+  maxPayloadBytes: number,
+  maxResultBytes: number,
+): void {
+  writer.bytes(source.events);
+  writeTruncated(writer, RecordField.task, source.task, TaskField.payload, maxPayloadBytes);
+  writeTruncated(writer, RecordField.result, source.result, ResultField.payload, maxResultBytes);
+  writeNumber(writer, RecordField.acceptedAt, source.acceptedAt);
+  writeNumber(writer, RecordField.startedAt, source.startedAt);
+  writeNumber(writer, RecordField.payloadBytes, source.payloadBytes);
+  writeNumber(writer, RecordField.resultBytes, source.resultBytes);
+  writeNumber(writer, RecordField.eventCount, source.eventCount);
+}
+
+/** Splits a record that {@link writeTaskRecord} has written. */
+export function readTaskRecord(bytes: Uint8Array): RecordParts {
+  const numbers = new Map<number, number>();
+  let eventsEnd = 0;
+  let task = bytes.subarray(0, 0);
+  let result = task;
+  scanner.open(bytes, 0, bytes.length);
+  while (scanner.next()) {
+    if (scanner.field === RecordField.events) eventsEnd = scanner.stop;
+    else if (scanner.field === RecordField.task) task = bytes.subarray(scanner.start, scanner.stop);
+    else if (scanner.field === RecordField.result) result = bytes.subarray(scanner.start, scanner.stop);
+    else numbers.set(scanner.field, scanner.value);
+  }
+  const resultBytes = numbers.get(RecordField.resultBytes) ?? 0;
+  const requester = fieldOf(result, ResultField.requester);
+  return {
+    events: bytes.subarray(0, eventsEnd),
+    eventCount: numbers.get(RecordField.eventCount) ?? 0,
+    task,
+    result,
+    acceptedAt: numbers.get(RecordField.acceptedAt) ?? 0,
+    startedAt: numbers.get(RecordField.startedAt) ?? 0,
+    payloadBytes: numbers.get(RecordField.payloadBytes) ?? 0,
+    resultBytes,
+    requester: textOf(requester, 0, requester.length),
+    isResultComplete: resultPayloadBytes(result) === resultBytes,
+  };
+}
+
+/** A record without its events and payloads. */
+export function withoutPayloads(record: Uint8Array): Buffer {
+  const writer = new ByteWriter(512);
+  writeTaskRecord(writer, { ...readTaskRecord(record), events: new Uint8Array(0) }, 0, 0);
+  return writer.take();
+}
+
+/** The size of the payload of a serialized task. */
+export function taskPayloadBytes(task: Uint8Array): number {
+  return fieldOf(task, TaskField.payload).length;
+}
+
+/** The size of the payload of a serialized result. */
+export function resultPayloadBytes(result: Uint8Array): number {
+  return fieldOf(result, ResultField.payload).length;
+}
+
+/** The value of a length-delimited field; empty if the message has none. */
+function fieldOf(message: Uint8Array, field: number): Uint8Array {
+  let [start, end] = [0, 0];
+  scanner.open(message, 0, message.length);
+  while (scanner.next()) if (scanner.field === field) [start, end] = [scanner.start, scanner.stop];
+  scanner.close();
+  return message.subarray(start, end);
+}
+
+/** Writes a task or a result as a field. If it is larger than `maxBytes`, its payload and metadata are truncated. */
+function writeTruncated(
+  writer: ByteWriter,
+  field: number,
+  message: Uint8Array,
+  payloadField: number,
+  maxBytes: number,
+): void {
+  if (message.length <= maxBytes) return writeField(writer, field, message);
+  writer.u8((field << 3) | 2);
+  const lengthAt = writer.reserveLength();
+  // Headers have a budget of their own, so that they can't displace the id. They are field 12 of both messages.
+  const left = { headers: MAX_METADATA_BYTES, others: MAX_METADATA_BYTES };
+  scanner.open(message, 0, message.length);
+  for (let at = 0; scanner.next(); at = scanner.at) {
+    const budget = scanner.field === ResultField.headers ? 'headers' : 'others';
+    if (scanner.field === payloadField || scanner.at - at > left[budget]) continue;
+    left[budget] -= scanner.at - at;
+    writer.bytes(message, at, scanner.at);
+  }
+  const payload = fieldOf(message, payloadField).subarray(0, maxBytes);
+  if (payload.length > 0) writeField(writer, payloadField, payload);
+  writer.setLength(lengthAt);
+}
+
+function writeNumber(writer: ByteWriter, field: number, value: number): void {
+  if (value <= 0) return;
+  writer.u8(field << 3);
+  writer.varint(Math.floor(value));
+}

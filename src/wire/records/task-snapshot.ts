@@ -1,0 +1,171 @@
+import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
+import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
+import type { StreamWriter } from '../../core/shard/task-streams.ts';
+import { State } from '../../core/shard/task-table.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import { appendEvents } from '../native/stream-events.ts';
+import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
+
+/**
+ * The state of a task besides its entry. Copy-forward, migration and export all take it from {@link snapshotOf}, and
+ * give it to {@link restoreSnapshot}. New state goes into {@link Extensions}, which all three carry without reading it.
+ */
+export interface TaskSnapshot {
+  readonly flags: number;
+  readonly attempts: number;
+  readonly deliveries: number;
+  /** Unix milliseconds, like the other times. */
+  readonly accepted: number;
+  readonly notBefore: number;
+  readonly deadline: number;
+  /** Only for dead letters and kept results. */
+  readonly deadLetter: DeadLetterInfo | undefined;
+  /** Encoded {@link Extensions}. A record with extensions has version 3. */
+  readonly extensions?: Uint8Array | undefined;
+}
+
+/** The state that most tasks don't have. Each field is stored as `u8 tag | u32 length | value`, if it is set. */
+export interface Extensions {
+  /** A list of events, see `stream-events.ts`. */
+  events?: Uint8Array;
+  writer?: StreamWriter | undefined;
+  /** A serialized `agenthub.v1.Content`. */
+  state?: Uint8Array | undefined;
+  isSuspended?: boolean;
+}
+
+const Tag = { events: 1, writer: 2, state: 3, suspended: 4 } as const;
+
+/** The snapshot of the task, dead letter or result in this slot. */
+export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: number): TaskSnapshot {
+  const stream = streams.get(slot);
+  const isSuspended = tasks.state[slot] === State.suspended;
+  return {
+    flags: tasks.flags[slot]!,
+    attempts: tasks.attempts[slot]!,
+    deliveries: tasks.deliveries[slot]!,
+    accepted: tasks.accepted[slot]!,
+    notBefore: tasks.notBefore[slot]!,
+    deadline: tasks.deadline[slot]!,
+    deadLetter: deadLetters.get(slot),
+    extensions:
+      stream &&
+      encodeExtensions({ events: stream.slice(), writer: stream.writer, state: stream.state, isSuspended }),
+  };
+}
+
+/** Gives a task that was just added, with the flags and times of the snapshot, the rest of the snapshot. */
+export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskSnapshot): void {
+  const { attempts, deliveries, notBefore, deadLetter, extensions } = snapshot;
+  state.tasks.attempts[slot] = attempts;
+  state.tasks.deliveries[slot] = deliveries;
+  if (deadLetter) state.markDead(slot, deadLetter);
+  if (!extensions) return;
+  const decoded = decodeExtensions(extensions);
+  extendStream(state, slot, decoded);
+  if (decoded.isSuspended) state.suspend(slot, deliveries, notBefore);
+}
+
+/** Appends the events to the stream of a task, and replaces its writer and saved state where they are set. */
+export function extendStream(
+  { streams }: ShardState,
+  slot: number,
+  { events, writer, state }: Extensions,
+): void {
+  streams.update(slot, (stream) => {
+    if (events) appendEvents(stream, events);
+    if (writer) stream.writer = writer;
+    // A view would keep the whole log record in memory.
+    if (state) stream.state = new Uint8Array(state);
+  });
+}
+
+/**
+ * Writes the end of a snapshot: `u8 dead-letter reason, counted from 1 (0: none), plus 128 if there are extensions`;
+ * for a dead letter `text error | f64 time`; and `u32 length | extensions`, if there are any.
+ */
+export function writeSnapshotTail(writer: ByteWriter, { deadLetter, extensions }: TaskSnapshot): void {
+  const reason = deadLetter ? DEAD_LETTER_REASONS.indexOf(deadLetter.reason) + 1 : 0;
+  writer.u8(reason | (extensions ? HAS_EXTENSIONS : 0));
+  if (deadLetter) {
+    writer.text(deadLetter.error);
+    writer.f64(deadLetter.at);
+  }
+  if (!extensions) return;
+  writer.u32(extensions.length);
+  writer.bytes(extensions);
+}
+
+/** Reads what {@link writeSnapshotTail} has written. */
+export function readSnapshotTail(reader: ByteReader): Pick<TaskSnapshot, 'deadLetter' | 'extensions'> {
+  const byte = reader.u8();
+  const reason = byte & ~HAS_EXTENSIONS;
+  const deadLetter =
+    reason === 0
+      ? undefined
+      : { reason: DEAD_LETTER_REASONS[reason - 1]!, error: reader.text(), at: reader.f64() };
+  return byte & HAS_EXTENSIONS ? { deadLetter, extensions: reader.take(reader.u32()) } : { deadLetter };
+}
+
+/** Encodes extensions. */
+export function encodeExtensions(extensions: Extensions): Buffer {
+  const writer = new ByteWriter((extensions.events?.length ?? 0) + 128);
+  writeExtensions(writer, extensions);
+  return writer.written();
+}
+
+/** Like {@link encodeExtensions}, into a writer. */
+export function writeExtensions(to: ByteWriter, { events, writer, state, isSuspended }: Extensions): void {
+  const field = (tag: number, write: () => void): void => {
+    to.u8(tag);
+    const at = to.claim(4);
+    write();
+    to.setU32(at, to.length - at - 4);
+  };
+  if (events) field(Tag.events, () => to.bytes(events));
+  if (writer) field(Tag.writer, () => writeStreamWriter(to, writer));
+  if (state) field(Tag.state, () => to.bytes(state));
+  if (isSuspended) field(Tag.suspended, () => {});
+}
+
+/**
+ * The inverse of {@link encodeExtensions}. The values are views of `bytes`.
+ *
+ * @throws RangeError if the bytes are truncated, HubError `precondition` if a later version wrote them.
+ */
+export function decodeExtensions(bytes: Uint8Array): Extensions {
+  const extensions: Extensions = {};
+  const reader = new ByteReader(bytes);
+  while (!reader.done) {
+    const tag = reader.u8();
+    const length = reader.u32();
+    if (tag === Tag.events) extensions.events = reader.take(length);
+    else if (tag === Tag.writer) extensions.writer = readStreamWriter(reader);
+    else if (tag === Tag.state) extensions.state = reader.take(length);
+    else if (tag === Tag.suspended) extensions.isSuspended = true;
+    else throw tooNew();
+  }
+  return extensions;
+}
+
+function writeStreamWriter(
+  to: ByteWriter,
+  { session, delivery, epoch, attempt, writes }: StreamWriter,
+): void {
+  writeSession(to, session);
+  to.u16(delivery);
+  to.u32(epoch);
+  to.u16(attempt);
+  to.u32(writes);
+}
+
+function readStreamWriter(reader: ByteReader): StreamWriter {
+  const session = sessionOf(reader.u32(), reader.u32());
+  return {
+    session,
+    delivery: reader.u16(),
+    epoch: reader.u32(),
+    attempt: reader.u16(),
+    writes: reader.u32(),
+  };
+}
