@@ -15,7 +15,6 @@ import { mailboxTotals, oldestHeld } from './mailbox-totals.ts';
 import { MailboxTraffic } from './mailbox-traffic.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import type { DrainStatus, Health } from './ops-target.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 
 /** A broker's description of itself. The pool is taken from the membership instead. */
 export type BrokerDescription = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;

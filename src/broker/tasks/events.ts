@@ -111,7 +111,7 @@ export class EventReader {
     if (!isDeadLetter && after > 0) return undefined;
     const stream = isDeadLetter ? found.owner.state.streams.get(found.slot) : undefined;
     const stored = resultOf(found);
-    const outcome: Outcome = 'outcome' in found ? found.outcome : 0;
+    const outcome = ('outcome' in found ? found.outcome : 0) as Outcome;
     const result = toBinary(
       ResultSchema,
       stored ?? create(ResultSchema, { taskId: id, to: mailbox, outcome }),
