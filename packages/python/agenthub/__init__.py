@@ -3,33 +3,51 @@
 `Hub` is the entry point. The other exports are its arguments, return values and exceptions.
 """
 
-from agenthub.browse import AgentInfo, Listing, TaskInfo
-from agenthub.errors import HubError, PermanentError, RetryLater, TaskFailedError
+from agenthub.browse import AgentInfo, Listing, SearchResults, TaskInfo
+from agenthub.content import Content
+from agenthub.errors import HubError, PermanentError, RetryLater, Suspended, TaskFailedError
+from agenthub.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
 from agenthub.futures import Answer
-from agenthub.handling import Job
+from agenthub.history import HistoryGap, TaskRecord
 from agenthub.hub import Hub
+from agenthub.job import Job
 from agenthub.messages import Message, Repeat, TaskFields, task
 from agenthub.publishing import PublishAck
+from agenthub.questions import InputAck
 from agenthub.request import Request
+from agenthub.stream import Stream
 from agenthub.watch import Watch
 from agenthub.worker import Worker
 
 __all__ = [
     "AgentInfo",
     "Answer",
+    "AttemptEvent",
+    "Content",
+    "EndEvent",
+    "HistoryGap",
     "Hub",
     "HubError",
+    "InputAck",
+    "InputEvent",
     "Job",
     "Listing",
     "Message",
+    "OutputEvent",
     "PermanentError",
     "PublishAck",
+    "QuestionEvent",
     "Repeat",
     "Request",
     "RetryLater",
+    "SearchResults",
+    "Stream",
+    "StreamEvent",
+    "Suspended",
     "TaskFailedError",
     "TaskFields",
     "TaskInfo",
+    "TaskRecord",
     "Watch",
     "Worker",
     "task",

@@ -17,7 +17,12 @@ class Aborted(threading.Event):
         self._has_ended = False
 
     def on_set(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` once when the event is set, or at once if it is set already. It must not block."""
+        """Calls `callback` once when the event is set, or at once if it is set already. It must not block.
+
+        After the task's handler has returned, this has no effect.
+        """
+        if self._has_ended:
+            return
         self._callbacks[callback] = True
         if self.is_set():
             self._call(callback)

@@ -1,4 +1,4 @@
-"""Read-only views of tasks and agents."""
+"""Read-only views of tasks, agents and the history."""
 
 import asyncio
 from collections import deque
@@ -9,6 +9,8 @@ from typing import Literal, TypeVar, get_args
 import grpc
 
 from agenthub.errors import HubError
+from agenthub.events import QuestionEvent, question_of
+from agenthub.history import HistoryGap, TaskRecord, task_record
 from agenthub.logs import log
 from agenthub.messages import Message, Repeat, enum_name
 from agenthub.session import Session
@@ -16,7 +18,8 @@ from agenthub.v1 import admin_pb2, broker_pb2
 
 T = TypeVar("T")
 
-ListedState = Literal["queued", "delayed", "running", "dead", "succeeded", "cancelled"]
+ListedState = Literal["queued", "delayed", "running", "suspended", "dead", "succeeded", "cancelled"]
+EndedState = Literal["succeeded", "failed", "cancelled", "expired", "delivered"]
 
 
 @dataclass(frozen=True)
@@ -26,7 +29,8 @@ class TaskInfo:
     id: str
     mailbox: str
     state: str
-    """queued, delayed, running, succeeded, failed, cancelled, expired, dead, delivered, or finished (outcome unknown)."""
+    """queued, delayed, running, suspended, succeeded, failed, cancelled, expired, dead, delivered, or finished (outcome
+    unknown)."""
     type: str
     requester: str
     priority: str
@@ -40,7 +44,7 @@ class TaskInfo:
     """The agent that holds the task, or that made the last attempt of a dead letter."""
     held_since_ms: int | None
     waits_for: str | None
-    """Why a queued or delayed task waits: a `WaitCause` of broker.proto, such as `no_worker` or `backoff`."""
+    """Why the task waits: a `WaitCause` of broker.proto, such as `no_worker`, `backoff` or `input`."""
     repeat: Repeat | None
     dead_reason: str
     dead_error: str
@@ -53,6 +57,10 @@ class TaskInfo:
     """The task itself, if `include_task` was set."""
     result: Message | None
     """The result, if `include_result` was set and the result is kept."""
+    question: QuestionEvent | None = None
+    """The question of a suspended task. Its content is empty unless the caller may read the task's events."""
+    record: TaskRecord | None = None
+    """The record of an ended task, if `include_history` was set and the history has the task."""
 
 
 @dataclass(frozen=True)
@@ -101,15 +109,33 @@ class Listing(Iterator[T], AsyncIterator[T]):
         return bool(self._items)
 
 
+class SearchResults(Listing[TaskRecord]):
+    """The ended tasks that match a search, newest first."""
+
+    def __init__(self, session: Session, query: broker_pb2.SearchTasksRequest) -> None:
+        super().__init__(self._search)
+        self.gaps: list[HistoryGap] = []
+        """The periods in which tasks may be missing, according to the pages that were loaded so far."""
+        self._session = session
+        self._query = query
+
+    def _search(self, token: str) -> tuple[Iterable[TaskRecord], str]:
+        self._query.page_token = token
+        page = self._session._call(lambda: self._session._broker.SearchTasks, self._query, feature="the history")
+        self.gaps = sorted({*self.gaps, *(HistoryGap(gap.since_ms, gap.until_ms) for gap in page.gaps)})
+        return map(task_record, page.records), page.next_page_token
+
+
 def get_task(session: Session, query: broker_pb2.GetTaskRequest) -> TaskInfo | None:
     """The task, or None if the broker does not know it."""
     try:
-        found = session._call(lambda: session._broker.GetTask, query)
+        found = session._call(lambda: session._broker.GetTask, query, "the history" if query.include_history else "")
     except HubError as error:
         if error.code == grpc.StatusCode.NOT_FOUND:
             return None
         raise
-    return task_info(found.task, Message(found.result) if found.HasField("result") else None)
+    result = Message(found.result) if found.HasField("result") else None
+    return task_info(found.task, result, task_record(found.record) if found.HasField("record") else None)
 
 
 def list_tasks(session: Session, query: broker_pb2.ListTasksRequest) -> Listing[TaskInfo]:
@@ -136,15 +162,15 @@ def list_agents(session: Session, query: admin_pb2.ListAgentsRequest) -> Listing
     return Listing(load)
 
 
-def state_names(states: Iterable[str]) -> list[str]:
+def state_names(states: Iterable[str], expected: Iterable[str] = get_args(ListedState)) -> list[str]:
     """The states as broker.proto names them. Raises ValueError for an unknown one."""
     names = [f"TASK_STATE_{state}".upper() for state in states]
     if not set(names).issubset(broker_pb2.TaskState.keys()):
-        raise ValueError(f"states must be a list of {', '.join(get_args(ListedState))}, not {states!r}")
+        raise ValueError(f"states must be a list of {', '.join(expected)}, not {states!r}")
     return names
 
 
-def task_info(view: broker_pb2.TaskView, result: Message | None = None) -> TaskInfo:
+def task_info(view: broker_pb2.TaskView, result: Message | None = None, record: TaskRecord | None = None) -> TaskInfo:
     repeat = Repeat(cron=view.repeat.cron, time_zone=view.repeat.time_zone or "UTC")
     return TaskInfo(
         id=view.id,
@@ -172,6 +198,8 @@ def task_info(view: broker_pb2.TaskView, result: Message | None = None) -> TaskI
         progress=Message(view.progress) if view.HasField("progress") else None,
         task=Message(view.task) if view.HasField("task") else None,
         result=result,
+        question=question_of(view.question_number, view.question) if view.question_number else None,
+        record=record,
     )
 
 

@@ -1,6 +1,7 @@
 """The exceptions that the SDK raises, and those that a handler raises to control retries."""
 
 from collections.abc import Iterable
+from typing import Any
 from urllib.parse import unquote
 
 import grpc
@@ -25,6 +26,10 @@ class RetryLater(Exception):
         # Pass all arguments, because unpickling recreates the exception from them.
         super().__init__(seconds, reason)
         self.ms = max(1, int(min(seconds if seconds > 0 else 1, 1e6) * 1000))
+
+
+class Suspended(BaseException):
+    """Raised by `Job.suspend` to end the handler. As with `asyncio.CancelledError`, `except Exception` lets it pass."""
 
 
 class TaskFailedError(Exception):
@@ -55,14 +60,25 @@ class HubError(RuntimeError):
         return str(self.args[0])
 
 
+def unsupported(feature: str, version: str) -> HubError:
+    message = f"the broker (version {version}) does not support {feature}: upgrade the broker"
+    return HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
+
+
 def refused(refusals: Iterable[session_pb2.Refusal], what: str = "") -> HubError:
     first, *others = refusals
     message = "; ".join(each.message for each in (first, *others))
     return HubError(what + message, CODES[first.code], first.field, first.limit)
 
 
+def is_proxy_error(error: grpc.RpcError) -> bool:
+    """A proxy without a backend may answer with HTTP 404, which is not a refusal by a broker."""
+    return "http2 header" in (error.details() or "")
+
+
 def rpc_error(error: grpc.RpcError) -> HubError:
     """The status of a failed call, with the details from its trailers."""
-    details = {each.key: unquote(str(each.value)) for each in error.trailing_metadata() or ()}
+    trailers: Iterable[Any] = error.trailing_metadata() or ()
+    details = {key: unquote(str(value)) for key, value in trailers}
     field, limit = details.get("agenthub-field", ""), details.get("agenthub-limit", "")
     return HubError(error.details() or "", error.code(), field, limit)

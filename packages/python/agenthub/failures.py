@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from agenthub.errors import PermanentError, RetryLater, TaskFailedError
+from agenthub.errors import PermanentError, RetryLater, Suspended, TaskFailedError
 
 MAX_DEPTH = 16
 ERROR_CHARS = 4096
@@ -28,20 +28,29 @@ class Verdict:
     """If set, the task is requeued for that long without using an attempt."""
 
 
-def classify(error: BaseException, unreadable: BaseException | None = None, ancestors: Ancestors = ()) -> Verdict:
-    """The outermost exception with a verdict decides. `unreadable` is the error from parsing the task's payload."""
-    if isinstance(error, PermanentError) or error is unreadable:
+def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
+    """The outermost exception with a verdict decides. `unreadable` has the errors from parsing what was delivered."""
+    if isinstance(error, PermanentError) or any(error is each for each in unreadable):
         return Verdict(permanent=True)
     if isinstance(error, RetryLater):
         return Verdict(retry_later_ms=error.ms)
     if isinstance(error, TaskFailedError):
         # The sub-task has used up its attempts, which would multiply with those of this task.
         return Verdict(permanent=error.result.outcome != "expired")
-    verdicts = [classify(each, unreadable, (*ancestors, error)) for each in inner_errors(error, ancestors)]
+    inner = [each for each in inner_errors(error, ancestors) if not isinstance(each, Suspended)]
+    verdicts = [classify(each, unreadable, (*ancestors, error)) for each in inner]
     if any(each.permanent for each in verdicts):
         return Verdict(permanent=True)
     delays = [each.retry_later_ms for each in verdicts]
     return Verdict(retry_later_ms=max(delays) if delays and all(delays) else 0)
+
+
+def is_suspension(error: BaseException, ancestors: Ancestors = ()) -> bool:
+    """Whether the exception is a suspension, or only wraps or groups suspensions and cancellations."""
+    if isinstance(error, Suspended):
+        return True
+    inner = inner_errors(error, ancestors)
+    return bool(inner) and all(is_suspension(each, (*ancestors, error)) for each in inner)
 
 
 def describe(error: BaseException) -> str:

@@ -1,93 +1,25 @@
-"""The `Job` that a handler receives, and the threads and wrappers that run handlers."""
+"""The threads and wrappers that run handlers."""
 
 import asyncio
 import contextlib
-import contextvars
-import functools
 import inspect
 import queue
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from concurrent.futures import Future
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, TypeVar
 
-from agenthub.abort import Aborted, current_abort
+from agenthub.abort import Aborted
 from agenthub.errors import RetryLater
 from agenthub.futures import Answer, running_answer
+from agenthub.job import Job
 from agenthub.logs import log
-from agenthub.messages import Message, checked_text
-from agenthub.session import Session
-from agenthub.v1 import session_pb2
-from agenthub.values import encode
+from agenthub.messages import Message
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
 # How long an idle thread is kept, in seconds.
 IDLE_S = 10
-
-
-class Job:
-    """What a handler can do while it works on a task."""
-
-    def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
-        self.attempt: int = delivery.attempt
-        """The attempt number, from 1."""
-        self._aborted = aborted
-        self._has_read_aborted = False
-        self._session = session
-        self._lease = delivery.lease
-
-    @property
-    def aborted(self) -> threading.Event:
-        """Set when the task is cancelled, exceeds its time limit or is redelivered. Check it periodically.
-
-        If the handler has read this property, what it returns after an abort is discarded.
-        """
-        self._has_read_aborted = True
-        return self._aborted
-
-    @property
-    def given_up(self) -> bool:
-        """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
-        return self._has_read_aborted and self._aborted.is_set()
-
-    def progress(self, percent: float, message: str = "", data: object = None) -> None:
-        """Reports progress to the requester. `data` is partial output, encoded like a result. Best effort."""
-        try:
-            payload, content_type = encode(data, "data")
-            checked_text(message, "message")
-        except (TypeError, ValueError) as error:
-            log.warning("a progress report is not sent: %s", error)
-            return
-        update = session_pb2.ProgressUpdate(
-            lease=self._lease, percent=int(percent), message=message, payload=payload, content_type=content_type
-        )
-        if (size := update.ByteSize()) > self._session._limits.task_bytes:
-            # The broker would end the connection.
-            log.warning("a progress report of %d bytes is too large, and not sent", size)
-        else:
-            self._session._send_frame(progress=[update])
-
-    def extend(self, seconds: float) -> None:
-        """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
-        self._session._extend(self._lease, seconds)
-
-    def bind(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Wraps a function for a thread or thread pool, which does not inherit context variables.
-
-        Requests that the function makes are cancelled with this task, and belong to its trace:
-        `pool.map(job.bind(call_tool), tools)`.
-        """
-        context = contextvars.copy_context()
-        context.run(current_abort.set, self._aborted)
-
-        @functools.wraps(function)
-        def bound(*args: P.args, **kwargs: P.kwargs) -> T:
-            # A copy for each call, because only one thread at a time can enter a context.
-            return context.copy().run(function, *args, **kwargs)
-
-        return bound
 
 
 class Threads:
@@ -136,7 +68,8 @@ Handler = Callable[[Message, Job], object]
 
 
 def threaded(handler: Handler) -> Handler:
-    """Wraps a handler so that a thread can call it. An async handler runs on the current event loop.
+    """Wraps a handler so that a thread can call it. An async handler runs on the current event loop, and what a
+    generator yields is emitted.
 
     The wrapper raises if the handler has seen an abort, so that partial output does not become the result. Raises
     TypeError if the handler does not accept a task and a job, which would otherwise fail every attempt of every task.
@@ -147,10 +80,41 @@ def threaded(handler: Handler) -> Handler:
         raise TypeError(f"a handler is called with a task and a job: {error}") from error
     except ValueError:  # Some built-in functions have no signature.
         pass
-    try:
-        return on_loop(asyncio.get_running_loop(), discard_after_abort(handler))
-    except RuntimeError:
-        return discard_after_abort(handler)
+    handler = discard_after_abort(emitting(handler))
+    loop = asyncio._get_running_loop()
+    return on_loop(loop, handler) if loop else handler
+
+
+def is_async(function: Callable[..., object]) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+def emitting(handler: Handler) -> Handler:
+    """If the handler returns a generator, emits what that yields. An async generator becomes a coroutine."""
+
+    def handle(task: Message, job: Job) -> object:
+        answer = handler(task, job)
+        if inspect.isgenerator(answer):
+            return emit_all(answer, job)
+        return emit_all_async(answer, job) if inspect.isasyncgen(answer) else answer
+
+    return handle
+
+
+def emit_all(chunks: Generator[object, Any, object], job: Job) -> object:
+    with contextlib.closing(chunks):
+        while True:
+            try:
+                chunk = next(chunks)
+            except StopIteration as stop:
+                return stop.value
+            job.emit(chunk)
+
+
+async def emit_all_async(chunks: AsyncGenerator[object, Any], job: Job) -> None:
+    async with contextlib.aclosing(chunks):
+        async for chunk in chunks:
+            await job.emit(chunk)
 
 
 def discard_after_abort(handler: Handler) -> Handler:

@@ -1,23 +1,28 @@
 """A connection to AgentHub."""
 
 import asyncio
-import inspect
 import os
 import uuid
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Literal, Self, Unpack
+from collections.abc import Iterable, Mapping
+from concurrent.futures import Future
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, get_args
 
 from agenthub import browse
-from agenthub.abort import Aborted
-from agenthub.browse import AgentInfo, ListedState, Listing, TaskInfo
+from agenthub.abort import Aborted, current_abort
+from agenthub.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
+from agenthub.content import encode_content
 from agenthub.futures import Answer
-from agenthub.handling import Handler, Threads, threaded
+from agenthub.handling import Handler, Threads, is_async, threaded
 from agenthub.messages import TaskFields, checked_text, task
-from agenthub.publishing import PublishAck, Publisher
+from agenthub.publishing import PublishAck, Publisher, log_failure
+from agenthub.questions import InputAck, OnQuestion, QuestionCallback, send_input
+from agenthub.reader_pool import ReaderPool
 from agenthub.request import OnProgress, ProgressCallback, Request
 from agenthub.requester import Requester
 from agenthub.session import Session
 from agenthub.settings import Tls, Token, resolve_settings
+from agenthub.stream import Stream
 from agenthub.tracing import create_traces
 from agenthub.v1 import admin_pb2, broker_pb2, session_pb2, task_pb2
 from agenthub.watch import Watch
@@ -67,6 +72,7 @@ class Hub(Session):
         self._threads = Threads()
         self._publisher = Publisher(self, durability, self._traces)
         self._requester = Requester(self, self._publisher, self._traces, self._agent)
+        self._readers = ReaderPool(self)
         # By attachment number.
         self._workers: dict[int, Worker] = {}
         # Reads the results of requests, even while the session is closing.
@@ -101,6 +107,9 @@ class Hub(Session):
         Its return value is the result: bytes, text, or a JSON-serializable value. At most `concurrency` handlers run at
         a time; an aborted handler counts until it returns, for at most ten seconds.
 
+        A generator handler emits what it yields, as with `job.emit`. An async generator can't return a value, so its
+        result is empty.
+
         `agent` names the worker; the default is the hub's agent. With `types`, tasks of other types stay in the
         mailbox. A second call with the same mailbox, agent and types replaces the handler.
         """
@@ -119,7 +128,7 @@ class Hub(Session):
 
     def _attach(self, handler: Handler, mailbox: str, window: int, agent: str, types: tuple[str, ...] = ()) -> Worker:
         self._check_process()
-        if inspect.iscoroutinefunction(handler):
+        if is_async(handler):
             self._loop = asyncio._get_running_loop()
             if not self._loop:
                 raise RuntimeError("an async handler runs on the event loop: call `work` in a coroutine")
@@ -185,6 +194,7 @@ class Hub(Session):
         payload: object = None,
         *,
         on_progress: OnProgress | None = None,
+        on_question: OnQuestion | None = None,
         **fields: Unpack[TaskFields],
     ) -> Request:
         """Publishes a `task`, and returns a future of its result. In a handler, it is cancelled with the handler's
@@ -194,36 +204,94 @@ class Hub(Session):
 
         `on_progress(report)` is called for each progress report, in order and before the result: in a thread, or on the
         running loop if it is async.
+
+        `on_question(question)` is called in the same way when the task is suspended, and returns the answer. If it
+        raises, the request raises that exception, and the task is cancelled unless its result is kept.
         """
-        if mailbox == "*":
-            raise ValueError("a broadcast has many results: publish it with a requester, and read its `results`")
-        if "repeat" in fields:
-            raise ValueError(
-                "a task that repeats has many results: publish it with a requester, and read its `results`"
-            )
-        message = task(mailbox, payload, **fields)
+        message = single_task(mailbox, payload, fields)
         self._check_process()
         callback = None if on_progress is None else ProgressCallback(on_progress, self._threads)
+        questions = None if on_question is None else QuestionCallback(on_question, self, self._threads, message)
         request = Request(callback)
-        request.loop = asyncio.get_running_loop() if callback and callback.is_async else self._loop
+        needs_loop = (callback and callback.is_async) or (questions and questions.is_async)
+        request.loop = asyncio.get_running_loop() if needs_loop else self._loop
         with self._lock:
             if not self._replies:
                 self._replies = self._attach(self._requester.answered, f"reply:{self._agent}", 100, self._agent)
                 self._requester.start()
-        self._requester.submit(message, request)
+        published = self._requester.submit(message, request, "questions" if questions else "")
+        if questions:
+            questions.start(request, self._readers, published)
         return request
 
+    def stream(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> Stream:
+        """Publishes a retained `task` at once, and returns its events: `for event in hub.stream("type:chat", "Hi")`.
+
+        If the id is in use, the events are those of the existing task. In a handler, the task is cancelled with the
+        handler's task, unless it has `keep_result`.
+        """
+        message = single_task(mailbox, payload, fields)
+        # An id that counts as the caller's choice delays the ack until the owner of the mailbox knows the task.
+        message.id, message.requester = message.id or uuid.uuid4().hex, message.requester or self._agent
+        message.retain = message.no_reply = True
+        published = self._publisher.guard(self._publisher.publish(message, feature="task events"))
+        if (aborted := current_abort.get()) and not message.keep_result:
+            aborted.on_set(partial(self._cancel_when_published, mailbox, message.id, published))
+        return Stream(self._readers, self._loop, mailbox, message.id, published=published)
+
+    def _cancel_when_published(self, mailbox: str, task_id: str, published: Future[Any]) -> None:
+        published.add_done_callback(lambda _: self.cancel(mailbox, task_id))
+
+    def events(self, mailbox: str, task_id: str, *, after: int = 0) -> Stream:
+        """The events of an existing task, while it runs or after it has ended, that follow the event number `after`."""
+        if not isinstance(after, int) or not 0 <= after < 2**32:
+            raise ValueError(f"after must be the number of an event, or 0, not {after!r}")
+        mailbox, task_id = checked_text(mailbox, "mailbox"), checked_text(task_id, "task_id")
+        return Stream(self._readers, self._loop, mailbox, task_id, after)
+
+    def answer(
+        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0
+    ) -> Answer[InputAck]:
+        """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
+
+        `id` is the idempotency key within the task. With `question`, an event number, the input is refused while another
+        question is open. The answer raises HubError with FAILED_PRECONDITION if the task does not wait for input.
+        """
+        self._check_process()
+        request = broker_pb2.SendInputRequest(
+            mailbox=checked_text(mailbox, "mailbox"),
+            task_id=checked_text(task_id, "task_id"),
+            input_id=checked_text(id, "id") or uuid.uuid4().hex,
+            content=encode_content(content, "answer"),
+            question_number=question,
+        )
+        ack = self._threads.submit(lambda: send_input(self, request))
+        ack.add_done_callback(partial(log_failure, "an answer"))
+        self._finish_before_close(ack)
+        return ack
+
     def get_task(
-        self, mailbox: str, task_id: str, *, include_task: bool = False, include_result: bool = False
+        self,
+        mailbox: str,
+        task_id: str,
+        *,
+        include_task: bool = False,
+        include_result: bool = False,
+        include_history: bool = False,
     ) -> Answer[TaskInfo | None]:
         """Looks up a task. The answer is None if the broker does not know it.
 
         An empty mailbox searches all unfinished tasks, which is slow. `include_task` adds the task with its payload, and
-        `include_result` its result, if that is kept or the task is a dead letter.
+        `include_result` its result, if that is kept or the task is a dead letter. `include_history` adds the record of
+        an ended task.
         """
         self._check_process()
         query = broker_pb2.GetTaskRequest(
-            mailbox=mailbox, task_id=task_id, include_task=include_task, include_result=include_result
+            mailbox=mailbox,
+            task_id=task_id,
+            include_task=include_task,
+            include_result=include_result,
+            include_history=include_history,
         )
         return self._threads.submit(lambda: browse.get_task(self, query))
 
@@ -251,6 +319,43 @@ class Hub(Session):
         )
         return browse.list_tasks(self, query)
 
+    def search(
+        self,
+        mailbox: str = "",
+        *,
+        type: str = "",
+        states: Iterable[EndedState] = (),
+        since_ms: int = 0,
+        until_ms: int = 0,
+        requester: str = "",
+        executor: str = "",
+        context_id: str = "",
+        headers: Mapping[str, str] | None = None,
+        id_prefix: str = "",
+        text: str = "",
+        page_size: int = 0,
+    ) -> SearchResults:
+        """Iterates over the ended tasks that match all filters, newest first, with `for` or `async for`.
+
+        The task has ended at or after `since_ms` and before `until_ms`, in Unix milliseconds. `text` occurs in its
+        error, or in the first 16 KiB of its payload or result. `page_size` is at most 1000.
+        """
+        query = broker_pb2.SearchTasksRequest(
+            mailbox=mailbox,
+            type=type,
+            states=browse.state_names(states, get_args(EndedState)),
+            since_ms=since_ms,
+            until_ms=until_ms,
+            requester=requester,
+            executor=executor,
+            context_id=context_id,
+            headers=headers,
+            id_prefix=id_prefix,
+            text=text,
+            page_size=page_size,
+        )
+        return SearchResults(self, query)
+
     def list_agents(self, prefix: str = "", *, page_size: int = 0) -> Listing[AgentInfo]:
         """Iterates over the attached agents whose names begin with `prefix`, with one entry for each mailbox."""
         return browse.list_agents(self, admin_pb2.ListAgentsRequest(prefix=prefix, page_size=page_size))
@@ -269,3 +374,13 @@ class Hub(Session):
     def _ended(self, error: Exception) -> None:
         super()._ended(error)
         self._requester.fail_all(error)
+        self._readers.close()
+
+
+def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.Task:
+    """Like `task`, but raises ValueError if the task would have more than one result."""
+    if mailbox == "*":
+        raise ValueError("a broadcast has many results: publish it with a requester, and read its `results`")
+    if "repeat" in fields:
+        raise ValueError("a task that repeats has many results: publish it with a requester, and read its `results`")
+    return task(mailbox, payload, **fields)

@@ -11,7 +11,34 @@ from agenthub.v1 import broker_pb2, task_pb2
 from agenthub.values import encode
 
 
-class Message:
+class Payload:
+    """Bytes that can be read as text or JSON."""
+
+    payload: bytes
+    # What `text` or `json` has raised.
+    unreadable: ValueError | None = None
+
+    def text(self) -> str:
+        """The payload as text. Raises ValueError if it is not UTF-8; see `json`."""
+        return str(self._read(bytes.decode, "text"))
+
+    def json(self) -> Any:
+        """The payload as JSON; None if it is empty. Raises ValueError if it is not JSON.
+
+        Unless the handler catches that, the task fails permanently, because a retry would get the same payload.
+        """
+        return self._read(json.loads, "JSON") if self.payload else None
+
+    def _read(self, parse: Callable[[bytes], Any], kind: str) -> Any:
+        try:
+            return parse(self.payload)
+        except ValueError as error:
+            error.add_note(f"the payload is not {kind}")
+            self.unreadable = error
+            raise
+
+
+class Message(Payload):
     """A task, a result, a progress report or an event, with accessors for its payload.
 
     `fields` is the message of task.proto or broker.proto, which also has the fields that are not listed here.
@@ -20,7 +47,6 @@ class Message:
     # Tasks, results and progress reports:
     to: str
     requester: str
-    payload: bytes
     content_type: str
     # Tasks and results:
     type: str
@@ -54,9 +80,6 @@ class Message:
     task: "Message | None"
     """The task itself, in its first event."""
 
-    # What `text` or `json` has raised.
-    unreadable: ValueError | None = None
-
     def __init__(self, fields: task_pb2.Task | task_pb2.Result | task_pb2.Progress | broker_pb2.TaskEvent) -> None:
         self.fields = fields
 
@@ -75,25 +98,6 @@ class Message:
 
     def __repr__(self) -> str:
         return f"{type(self.fields).__name__}({str(self.fields).strip()})"
-
-    def text(self) -> str:
-        """The payload as text. Raises ValueError if it is not UTF-8; see `json`."""
-        return str(self._read(bytes.decode, "text"))
-
-    def json(self) -> Any:
-        """The payload as JSON; None if it is empty. Raises ValueError if it is not JSON.
-
-        Unless the handler catches that, the task fails permanently, because a retry would get the same payload.
-        """
-        return self._read(json.loads, "JSON") if self.payload else None
-
-    def _read(self, parse: Callable[[bytes], Any], kind: str) -> Any:
-        try:
-            return parse(self.payload)
-        except ValueError as error:
-            error.add_note(f"the payload is not {kind}")
-            self.unreadable = error
-            raise
 
 
 def enum_name(message: protobuf.Message, name: str) -> str:
@@ -120,6 +124,8 @@ class TaskFields(TypedDict, total=False):
     """The idempotency key within the mailbox: publishing it again has no effect. Default: a generated id."""
     keep_result: bool
     """Keeps the result, for a day by default, so that a request with the same id gets it again. Needs an id."""
+    retain: bool
+    """Keeps the task and its whole result in the history, where `Hub.events` and `Hub.get_task` find them."""
     type: str
     """The kind of work. Default: the capability."""
     requester: str

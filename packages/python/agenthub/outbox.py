@@ -17,6 +17,8 @@ class Unacknowledged:
 
     frame: session_pb2.ClientFrame
     answer: Answer[Any]
+    feature: str = ""
+    """What the frame uses of feature level 3, if anything. An older broker would ignore those fields."""
     _in_transit: bool = False
     # The duplicate checks from the acks of earlier tries.
     _known: session_pb2.PublishAck = field(default_factory=session_pb2.PublishAck)

@@ -3,7 +3,8 @@
 import concurrent.futures
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from agenthub.futures import Answer, running_answer
 from agenthub.logs import log
@@ -53,12 +54,15 @@ class Publisher:
         # A publish whose ack a pool worker has stopped waiting for.
         self._overdue: Answer[PublishAck] | None = None
 
-    def publish(self, task: task_pb2.Task, *, id_is_generated: bool = False) -> Answer[PublishAck]:
-        """Publishes one task. `id_is_generated` says that its id is not the caller's choice."""
+    def publish(self, task: task_pb2.Task, *, id_is_generated: bool = False, feature: str = "") -> Answer[PublishAck]:
+        """Publishes one task. `id_is_generated` says that its id is not the caller's choice.
+
+        With `feature`, the task is not sent to a broker below feature level 3.
+        """
         batch = session_pb2.Publish(tasks=[task])
         if not id_is_generated:
             assign_ids(batch)
-        return self._send([batch], self._traces.publish(batch.tasks[0]))
+        return self._send([batch], self._traces.publish(batch.tasks[0]), feature)
 
     def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> Answer[PublishAck]:
         """Publishes any number of tasks. Indexes in the ack are positions in `tasks`."""
@@ -71,7 +75,7 @@ class Publisher:
         """Guards a publish whose caller may ignore the answer: logs its failure, and in a pool worker waits for the
         ack.
         """
-        answer.add_done_callback(log_failure)
+        answer.add_done_callback(partial(log_failure, "a publish"))
         # During an outage, only the first publish of a loop waits.
         must_wait = in_pool_worker() and (not self._overdue or self._overdue.done())
         if must_wait and concurrent.futures.wait([answer], POOL_WAIT_S).not_done:
@@ -79,13 +83,15 @@ class Publisher:
             log.warning("published tasks are not acknowledged yet, and are lost if the pool is terminated")
         return answer
 
-    def _send(self, batches: Sequence[session_pb2.Publish], span: Span) -> Answer[PublishAck]:
+    def _send(self, batches: Sequence[session_pb2.Publish], span: Span, feature: str = "") -> Answer[PublishAck]:
         headers = span.headers()
         for batch in batches:
             batch.durability = self._durability
             for task in batch.tasks if headers else ():
                 task.headers.update(headers)
-        acks = [self._session._send_reliably(session_pb2.ClientFrame(publish=[batch])) for batch in batches]
+        if not feature and any(task.retain for batch in batches for task in batch.tasks):
+            feature = "retained tasks"
+        acks = [self._session._send_reliably(session_pb2.ClientFrame(publish=[batch]), feature) for batch in batches]
         answer: Answer[PublishAck] = running_answer()
         answer._timeout_cause = self._session._proxy_cuts.watch()
 
@@ -105,9 +111,9 @@ class Publisher:
         return answer
 
 
-def log_failure(answer: concurrent.futures.Future[PublishAck]) -> None:
+def log_failure(what: str, answer: concurrent.futures.Future[Any]) -> None:
     if error := answer.exception():
-        log.error("a publish has failed: %s", error)
+        log.error("%s has failed: %s", what, error)
 
 
 def split_batches(tasks: Iterable[task_pb2.Task]) -> Iterator[session_pb2.Publish]:

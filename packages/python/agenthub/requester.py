@@ -12,7 +12,7 @@ import grpc
 
 from agenthub.abort import current_abort
 from agenthub.errors import RetryLater, TaskFailedError
-from agenthub.handling import Job
+from agenthub.job import Job
 from agenthub.logs import log
 from agenthub.messages import Message
 from agenthub.polling import Polled, Poller
@@ -48,6 +48,7 @@ class Pending:
     keep_result: bool
     # The requests that wait for it, each with its span. Empty if all were cancelled.
     requests: dict[Request, Span] = field(default_factory=dict)
+    ack: Future[PublishAck] = field(init=False)
     accepted: bool = False
     # Whether this session has created the task, so that the broker will push the result here.
     awaits_push: bool = False
@@ -74,8 +75,11 @@ class Requester:
         """Starts the thread that detects lost results."""
         threading.Thread(target=self._detect_lost_results, daemon=True).start()
 
-    def submit(self, task: task_pb2.Task, request: Request) -> None:
-        """Publishes the task, unless another request waits for it already, and completes `request` with its result."""
+    def submit(self, task: task_pb2.Task, request: Request, feature: str = "") -> Future[PublishAck]:
+        """Publishes the task, unless another request waits for it already, and completes `request` with its result.
+
+        Returns the ack of the publish. For `feature`, see `Publisher.publish`.
+        """
         id_is_generated = not task.id
         task.id, task.requester = task.id or uuid.uuid4().hex, self._agent
         key = task.to, task.id
@@ -92,11 +96,12 @@ class Requester:
             else:
                 pending = self._pending[key] = Pending(key, task.keep_result, {request: span})
                 with span.activate():
-                    ack = self._publisher.publish(task, id_is_generated=id_is_generated)
-                ack.add_done_callback(partial(self._published, pending))
+                    pending.ack = self._publisher.publish(task, id_is_generated=id_is_generated, feature=feature)
+                pending.ack.add_done_callback(partial(self._published, pending))
         request.add_done_callback(partial(self._forget, pending))
         if aborted := current_abort.get():
             aborted.cancels(request)
+        return pending.ack
 
     def answered(self, result: Message, job: Job) -> None:
         """The handler of the agent's reply mailbox."""
@@ -135,10 +140,10 @@ class Requester:
             self._poller.add(partial(self._poll, pending))
 
     def _forget(self, pending: Pending, request: Future[Message]) -> None:
-        """A request that is done and still listed was cancelled."""
+        """A request that is done and still listed was cancelled, or its `on_question` has failed."""
         with self._lock:
             if span := pending.requests.pop(cast(Request, request), None):
-                span.end(CancelledError())
+                span.end(CancelledError() if request.cancelled() else request.exception())
                 self._cancel_if_abandoned(pending)
 
     def _cancel_if_abandoned(self, pending: Pending) -> None:

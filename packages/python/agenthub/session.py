@@ -20,20 +20,16 @@ from typing import Any
 import grpc
 
 from agenthub.abort import Aborted
-from agenthub.errors import HubError, refused, rpc_error
+from agenthub.errors import HubError, is_proxy_error, refused, rpc_error, unsupported
 from agenthub.futures import Answer, running_answer
 from agenthub.logs import log
 from agenthub.outbox import Unacknowledged
 from agenthub.proxy_cuts import ProxyCutDetector
+from agenthub.route import Route
 from agenthub.settings import Settings
 from agenthub.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
 
-CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
-    # Otherwise a new channel reuses the connection of another channel, even a dead one.
-    ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.max_receive_message_length", -1),
-]
 # Status codes that a retry can't fix.
 FATAL_CODES = {
     grpc.StatusCode.INVALID_ARGUMENT,
@@ -45,6 +41,9 @@ FATAL_CODES = {
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 # How often to retry an attachment that a policy has denied, in milliseconds.
 DENIED_RETRY_MS = 5000
+
+# The feature level from which a broker has task events, suspension and history.
+STREAMS_LEVEL = 3
 
 # The maximum size of a frame that combines several batches.
 FRAME_BYTES = 256 * 1024
@@ -72,7 +71,8 @@ class Session:
         self._process = os.getpid()
         # Shuffled, to spread clients over the brokers.
         self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
-        self._channel = self._dial(settings.addresses[0], None)
+        self._route = Route(settings.addresses[0])
+        self._channel = self._route.dial()
         # Why the last connection has ended.
         self._last_error = ""
         self._proxy_cuts = ProxyCutDetector()
@@ -86,6 +86,7 @@ class Session:
         self._heartbeat_s = 3.0
         self._last_frame_at = time.monotonic()
         self._limits = session_pb2.Limits()
+        self._level, self._version = 0, ""
         self._welcomed = False
         self._terminated = threading.Event()
         self._error: Exception | None = None
@@ -98,6 +99,8 @@ class Session:
         self._held: dict[bytes, Aborted] = {}
         # Unacknowledged batches and cancel calls, by number.
         self._batches: dict[int, Unacknowledged] = {}
+        # Unary calls that `close` waits for.
+        self._unfinished: set[Answer[Any]] = set()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def _open(self) -> None:
@@ -117,12 +120,18 @@ class Session:
                 addresses, why = ", ".join(self._settings.addresses), self._last_error or "no answer in time"
                 raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
 
-    def _call(self, method: Callable[[], Callable[..., Any]], request: object) -> Any:
-        """Makes a read-only unary call, also across a reconnect. `method` gives the stub's current method."""
+    def _require(self, feature: str) -> None:
+        """Raises HubError if a feature of level 3 is named, and the broker that has welcomed the session is older."""
+        if feature and self._level < STREAMS_LEVEL:
+            raise unsupported(feature, self._version)
+
+    def _call(self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "") -> Any:
+        """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method."""
         self._check_process()
         deadline = time.monotonic() + CALL_S
         while True:
             self._wait_connected(deadline - time.monotonic())
+            self._require(feature)
             try:
                 return method()(request, metadata=self._metadata, timeout=CALL_S)
             except grpc.RpcError as error:
@@ -173,7 +182,7 @@ class Session:
             return
         with self._lock:
             for seconds in grace_s, CLOSE_ABORT_GRACE_S:
-                self._lock.wait_for(lambda: self._terminated.is_set() or not (self._held or self._batches), seconds)
+                self._lock.wait_for(self._is_idle, seconds)
                 for aborted in list(self._held.values()):
                     aborted.set()
             self._terminated.set()
@@ -182,12 +191,19 @@ class Session:
         self._thread.join(5)
         self._channel.close()
 
-    def _dial(self, address: str, credentials: grpc.ChannelCredentials | None) -> grpc.Channel:
-        if not credentials:
-            return grpc.insecure_channel(address, CHANNEL_OPTIONS)
-        name = self._settings.server_name
-        override = [("grpc.ssl_target_name_override", name)] if name else []
-        return grpc.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *override])
+    def _is_idle(self) -> bool:
+        return self._terminated.is_set() or not (self._held or self._batches or self._unfinished)
+
+    def _finish_before_close(self, answer: Answer[Any]) -> None:
+        """Makes `close` wait for a call, as it does for unacknowledged batches."""
+
+        def finished(_: object) -> None:
+            with self._lock:
+                self._unfinished.discard(answer)
+                self._lock.notify_all()
+
+        self._unfinished.add(answer)
+        answer.add_done_callback(finished)
 
     def _stop_workers(self) -> None:
         """Hook that is called before the session closes. Must not block."""
@@ -214,10 +230,10 @@ class Session:
         """Restarts the time limit of a task that has one. 0 stands for the task's own limit."""
         self._send_frame(extend=[session_pb2.Extend(lease=lease, run_ms=int(seconds * 1000))])
 
-    def _send_reliably(self, frame: session_pb2.ClientFrame) -> Answer[Any]:
+    def _send_reliably(self, frame: session_pb2.ClientFrame, feature: str = "") -> Answer[Any]:
         """Sends a batch or a cancel call, and resends it on each new connection until it is acknowledged.
 
-        The future has the ack, or raises the refusal.
+        The future has the ack, or raises the refusal. For `feature`, see `_require`.
         """
         self._check_process()
         future = running_answer()
@@ -227,12 +243,14 @@ class Session:
                 publish.batch = number
             for settle in frame.settle:
                 settle.batch = number
+            for write in frame.write:
+                write.batch = number
             for call in frame.cancel:
                 call.call = number
             if self._terminated.is_set():
                 future.set_exception(self._error or RuntimeError("the session has ended"))
             else:
-                self._batches[number] = Unacknowledged(frame, future)
+                self._batches[number] = Unacknowledged(frame, future, feature)
                 self._transmit(number)
         return future
 
@@ -244,7 +262,8 @@ class Session:
     def _settle(self, settlement: session_pb2.Settlement) -> None:
         with self._lock:
             lease = settlement.lease
-            is_final = settlement.HasField("completed") or self._uses_attempt(lease)
+            is_outcome = settlement.HasField("completed") or settlement.released.HasField("suspension")
+            is_final = is_outcome or self._uses_attempt(lease)
             if is_final:
                 self._send_reliably(session_pb2.ClientFrame(settle=[session_pb2.Settle(settlements=[settlement])]))
             if not is_final or lease not in self._held:
@@ -269,15 +288,16 @@ class Session:
             if not self._welcomed or number not in self._batches:
                 return
             unacknowledged = self._batches[number]
-            size, limit = unacknowledged.frame.ByteSize(), self._limits.frame_bytes
-            if size <= limit:
-                self._outgoing.put(unacknowledged.next_try())
-            else:
-                # The broker would end the connection, and the next one as well.
+            try:
+                self._require(unacknowledged.feature)
+                if (size := unacknowledged.frame.ByteSize()) > (limit := self._limits.frame_bytes):
+                    # The broker would end the connection, and the next one as well.
+                    raise ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}")
+            except (HubError, ValueError) as error:
                 del self._batches[number]
-                unacknowledged.answer.set_exception(
-                    ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}")
-                )
+                unacknowledged.answer.set_exception(error)
+            else:
+                self._outgoing.put(unacknowledged.next_try())
 
     def _run(self) -> None:
         try:
@@ -321,15 +341,13 @@ class Session:
                     self._last_error = message
                     # After a reset, the next attempt shows whether the proxy or the broker is at fault.
                     level = logging.DEBUG if was_reset else logging.WARNING
-                    log.log(level, "the connection to %s has ended: %s", self._address, message)
+                    log.log(level, "the connection to %s has ended: %s", self._route.address, message)
                 failure = rpc_error(error)
                 expired = self._welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
-                # A proxy without a backend may answer with HTTP 404, which is not a refusal by a broker.
-                proxied = "http2 header" in (error.details() or "")
                 if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
                     # Another client has taken over the session id, so begin a new session.
                     self._id = ""
-                elif error.code() in FATAL_CODES and not expired and not proxied:
+                elif error.code() in FATAL_CODES and not expired and not is_proxy_error(error):
                     self._error = failure
                     return
             finally:
@@ -369,14 +387,15 @@ class Session:
             )
             self._send_frame(hello=hello, attach=self._attachments.values())
             self._channel.close()
-            self._address = self._redirect or next(self._addresses)
-            self._channel = self._dial(self._address, credentials)
+            metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
+            self._metadata = tuple((name, value) for name, value in metadata.items() if value)
+            address = self._redirect or next(self._addresses)
+            self._route = Route(address, credentials, self._settings.server_name, self._metadata)
+            self._channel = self._route.dial()
             # A redirect is tried once; after that the configured addresses apply again.
             self._redirect, self._drain_deadline = "", math.inf
             self._broker = broker_pb2_grpc.BrokerStub(self._channel)
             self._admin = admin_pb2_grpc.AdminStub(self._channel)
-            metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
-            self._metadata = [(name, value) for name, value in metadata.items() if value]
             stream: Iterable[session_pb2.ServerFrame]
             stream = self._broker.Connect(self._frames(self._outgoing), metadata=self._metadata)
             return stream
@@ -389,7 +408,7 @@ class Session:
         while frame := out.get():
             limit = min(FRAME_BYTES, self._limits.frame_bytes) // 2
             frame_size = frame.ByteSize()
-            is_mergeable = (frame.publish or frame.settle) and frame_size < limit
+            is_mergeable = (frame.publish or frame.settle or frame.write) and frame_size < limit
             if is_mergeable:
                 merged.MergeFrom(frame)
                 size += frame_size
@@ -425,6 +444,7 @@ class Session:
             self._welcomed = True
             self._proxy_cuts.connected(frame.welcome.broker, resumed=frame.welcome.resumed)
             self._limits = frame.welcome.limits
+            self._level, self._version = frame.welcome.level, frame.welcome.version
             self._heartbeat_s = frame.welcome.heartbeat_ms / 1000
             self._id = frame.welcome.session_id
             if not frame.welcome.resumed:
@@ -440,6 +460,8 @@ class Session:
             self._acknowledged(published)
         for settled in frame.settle_ack:
             self._acknowledged(settled)
+        for written in frame.write_ack:
+            self._acknowledged(written)
         for answer in frame.cancel:
             if answer.refusal.retry_after_ms:
                 start_timer(answer.refusal.retry_after_ms, self._transmit, answer.call)
@@ -490,7 +512,7 @@ class Session:
             if incarnation == self._incarnation and self._attachments.get(attach.attachment) is attach:
                 self._send_frame(attach=[attach])
 
-    def _acknowledged(self, ack: session_pb2.PublishAck | session_pb2.SettleAck) -> None:
+    def _acknowledged(self, ack: session_pb2.PublishAck | session_pb2.SettleAck | session_pb2.WriteAck) -> None:
         if not (unacknowledged := self._batches.get(ack.batch)):
             return
         if retry_ms := max((refusal.retry_after_ms for refusal in ack.refused), default=0):

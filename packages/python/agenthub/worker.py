@@ -3,14 +3,16 @@
 import asyncio
 import contextvars
 import threading
+from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from functools import partial
 
 from agenthub.abort import Aborted, current_abort
 from agenthub.errors import PermanentError
-from agenthub.failures import classify, describe, stack_of
+from agenthub.failures import classify, describe, is_suspension, stack_of
 from agenthub.futures import Answer, running_answer
-from agenthub.handling import Handler, Job, Threads
+from agenthub.handling import Handler, Threads
+from agenthub.job import Job
 from agenthub.logs import log
 from agenthub.messages import Message
 from agenthub.session import CLOSE_ABORT_GRACE_S, Session, start_timer
@@ -147,15 +149,20 @@ class Worker:
         is_task = not delivery.HasField("result")
         message = Message(delivery.task if is_task else delivery.result)
         span = self._traces.process(delivery.task, delivery.attempt) if is_task else Span()
+        job = Job(self._session, delivery, attempt.aborted)
+        settlement = session_pb2.Settlement(lease=delivery.lease)
         try:
             with span.activate():
-                answer = handler(message, Job(self._session, delivery, attempt.aborted))
-            completed = self._completed(answer, span.headers())
+                answer = run_handler(handler, message, job)
+            if job._suspension is None:
+                settlement.completed.CopyFrom(self._completed(answer, span.headers()))
+            else:
+                settlement.released.suspension.CopyFrom(job._suspension)
         except BaseException as error:  # noqa: BLE001 - also after `sys.exit()`, the task must be settled.
             span.end(error)
-            return self._failed(delivery, message, error)
+            return self._failed(delivery, message, job, error)
         span.end()
-        return session_pb2.Settlement(lease=delivery.lease, completed=completed)
+        return settlement
 
     def _completed(self, answer: object, headers: dict[str, str]) -> session_pb2.Completed:
         try:
@@ -167,9 +174,12 @@ class Worker:
             raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; return a reference instead")
         return session_pb2.Completed(payload=payload, content_type=content_type, headers=headers)
 
-    def _failed(self, delivery: session_pb2.Delivery, message: Message, error: BaseException) -> session_pb2.Settlement:
+    def _failed(
+        self, delivery: session_pb2.Delivery, message: Message, job: Job, error: BaseException
+    ) -> session_pb2.Settlement:
         settlement = session_pb2.Settlement(lease=delivery.lease)
-        verdict = classify(error, message.unreadable)
+        delivered = message, job.state, *job.inputs
+        verdict = classify(error, [each.unreadable for each in delivered if each and each.unreadable])
         if not verdict.retry_later_ms:
             if self._session._uses_attempt(delivery.lease):
                 log.warning("a task for %s has failed in attempt %d", message.to, delivery.attempt, exc_info=error)
@@ -180,3 +190,19 @@ class Worker:
         else:  # A result is failed instead of released, because its backoff grows with the attempts.
             settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
         return settlement
+
+
+def run_handler(handler: Handler, message: Message, job: Job) -> object:
+    """Returns when the handler has returned or suspended its task, and its output is stored."""
+    answer = None
+    try:
+        answer = handler(message, job)
+    except BaseException as error:
+        if job._suspension is None or not is_suspension(error):
+            raise
+    finally:
+        # Missing output overrides any other outcome.
+        job._output.finish()
+    if job._suspension is not None and job._aborted.is_set():
+        raise CancelledError("the task was aborted")
+    return answer

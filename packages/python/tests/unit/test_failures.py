@@ -65,7 +65,7 @@ def test_an_error_is_classified_by_its_causes_and_members(error, verdict):
 
 def test_an_unreadable_payload_is_permanent_inside_a_group():
     unreadable = ValueError()
-    assert classify(group(unreadable), unreadable) == PERMANENT
+    assert classify(group(unreadable), [unreadable]) == PERMANENT
 
 
 @pytest.mark.parametrize(

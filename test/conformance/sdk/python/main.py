@@ -1,17 +1,34 @@
 """The driver of the Python SDK. ../protocol.ts describes what it does."""
 
 import asyncio
+import itertools
 import json
 import math
 import os
 import sys
 import threading
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, NoReturn
 
 import agenthub
-from agenthub import Hub, Job, Message, PermanentError, RetryLater, TaskFailedError, TaskFields, TaskInfo, Worker
+from agenthub import (
+    Content,
+    Hub,
+    Job,
+    Message,
+    PermanentError,
+    QuestionEvent,
+    RetryLater,
+    Stream,
+    StreamEvent,
+    TaskFailedError,
+    TaskFields,
+    TaskInfo,
+    TaskRecord,
+    Worker,
+)
 
 Json = dict[str, Any]
 
@@ -75,7 +92,22 @@ def fields_of(task: Json) -> TaskFields:
         fields["max_run_s"] = task["maxRunMs"] / 1000
     if "maxAttempts" in task:
         fields["max_attempts"] = task["maxAttempts"]
+    if "retain" in task:
+        fields["retain"] = task["retain"]
     return fields
+
+
+def content_of(spec: Json) -> object:
+    return bytes.fromhex(spec["hex"]) if "hex" in spec else spec.get("text", spec.get("json"))
+
+
+def spec_of(content: Content) -> Json:
+    match content.kind:
+        case "text":
+            return {"text": content.text()}
+        case "json":
+            return {"json": content.json()}
+    return {"hex": content.payload.hex()}
 
 
 def explode() -> NoReturn:
@@ -91,8 +123,25 @@ def request_sub_task(hub: Hub, task: Json) -> Message:
     return hub.request(task["mailbox"], payload_of(task), **fields_of(task)).result()
 
 
+def emit_chunks(job: Job, step: Json) -> None:
+    try:
+        for chunk in step["chunks"]:
+            job.emit(content_of(chunk))
+    except Exception:
+        if not step.get("ignoreError"):
+            raise
+
+
+def applicable(steps: list[Json], job: Job) -> Iterator[Json]:
+    for step in steps:
+        if step["do"] != "when":
+            yield step
+        elif step.get("attempt", job.attempt) == job.attempt and step.get("inputs", len(job.inputs)) == len(job.inputs):
+            yield from applicable(step["steps"], job)
+
+
 def handle(hub: Hub, task: Message, job: Job) -> object:
-    for step in task.json():
+    for step in applicable(task.json(), job):
         match step["do"]:
             case "progress":
                 job.progress(50, step["text"])
@@ -115,17 +164,38 @@ def handle(hub: Hub, task: Message, job: Job) -> object:
                 return step["value"]
             case "returnBadValue":
                 return value_of(step["badValue"])
+            case "output":
+                emit_chunks(job, step)
+            case "save":
+                job.save(content_of(step["state"]))
+            case "suspend" if len(job.inputs) <= step["inputs"]:
+                job.suspend(content_of(step["question"]), content_of(step.get("state", {})))
+            case "returnContinuation":
+                return {"state": job.state and spec_of(job.state), "inputs": [spec_of(each) for each in job.inputs]}
     return None
 
 
-def request(hub: Hub, agent: str, task: Json) -> Json:
+def request(hub: Hub, agent: str, task: Json, answers: Json | None) -> Json:
     progress: list[str] = []
 
     def on_progress(report: Message) -> None:
         progress.append(report.message)
         write(event=f"{agent}: {report.message}")
 
-    pending = hub.request(task["mailbox"], payload_of(task), on_progress=on_progress, **fields_of(task))
+    def on_question(question: QuestionEvent) -> object:
+        text = question.content.text()
+        write(event=f"{agent}: {text}")
+        if text not in answers:
+            raise QuotaError("no answer")
+        return content_of(answers[text])
+
+    pending = hub.request(
+        task["mailbox"],
+        payload_of(task),
+        on_progress=on_progress,
+        on_question=None if answers is None else on_question,
+        **fields_of(task),
+    )
     try:
         result = pending.result(timeouts.get(agent))
     except TaskFailedError as error:
@@ -147,6 +217,39 @@ def summary_of(info: TaskInfo) -> Json:
         "executor": info.executor,
         "deadError": info.dead_error,
         "deadStack": info.dead_stack,
+    }
+
+
+def details_of(event: StreamEvent) -> Json:
+    if event.kind == "attempt":
+        return {"attempt": event.attempt}
+    if event.kind == "end":
+        result = event.result
+        return {
+            "outcome": result.outcome,
+            "error": result.error,
+            "value": result.json(),
+            "incomplete": event.incomplete,
+        }
+    return {"content": spec_of(event.content)}
+
+
+def read(agent: str, stream: Stream, limit: int | None = None) -> Json:
+    events = []
+    for event in itertools.islice(stream, limit):
+        events.append({"number": event.number, "kind": event.kind, **details_of(event)})
+        write(event=f"{agent}: event {event.number}")
+    return {"events": events, "text": stream.text()}
+
+
+def record_summary_of(record: TaskRecord) -> Json:
+    result = record.result
+    return {
+        "id": record.task.id,
+        "outcome": result.outcome,
+        "executor": result.executor,
+        "attempts": result.attempts,
+        "value": result.json(),
     }
 
 
@@ -175,7 +278,25 @@ def run(agent: str, op: str, args: Json) -> object:
             ack = hub.publish_batch(tasks).result()
             return [ack.is_duplicate(index) for index in range(len(tasks))]
         case "request":
-            return request(hub, agent, args["task"])
+            return request(hub, agent, args["task"], args.get("answers"))
+        case "stream":
+            task = args["task"]
+            return read(agent, hub.stream(task["mailbox"], payload_of(task), **fields_of(task)))
+        case "events":
+            return read(agent, hub.events(args["mailbox"], args["id"], after=args.get("after", 0)), args.get("limit"))
+        case "answer":
+            options = {"id": args.get("inputId", ""), "question": args.get("question", 0)}
+            return hub.answer(args["mailbox"], args["id"], content_of(args["content"]), **options).result().duplicate
+        case "getQuestion":
+            info = hub.get_task(args["mailbox"], args["id"]).result()
+            question = info and info.question
+            return question and {"number": question.number, "content": spec_of(question.content)}
+        case "getRecord":
+            info = hub.get_task(args["mailbox"], args["id"], include_history=True).result()
+            return info and info.record and record_summary_of(info.record)
+        case "search":
+            filters = {"states": args.get("states", ()), "text": args.get("text", "")}
+            return list(map(record_summary_of, hub.search(args["mailbox"], page_size=args["pageSize"], **filters)))
         case "cancel":
             return hub.cancel(args["mailbox"], args["id"]).result() == "cancelled"
         case "getTask":

@@ -1,0 +1,134 @@
+"""The `Job` that a handler receives."""
+
+import contextvars
+import functools
+import threading
+from collections.abc import Callable
+from typing import NoReturn, ParamSpec, TypeVar
+
+from agenthub.abort import Aborted, current_abort
+from agenthub.content import Content, encode_content
+from agenthub.errors import HubError, PermanentError, Suspended
+from agenthub.futures import Answer
+from agenthub.logs import log
+from agenthub.messages import checked_text
+from agenthub.output import Output
+from agenthub.session import Session
+from agenthub.v1 import session_pb2, task_pb2
+from agenthub.values import encode
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Job:
+    """What a handler can do while it works on a task."""
+
+    def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
+        self.attempt: int = delivery.attempt
+        """The attempt number, from 1."""
+        continuation = delivery.task.continuation
+        self.state = Content(continuation.state) if continuation.HasField("state") else None
+        """The state that an earlier delivery of the task has saved last, with `save` or `suspend`."""
+        self.inputs = tuple(Content(each.content) for each in continuation.inputs)
+        """The answers to all questions of the task so far, oldest first."""
+        self._aborted = aborted
+        self._has_read_aborted = False
+        self._session = session
+        self._lease = delivery.lease
+        self._is_task = not delivery.HasField("result")
+        self._output = Output(session, delivery.lease, aborted)
+        self._suspension: session_pb2.Suspension | None = None
+
+    @property
+    def aborted(self) -> threading.Event:
+        """Set when the task is cancelled, exceeds its time limit or is redelivered. Check it periodically.
+
+        If the handler has read this property, what it returns after an abort is discarded.
+        """
+        self._has_read_aborted = True
+        return self._aborted
+
+    @property
+    def given_up(self) -> bool:
+        """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
+        return self._has_read_aborted and self._aborted.is_set()
+
+    def emit(self, chunk: object) -> Answer[None]:
+        """Appends text, bytes or a JSON-serializable value to the output of the task, which `Hub.stream` reads.
+
+        The chunk is buffered. The call waits only while too much output is unacknowledged; in a coroutine, await it.
+        Raises PermanentError if the chunk is too large or can't be encoded, and CancelledError after an abort. If the
+        broker refuses a chunk, the task fails permanently, whatever the handler does.
+        """
+        return self._output.emit(self._encode(chunk, "chunk"))
+
+    def save(self, state: object) -> Answer[None]:
+        """Replaces the saved state, which later deliveries of the task get as `state`.
+
+        The call waits until the state is durable; in a coroutine, await it. It raises like `emit`.
+        """
+        return self._output.save(self._encode(state, "state"))
+
+    def suspend(self, question: object, state: object = None) -> NoReturn:
+        """Ends the handler, and suspends the task until the question is answered. That uses no attempt.
+
+        Any worker then gets the task again, with `state` and `inputs`. Without a `state`, the saved state stays. The
+        call raises `Suspended`; the task is suspended even if the handler catches that and returns.
+        """
+        suspension = session_pb2.Suspension(
+            question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
+        )
+        if self._suspension is None:
+            self._suspension = suspension
+        raise Suspended
+
+    def progress(self, percent: float, message: str = "", data: object = None) -> None:
+        """Reports progress to the requester. `data` is encoded like a result. Best effort; for output, use `emit`."""
+        try:
+            payload, content_type = encode(data, "data")
+            checked_text(message, "message")
+        except (TypeError, ValueError) as error:
+            log.warning("a progress report is not sent: %s", error)
+            return
+        update = session_pb2.ProgressUpdate(
+            lease=self._lease, percent=int(percent), message=message, payload=payload, content_type=content_type
+        )
+        if (size := update.ByteSize()) > self._session._limits.task_bytes:
+            # The broker would end the connection.
+            log.warning("a progress report of %d bytes is too large, and not sent", size)
+        else:
+            self._session._send_frame(progress=[update])
+
+    def extend(self, seconds: float) -> None:
+        """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
+        self._session._extend(self._lease, seconds)
+
+    def bind(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Wraps a function for a thread or thread pool, which does not inherit context variables.
+
+        Requests that the function makes are cancelled with this task, and belong to its trace:
+        `pool.map(job.bind(call_tool), tools)`.
+        """
+        context = contextvars.copy_context()
+        context.run(current_abort.set, self._aborted)
+
+        @functools.wraps(function)
+        def bound(*args: P.args, **kwargs: P.kwargs) -> T:
+            # A copy for each call, because only one thread at a time can enter a context.
+            return context.copy().run(function, *args, **kwargs)
+
+        return bound
+
+    def _encode(self, value: object, name: str) -> task_pb2.Content:
+        """Raises PermanentError if the broker can't store the value, because a retry would fail in the same way."""
+        if not self._is_task:
+            raise PermanentError(f"a handler of results has no task to store a {name} in")
+        try:
+            self._session._require("output, saved state and suspension")
+            content = encode_content(value, name)
+        except (HubError, TypeError) as error:
+            raise PermanentError(str(error)) from None
+        if (size := content.ByteSize()) > (limit := self._session._limits.chunk_bytes):
+            raise PermanentError(f"a {name} of {size} bytes: limits.chunkBytes is {limit}")
+        return content

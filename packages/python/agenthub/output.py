@@ -1,0 +1,127 @@
+"""Writes the output and the saved state of one lease."""
+
+import asyncio
+from collections import deque
+from concurrent.futures import CancelledError, Future
+from dataclasses import dataclass, field
+from typing import Any
+
+import grpc
+
+from agenthub.abort import Aborted
+from agenthub.errors import HubError, PermanentError
+from agenthub.futures import Answer, running_answer
+from agenthub.session import Session
+from agenthub.v1 import session_pb2, task_pb2
+
+# The size at which a write takes no more chunks: half the smallest frame limit that a broker can have.
+WRITE_BYTES = 32 * 1024
+# What protobuf adds to each chunk of a write, at most.
+CHUNK_OVERHEAD_BYTES = 4
+# How many writes may be unacknowledged before the handler has to wait.
+MAX_PENDING_WRITES = 4
+
+READY: Answer[None] = running_answer()
+READY.set_result(None)
+
+
+@dataclass
+class PendingWrite:
+    """A write that is being filled, waits for its turn, or is in flight."""
+
+    write: session_pb2.Write
+    size: int = 0
+    acknowledged: Answer[None] = field(default_factory=running_answer)
+
+
+class Output:
+    """Keeps one write in flight; what is added meanwhile forms the next ones. The lock of the session guards its state."""
+
+    def __init__(self, session: Session, lease: bytes, aborted: Aborted) -> None:
+        self._session = session
+        self._lease = lease
+        self._aborted = aborted
+        # The first write is in flight.
+        self._pending: deque[PendingWrite] = deque()
+        self._writes = 0
+        self._has_ended = False
+        # Why some output is not stored.
+        self._error: Exception | None = None
+
+    def emit(self, chunk: task_pb2.Content) -> Answer[None]:
+        """Adds a chunk. The answer is done when there is room for more."""
+        with self._session._lock:
+            self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
+            is_full = len(self._pending) > MAX_PENDING_WRITES
+            answer = self._pending[-MAX_PENDING_WRITES].acknowledged if is_full else READY
+        return wait_unless_on_loop(answer)
+
+    def save(self, state: task_pb2.Content) -> Answer[None]:
+        """Adds a state. The answer is done when the state and all earlier chunks are durable."""
+        with self._session._lock:
+            pending = self._add(session_pb2.Write(state=state), state.ByteSize())
+        return wait_unless_on_loop(pending.acknowledged)
+
+    def finish(self) -> None:
+        """Refuses further writes, and waits for the pending ones. Raises if any output or state is not stored."""
+        with self._session._lock:
+            self._has_ended = True
+            last = self._pending[-1].acknowledged if self._pending else READY
+        last.result()
+        if self._error:
+            raise self._error
+
+    def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
+        if self._has_ended:
+            raise RuntimeError("the handler has ended, so its task takes no more output or state")
+        if not self._writes:
+            self._aborted.on_set(self._abort)
+        if self._error:
+            raise self._error
+        size += CHUNK_OVERHEAD_BYTES
+        if len(self._pending) < 2 or self._pending[-1].size + size > WRITE_BYTES:
+            self._writes += 1
+            self._pending.append(PendingWrite(session_pb2.Write(lease=self._lease, number=self._writes)))
+        pending = self._pending[-1]
+        if part.HasField("state"):
+            pending.write.ClearField("state")
+        pending.write.MergeFrom(part)
+        pending.size += size
+        if len(self._pending) == 1:
+            self._send()
+        return pending
+
+    def _send(self) -> None:
+        frame = session_pb2.ClientFrame(write=[session_pb2.WriteBatch(writes=[self._pending[0].write])])
+        self._session._send_reliably(frame, feature="output and saved state").add_done_callback(self._answered)
+
+    def _answered(self, ack: Future[Any]) -> None:
+        with self._session._lock:
+            if self._error:
+                return
+            error = ack.exception()
+            if isinstance(error, HubError) and error.code == grpc.StatusCode.ABORTED:
+                self._session._abort([self._lease])
+                self._abort()
+            elif error:
+                self._fail(PermanentError(str(error)))
+            else:
+                self._pending.popleft().acknowledged.set_result(None)
+                if self._pending:
+                    self._send()
+
+    def _abort(self) -> None:
+        with self._session._lock:
+            self._fail(CancelledError("the task was aborted"))
+
+    def _fail(self, error: Exception) -> None:
+        self._error = self._error or error
+        while self._pending:
+            self._pending.popleft().acknowledged.set_exception(self._error)
+
+
+def wait_unless_on_loop(answer: Answer[None]) -> Answer[None]:
+    """Blocks a thread until the answer is done. A coroutine has to await the answer instead."""
+    if not asyncio._get_running_loop():
+        answer.result()
+    return answer
