@@ -1,8 +1,11 @@
-import type { AccessControl } from '../auth/access-control.ts';
+import type { AccessControl, Caller } from '../auth/access-control.ts';
+import { taskTokenIn } from '../auth/tokens.ts';
 import type { Broker } from '../broker/broker.ts';
+import type { Store } from '../cluster/store.ts';
 import type { RecentLatencies } from '../obs/sliding-histogram.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Done } from '../std/done.ts';
+import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import type { CallInfo } from '../transport/call-info.ts';
 import { AgentList } from './admin/agent-list.ts';
@@ -14,7 +17,7 @@ import { MailboxList } from './admin/mailbox-list.ts';
 import { ShardViews } from './admin/shards.ts';
 import { Stats } from './admin/stats.ts';
 import type { BrokerStatus } from './admin/status.ts';
-import type { ClientServices } from './client.ts';
+import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
@@ -23,6 +26,8 @@ import { SessionAcceptor } from './sessions/acceptor.ts';
 import { Backpressure } from './sessions/backpressure.ts';
 import type { SessionSettings } from './sessions/session.ts';
 import { Subscriptions } from './sessions/subscriptions.ts';
+import { TokenHolder } from './task-tokens/holder.ts';
+import { TaskTokens } from './task-tokens/task-tokens.ts';
 import { TaskList } from './tasks/list.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
@@ -40,23 +45,45 @@ import { TaskHistory } from './tasks/history.ts';
 export class Api {
   private readonly access: AccessControl;
   private readonly broker: Broker;
+  private readonly clock: Clock;
   private readonly services: ClientServices;
 
   constructor(options: ApiOptions) {
     this.access = options.access;
     this.broker = options.broker;
+    this.clock = options.clock;
     this.services = createServices(options);
   }
 
   /**
    * Authenticates a call. `done` is called synchronously unless a JWT must be verified. The error is `unauthenticated`
-   * or, for the namespace that the call names, `permission` or `invalid`.
+   * or, for the namespace that the call names, `permission` or `invalid`. A task token is refused with `permission`.
    */
   authenticate(call: CallInfo, done: Done<Client>): void {
     this.access.authenticate(call, (error, caller) => {
       if (error) done(error, undefined);
       else done(undefined, new Client(this.services, caller));
     });
+  }
+
+  /**
+   * Like {@link authenticate}, but also accepts a task token.
+   *
+   * @param queryToken a token from the URL, which takes precedence over the header. It must be a task token, so that
+   * long-lived credentials stay out of URLs.
+   */
+  authenticateForTask(call: CallInfo, queryToken: string | undefined, done: Done<TaskClient>): void {
+    const { access, clock, services } = this;
+    const token = queryToken ?? taskTokenIn(call.authorization);
+    if (token === undefined) return this.authenticate(call, done);
+    const clientOf = (caller: Caller): Client => new Client(services, caller);
+    services.taskTokens
+      .verify(token, call)
+      .then((claims) => new TokenHolder(claims, call, { access, clock, clientOf }))
+      .then(
+        (holder) => done(undefined, holder),
+        (error: unknown) => done(toHubError(error), undefined),
+      );
   }
 
   /** The number of open readers of task events. */
@@ -75,6 +102,8 @@ export class Api {
 export interface ApiOptions {
   readonly broker: Broker;
   readonly access: AccessControl;
+  /** Holds the key that signs task tokens. */
+  readonly store: Store;
   readonly status: BrokerStatus;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly latencies: RecentLatencies;
@@ -93,6 +122,7 @@ function createServices(options: ApiOptions): ClientServices {
   const quotas = new Quotas(options);
   const publisher = new Publisher(broker, quotas);
   const lookup = new TaskLookup(broker, clock);
+  const history = new TaskHistory(broker, lookup, clock);
   const subscriptions = new Subscriptions({ broker, clock, random, logger, quotas });
   const shards = new ShardViews(broker, status);
   return {
@@ -102,7 +132,8 @@ function createServices(options: ApiOptions): ClientServices {
     sessions: new SessionAcceptor({ broker, clock, random, settings, quotas, publisher, lookup }),
     backpressure: new Backpressure(broker, clock),
     events: new TaskEvents(broker, clock, options.limits.readers),
-    history: new TaskHistory(broker, lookup, clock),
+    history,
+    taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
     taskList: new TaskList(broker, clock),
     watch: new TaskWatch(broker),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),

@@ -12,6 +12,7 @@ import type { SessionAcceptor } from './sessions/acceptor.ts';
 import type { Backpressure, PausableTransport, SessionStream } from './sessions/backpressure.ts';
 import type { StreamSink } from './sessions/subscription.ts';
 import type { SubscriptionRequest, Subscriptions } from './sessions/subscriptions.ts';
+import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
 import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
@@ -121,6 +122,14 @@ export class Client {
     );
   }
 
+  /**
+   * Creates a short-lived token for a task that is unfinished or in the history. Rejects with `permission` unless the
+   * caller itself may do everything that the token would allow.
+   */
+  createTaskToken(request: TaskTokenRequest): Promise<TaskToken> {
+    return this.#services.taskTokens.create(request, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
   /** Returns one page of ended tasks, newest first. */
   searchTasks(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
     return this.#caller.names.call(request, (qualified) =>
@@ -162,6 +171,9 @@ export class Client {
   }
 }
 
+/** The operations on one task, which a task token can allow. */
+export type TaskClient = Pick<Client, 'getTask' | 'events' | 'sendInput' | 'cancelTask'>;
+
 /** What all clients of a broker share. */
 export interface ClientServices {
   readonly publisher: Publisher;
@@ -171,6 +183,7 @@ export interface ClientServices {
   readonly lookup: TaskLookup;
   readonly events: TaskEvents;
   readonly history: TaskHistory;
+  readonly taskTokens: TaskTokens;
   readonly taskList: TaskList;
   readonly watch: TaskWatch;
   readonly settleById: SettleById;

@@ -94,6 +94,18 @@ export class AccessControl {
     });
   }
 
+  /** A caller whose credentials carry its permissions, which no change of the configured policy affects. */
+  delegated(principal: Principal, permissions: Permissions, { peer, action }: CallInfo): Caller {
+    const authority: Authority = {
+      audit: this.audit,
+      multiTenant: this.multiTenant,
+      permissionsOf: () => permissions,
+      renewed: () => principal,
+      isStillValid: () => true,
+    };
+    return new AuthenticatedCaller(authority, principal, principal.namespace, peer, action);
+  }
+
   /** Whether the principal's credentials are not revoked, and still allow the namespace. */
   isStillValid(principal: Principal, namespace: string): boolean {
     const now = this.options.authenticator.renewed(principal);
@@ -142,16 +154,19 @@ export class AccessControl {
   }
 }
 
+/** What determines the rights of a caller. */
+type Authority = Pick<AccessControl, 'audit' | 'multiTenant' | 'permissionsOf' | 'renewed' | 'isStillValid'>;
+
 /** An authenticated caller, with the RPC or route that the audit log names. */
 class AuthenticatedCaller implements Caller {
   readonly principal: Principal;
   readonly permissions: Permissions;
   readonly peer: string;
   readonly names: NamespaceMapper;
-  private readonly access: AccessControl;
+  private readonly access: Authority;
   private readonly action: string;
 
-  constructor(access: AccessControl, principal: Principal, namespace: string, peer: string, action: string) {
+  constructor(access: Authority, principal: Principal, namespace: string, peer: string, action: string) {
     this.access = access;
     this.principal = principal;
     this.names = NamespaceMapper.of(namespace);

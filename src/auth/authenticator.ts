@@ -10,7 +10,7 @@ import type { JwtIssuer } from './jwt.ts';
 import { issuerOf } from './jwt.ts';
 import { isLocalPeer } from '../transport/local-caller.ts';
 import type { Tokens } from './tokens.ts';
-import { principalOfToken } from './tokens.ts';
+import { principalOfToken, taskTokenIn } from './tokens.ts';
 
 /** The part of a verified client certificate that names the principal. With `none`, certificates don't authenticate. */
 export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
@@ -52,6 +52,7 @@ const MAX_TOKEN = 16 * 1024;
  * |---|---|---|
  * | an admin token | always | that administrator |
  * | an agent's token, static or from an issuer | always | that agent |
+ * | a task token | always | rejected, because it names no principal |
  * | any other token | always | rejected; but if no tokens are configured, it is ignored |
  * | a verified certificate | certificates name principals | that agent |
  * | nothing | local, and there are no admin tokens | an administrator |
@@ -72,7 +73,8 @@ export class Authenticator {
 
   /**
    * Authenticates a caller. `done` is called immediately, unless a JWT has to be verified first. The error is
-   * `unauthenticated` if the caller is rejected, or `unavailable` if the keys of an issuer can't be fetched.
+   * `unauthenticated` if the caller is rejected, `permission` for a task token, or `unavailable` if the keys of an
+   * issuer can't be fetched.
    */
   authenticate(credentials: Credentials, done: Done<Principal>): void {
     let found: Principal | { readonly token: string; readonly issuer: JwtIssuer };
@@ -99,6 +101,12 @@ export class Authenticator {
   }
 
   #find({ authorization, address, certificate }: Credentials) {
+    if (taskTokenIn(authorization) !== undefined) {
+      throw new HubError(
+        'permission',
+        'a task token only allows reading, answering or cancelling its own task over HTTP; use other credentials',
+      );
+    }
     const { issuers, certificates, insecure } = this.#options;
     const agents = areRequired(this.#options.tokens()) || issuers.length > 0;
     const admins = areRequired(this.#options.adminTokens());

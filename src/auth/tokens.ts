@@ -9,12 +9,22 @@ import { principal } from './policy/principal.ts';
 /** The stored form of a token, from which the token can't be recovered. */
 const HASHED = /^sha256:([0-9a-f]{64})$/;
 
+/** What precedes the JWT in a task token. */
+export const TASK_TOKEN_PREFIX = 'aht_';
+/** Matches the whole form, so that a static token may begin with the same prefix. */
+const TASK_TOKEN_HEADER = new RegExp(`^bearer +(${TASK_TOKEN_PREFIX}eyJ[\\w-]*\\.[\\w-]*\\.[\\w-]*) *$`, 'i');
+
 /** Principals by the hash of their token. */
 export type Tokens = ReadonlyMap<string, Principal>;
 
 /** The hash of a token in the format of token files. A fast hash is enough because tokens are long and random. */
 export function hashedToken(token: string): string {
   return `sha256:${digestOf(token)}`;
+}
+
+/** The task token in an `authorization` header, or `undefined` if the header has other credentials. */
+export function taskTokenIn(authorization: string | undefined): string | undefined {
+  return TASK_TOKEN_HEADER.exec(authorization ?? '')?.[1];
 }
 
 /** The tokens listed in the configuration itself. Each principal is named after the first digits of the hash. */

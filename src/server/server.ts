@@ -172,6 +172,7 @@ export async function startBroker(
   const api = new Api({
     broker,
     access,
+    store: backend.clusterHandle.store,
     status,
     latencies,
     clock,

@@ -1,0 +1,134 @@
+import { create } from '@bufbuild/protobuf';
+import type { AccessControl, Caller } from '../../auth/access-control.ts';
+import { Permissions } from '../../auth/policy/permissions.ts';
+import type { Grant } from '../../auth/policy/policy.ts';
+import { Policy } from '../../auth/policy/policy.ts';
+import { ANONYMOUS } from '../../auth/policy/principal.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
+import { namespaceNamed } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import type { CallInfo } from '../../transport/call-info.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { EventPage } from '../../wire/native/event-page.ts';
+import type { TaskClient } from '../client.ts';
+import { identityOf, notIdentifiable } from './task-identity.ts';
+import type { TaskClaims, TaskGrant } from './token.ts';
+import { tokenExpired } from './token.ts';
+
+/**
+ * The broker as the holder of a task token may use it. Rules can't name a single task, so each method checks the task
+ * against the token, and passes the request to a client that has only the kind of permission which the method needs.
+ */
+export class TokenHolder implements TaskClient {
+  readonly #claims: TaskClaims;
+  readonly #call: CallInfo;
+  readonly #options: TokenHolderOptions;
+
+  /** @throws HubError `permission` if the call names a namespace other than that of the token. */
+  constructor(claims: TaskClaims, call: CallInfo, options: TokenHolderOptions) {
+    this.#claims = claims;
+    this.#call = call;
+    this.#options = options;
+    if (call.namespace !== undefined && namespaceNamed(call.namespace) !== claims.namespace)
+      this.#refuse(new HubError('permission', 'the task token is for another namespace'));
+  }
+
+  async getTask(request: pb.GetTaskRequest): Promise<pb.GetTaskResponse> {
+    this.#require('read', request);
+    const response = await this.#find(request);
+    if (!request.includeResult) delete response.result;
+    if (!request.includeHistory) delete response.record;
+    return response;
+  }
+
+  async *events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
+    this.#require('read', request);
+    const { mailbox, requester, exp } = this.#claims;
+    const { clock } = this.#options;
+    const expiry = new AbortController();
+    const timer = clock.after(exp * 1000 - clock.now(), () => expiry.abort());
+    // Each page is authorized by its requester. With `publish`, an unknown task is reported as not found.
+    const read = [requester === '' ? mailbox : replyMailbox(requester)];
+    const reader = this.#client({ read, publish: [mailbox] });
+    let isFirst = true;
+    try {
+      for await (const page of reader.events(request, AbortSignal.any([signal, expiry.signal]))) {
+        // Checked after the read, because the id could be reused between an earlier check and the read.
+        if (isFirst) await this.#find();
+        isFirst = false;
+        if (expiry.signal.aborted) break;
+        yield page;
+      }
+    } catch (error) {
+      if (!expiry.signal.aborted) throw error;
+    } finally {
+      timer.cancel();
+    }
+    if (expiry.signal.aborted) throw tokenExpired();
+  }
+
+  async sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
+    this.#require('input', request);
+    await this.#find();
+    return this.#client({ manage: [request.mailbox] }).sendInput(request);
+  }
+
+  async cancelTask(request: pb.CancelTaskRequest): Promise<pb.CancelTaskResponse> {
+    this.#require('cancel', request);
+    await this.#find();
+    return this.#client({ manage: [request.mailbox] }).cancelTask(request);
+  }
+
+  #require(grant: TaskGrant, { mailbox, taskId }: Pick<TaskClaims, 'mailbox' | 'taskId'>): void {
+    const claims = this.#claims;
+    if (mailbox !== claims.mailbox || taskId !== claims.taskId)
+      this.#refuse(new HubError('permission', 'the task token is for another task'));
+    if (!claims.allow.includes(grant))
+      this.#refuse(new HubError('permission', `the task token does not allow ${grant}`));
+  }
+
+  /** Gets the task of the token. Rejects if the task is gone, or if its id names a later task. */
+  async #find(request?: pb.GetTaskRequest): Promise<pb.GetTaskResponse> {
+    const { mailbox, taskId, requester, acceptedAtMs } = this.#claims;
+    const response = await this.#client({ read: ['*'] }).getTask(
+      create(GetTaskRequestSchema, {
+        ...request,
+        mailbox,
+        taskId,
+        includeResult: true,
+        includeHistory: true,
+      }),
+    );
+    const found = identityOf(response);
+    if (!found) throw notIdentifiable(this.#claims);
+    if (found.requester !== requester || found.acceptedAtMs !== acceptedAtMs)
+      this.#refuse(new HubError('permission', 'the task token is for an earlier task with this id'));
+    return response;
+  }
+
+  #client(grants: Grants): TaskClient {
+    return this.#options.clientOf(this.#caller(grants));
+  }
+
+  #refuse(refusal: HubError): never {
+    return this.#caller({}).refuse(refusal);
+  }
+
+  #caller(grants: Grants): Caller {
+    const { namespace, iss } = this.#claims;
+    const principal = { ...ANONYMOUS, name: `task-token:${iss}`, namespace };
+    const policy = Policy.read({ rules: [{ who: ['*'], ...grants }] }, 'the task token');
+    return this.#options.access.delegated(principal, Permissions.of(principal, policy), this.#call);
+  }
+}
+
+/** The dependencies of a {@link TokenHolder}. */
+export interface TokenHolderOptions {
+  readonly access: AccessControl;
+  readonly clock: Clock;
+  readonly clientOf: (caller: Caller) => TaskClient;
+}
+
+type Grants = Partial<Record<Grant, readonly string[]>>;

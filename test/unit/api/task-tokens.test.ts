@@ -1,0 +1,109 @@
+import { describe, expect, jest, test } from '@jest/globals';
+import { UnsecuredJWT } from 'jose';
+import { SigningKeys } from '../../../src/api/task-tokens/signing-key.ts';
+import type { TaskClaims } from '../../../src/api/task-tokens/token.ts';
+import { signToken, verifyToken } from '../../../src/api/task-tokens/token.ts';
+import { taskTokenIn } from '../../../src/auth/tokens.ts';
+import { LocalStore } from '../../../src/cluster/local-store.ts';
+import { HubError } from '../../../src/std/errors.ts';
+import { systemRandom } from '../../../src/std/system.ts';
+import { VirtualClock } from '../../support/clock.ts';
+import { get, put, remove } from '../../support/store.ts';
+
+const DOCUMENT = 'task-token-key';
+const NOW = 1_000_000_000_000;
+const CLAIMS: TaskClaims = {
+  namespace: 'acme',
+  mailbox: 'type:chat',
+  taskId: 'zwei – 二',
+  requester: 'backend',
+  acceptedAtMs: NOW - 5,
+  allow: ['read'],
+  iss: 'token:backend',
+  exp: NOW / 1000 + 60,
+};
+
+/** A store, and the keys of any number of brokers that share it. */
+function cluster() {
+  const store = new LocalStore();
+  const clock = new VirtualClock();
+  return { store, clock, broker: () => new SigningKeys(store, clock, systemRandom) };
+}
+
+const encoded = (value: object) => Buffer.from(JSON.stringify(value)).toString('base64url');
+
+describe('task tokens', () => {
+  test('a token is accepted by another broker until the second at which it expires', async () => {
+    const { broker } = cluster();
+    const token = await signToken(CLAIMS, broker());
+    expect(await verifyToken(token, broker(), NOW + 59_999)).toEqual(CLAIMS);
+    await expect(verifyToken(token, broker(), NOW + 60_000)).rejects.toThrow('has expired');
+  });
+
+  test.each<[string, (parts: string[]) => string | Promise<string>]>([
+    ['changed claims', ([head, , mac]) => `${head}.${encoded({ ...CLAIMS, allow: ['cancel'] })}.${mac}`],
+    ['no signature', ([head, claims]) => `${head}.${claims}.`],
+    ['the algorithm none', () => `aht_${new UnsecuredJWT({ ...CLAIMS }).encode()}`],
+    ["another cluster's key", () => signToken(CLAIMS, cluster().broker())],
+    ['another prefix', (parts) => parts.join('.').replace('aht_', 'xyz_')],
+    ['nothing after the prefix', () => 'aht_'],
+  ])('a token with %s is refused', async (_what, forge) => {
+    const keys = cluster().broker();
+    const forged = await forge((await signToken(CLAIMS, keys)).split('.'));
+    await expect(verifyToken(forged, keys, NOW)).rejects.toMatchObject({ code: 'unauthenticated' });
+  });
+
+  test('a task token is recognized in a header, but a static token with the same prefix is not', async () => {
+    const token = await signToken(CLAIMS, cluster().broker());
+    expect(taskTokenIn(`Bearer ${token}`)).toBe(token);
+    expect(taskTokenIn('Bearer aht_a-static-token-of-an-agent')).toBeUndefined();
+  });
+});
+
+describe('the signing key', () => {
+  test('brokers that create the key at the same time agree on one', async () => {
+    const { broker, store } = cluster();
+    const keys = await Promise.all([broker(), broker(), broker()].map((one) => one.current()));
+    expect(new Set(keys.map(({ id }) => id)).size).toBe(1);
+    expect(await get(store, DOCUMENT)).toMatchObject({ revision: 1 });
+  });
+
+  test('unknown key ids create no key, share their reads, and do not hide a key that is created later', async () => {
+    const { broker, store } = cluster();
+    const verifier = broker();
+    const reads = jest.spyOn(store, 'get');
+    await Promise.all(Array.from({ length: 100 }, (_, index) => verifier.find(`forged-${index}`)));
+    expect(reads).toHaveBeenCalledTimes(1);
+    expect(await get(store, DOCUMENT)).toBeUndefined();
+    const { id } = await broker().current();
+    expect(await verifier.find(id)).toMatchObject({ id });
+  });
+
+  test('a deleted key is refused after ten seconds, and replaced by the next token', async () => {
+    const { broker, store, clock } = cluster();
+    const keys = broker();
+    const { id } = await keys.current();
+    await remove(store, DOCUMENT, 1);
+    expect(await keys.find(id)).toMatchObject({ id });
+    clock.advance(10_000);
+    expect(await keys.find(id)).toBeUndefined();
+    expect((await keys.current()).id).not.toBe(id);
+  });
+
+  test('an outage of the store is reported as unavailable, and the next call succeeds', async () => {
+    const { broker, store } = cluster();
+    const token = await signToken(CLAIMS, broker());
+    const keys = broker();
+    const outage = new HubError('unavailable', 'no leader');
+    jest.spyOn(store, 'get').mockImplementationOnce((_key, done) => done(outage, undefined));
+    await expect(verifyToken(token, keys, NOW)).rejects.toBe(outage);
+    expect(await verifyToken(token, keys, NOW)).toEqual(CLAIMS);
+  });
+
+  test('an unreadable key is reported, and neither used nor replaced', async () => {
+    const { broker, store } = cluster();
+    await put(store, DOCUMENT, 'short.00', 0);
+    await expect(broker().current()).rejects.toMatchObject({ code: 'corrupt' });
+    expect(await get(store, DOCUMENT)).toMatchObject({ value: 'short.00' });
+  });
+});
