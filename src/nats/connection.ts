@@ -11,7 +11,7 @@ import type { NatsTls } from './tls.ts';
 import { tlsOptions } from './tls.ts';
 
 /** What a connection to NATS is used for. */
-export type NatsRole = 'writing' | 'reading' | 'replaying' | 'bus' | 'documents';
+export type NatsRole = 'writing' | 'reading' | 'replaying' | 'bus' | 'documents' | 'history';
 
 /** Is notified of new connections, to collect their metrics. */
 export interface ConnectionRegistry {

@@ -27,7 +27,7 @@ export interface NatsServerOptions {
   readonly sync?: 'always' | '1s';
   /** Default: 8 MiB. */
   readonly maxPayload?: number;
-  /** The size limit of its store, in bytes. Default: 1 GiB. */
+  /** The size limit of its store, in bytes. Default: 1 TiB, because each cluster on it reserves its history. */
   readonly maxStore?: number;
   /** The parent of its folder. Default: the temporary folder. */
   readonly folder?: string | undefined;
@@ -76,7 +76,7 @@ export class NatsServer {
       jetstream = true,
       sync = '1s',
       maxPayload = 8 * 2 ** 20,
-      maxStore = 2 ** 30,
+      maxStore = 2 ** 40,
       folder = tmpdir(),
       more = '',
     } = options;

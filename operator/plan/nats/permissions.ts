@@ -4,11 +4,11 @@ export interface NatsPermissions {
   readonly subscribe: readonly string[];
 }
 
-/** The JetStream API calls for the streams of the log and the bucket. The name of the stream follows the call. */
+/** The JetStream API calls for the streams of a cluster. The name of the stream follows the call. */
 const STREAM_CALLS = ['STREAM.INFO', 'STREAM.CREATE', 'STREAM.UPDATE', 'STREAM.PURGE', 'STREAM.MSG.GET'];
 
 /**
- * The minimal NATS permissions that the brokers of a cluster need for their subjects, streams, bucket and inboxes.
+ * The minimal NATS permissions that the brokers and the indexer of a cluster need for their subjects, streams, bucket and inboxes.
  *
  * @param prefix `nats.streamPrefix`
  * @param shards the number of shards in all pools. Without it, the permissions cover every stream, which is safe in a
@@ -17,10 +17,11 @@ const STREAM_CALLS = ['STREAM.INFO', 'STREAM.CREATE', 'STREAM.UPDATE', 'STREAM.P
 export function natsPermissions(prefix: string, shards?: number): NatsPermissions {
   const log =
     shards === undefined ? ['*'] : Array.from({ length: shards }, (_, shard) => `${prefix}-${shard}`);
-  const streams = shards === undefined ? log : [...log, `KV_${prefix}-cluster`];
+  const streams =
+    shards === undefined ? log : [...log, `KV_${prefix}-cluster`, `${prefix}-records`, `${prefix}-summaries`];
   return {
     publish: [
-      // Tasks and decisions by shard, messages between brokers, and the documents of the cluster.
+      // Tasks and decisions by shard, messages between brokers and for the history, and the documents of the cluster.
       `${prefix}.q.*`,
       `${prefix}.o.*`,
       `${prefix}.b.>`,

@@ -1,0 +1,126 @@
+import { createHash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
+import type { MsgRequest, StoredMsg } from 'nats';
+import { headers } from 'nats';
+import { API, apiCode } from '../../nats/errors.ts';
+import type { Done } from '../../std/done.ts';
+import type { HubError } from '../../std/errors.ts';
+import { messageOf } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { RecordStore } from '../history.ts';
+import { isOutOfStorage } from './refusals.ts';
+import type { HistoryStreams, OpenStreams } from './streams.ts';
+
+/** The largest message. In base64, as JetStream returns it, it is far below the `max_payload` that brokers require. */
+const PART_BYTES = 512 * 1024;
+/** A record may take this share of the stream. A larger one would displace its own first parts. */
+const MAX_SHARE = 0.9;
+
+/** Headers of the last message of a record: the sequences of the earlier messages, and the CRC-32 of the whole. */
+const PARTS = 'Agenthub-Parts';
+const CHECKSUM = 'Agenthub-Checksum';
+
+/**
+ * Task records in a JetStream stream that discards its oldest messages.
+ *
+ * The latest message on a task's subject is its record. The leading parts of a large record are stored before that
+ * message, on a subject that all records share, and the message lists their sequences. So a record appears and is
+ * replaced atomically, and counts as deleted as soon as one of its parts is.
+ */
+export class NatsRecordStore implements RecordStore {
+  private readonly streams: HistoryStreams;
+  private readonly logger: Logger;
+  private isDropping = false;
+
+  constructor(streams: HistoryStreams, logger: Logger) {
+    this.streams = streams;
+    this.logger = logger;
+  }
+
+  put(mailbox: string, id: string, record: Uint8Array, done: (error: HubError | undefined) => void): void {
+    const subject = this.subjectOf(mailbox, id);
+    this.streams
+      .use('storing a task record', (open) => this.writeOrDrop(open, subject, record))
+      .then(() => done(undefined), done);
+  }
+
+  get(mailbox: string, id: string, done: Done<Uint8Array | undefined>): void {
+    const subject = this.subjectOf(mailbox, id);
+    this.streams
+      .use('reading a task record', (open) => this.read(open, subject))
+      .then(
+        (record) => done(undefined, record),
+        (error: HubError) => done(error, undefined),
+      );
+  }
+
+  /** Hashed, because names may contain characters that subjects can't, and NATS keeps all subjects in memory. */
+  private subjectOf(mailbox: string, id: string): string {
+    const hash = createHash('sha256')
+      .update(JSON.stringify([mailbox, id]))
+      .digest();
+    return `${this.streams.names.records}.${hash.toString('base64url', 0, 16)}`;
+  }
+
+  /** A record that waited for storage would keep its shard's log from shrinking, and so from freeing that storage. */
+  private async writeOrDrop(open: OpenStreams, subject: string, record: Uint8Array): Promise<void> {
+    try {
+      if (record.length <= open.streamBytes * MAX_SHARE) {
+        await this.write(open, subject, record);
+        this.isDropping = false;
+      } else {
+        // An empty message hides an earlier record with this id.
+        await open.js.publish(subject);
+        this.warnOfDrop(`a record of ${record.length} bytes is too large for history.maxBytes`);
+      }
+    } catch (error) {
+      if (!isOutOfStorage(error)) throw error;
+      this.warnOfDrop(`NATS is out of storage (${messageOf(error)})`);
+    }
+  }
+
+  private async write({ js }: OpenStreams, subject: string, record: Uint8Array): Promise<void> {
+    const sequences: number[] = [];
+    let rest = record;
+    for (; rest.length > PART_BYTES; rest = rest.subarray(PART_BYTES)) {
+      const { seq } = await js.publish(`${this.streams.names.records}.part`, rest.subarray(0, PART_BYTES));
+      sequences.push(seq);
+    }
+    const head = headers();
+    if (sequences.length > 0) {
+      head.set(PARTS, sequences.join());
+      head.set(CHECKSUM, String(crc32(record)));
+    }
+    await js.publish(subject, rest, { headers: head });
+  }
+
+  private async read(open: OpenStreams, subject: string): Promise<Uint8Array | undefined> {
+    const last = await this.message(open, { last_by_subj: subject });
+    if (last === undefined || last.data.length === 0) return undefined;
+    if (!last.header.has(PARTS)) return last.data;
+    const parts: Uint8Array[] = [];
+    for (const sequence of last.header.get(PARTS).split(',')) {
+      const part = await this.message(open, { seq: Number(sequence) });
+      if (part === undefined) return undefined;
+      parts.push(part.data);
+    }
+    const record = Buffer.concat([...parts, last.data]);
+    // After a power failure, NATS may have given the sequence of a lost part to another message.
+    return String(crc32(record)) === last.header.get(CHECKSUM) ? record : undefined;
+  }
+
+  private async message({ jsm }: OpenStreams, request: MsgRequest): Promise<StoredMsg | undefined> {
+    try {
+      return await jsm.streams.getMessage(this.streams.names.recordsStream, request);
+    } catch (error) {
+      if (apiCode(error) === API.noMessage) return undefined;
+      throw error;
+    }
+  }
+
+  /** Logs the first of consecutive drops. */
+  private warnOfDrop(reason: string): void {
+    if (!this.isDropping) this.logger.warn({ reason }, 'the history drops records of ended tasks');
+    this.isDropping = true;
+  }
+}

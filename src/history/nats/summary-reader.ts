@@ -1,0 +1,109 @@
+import type { ConsumerConfig, JetStreamManager, Msg, NatsConnection } from 'nats';
+import { createInbox } from 'nats';
+import { inboxOf } from '../../nats/connection.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { handleControl, pushConsumer, pushMetadataOf, SILENCE_MS } from '../../nats/push-consumer.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { ENVELOPE_HEADER, readEnvelope } from '../indexer/envelope.ts';
+import type { SummaryMessage } from '../indexer/gap-tracker.ts';
+import type { SummarySource } from '../indexer/indexer.ts';
+import { Progress } from '../indexer/progress.ts';
+import { historyNames } from './names.ts';
+
+/** The timeout of each request to JetStream, in milliseconds. */
+const REQUEST_MS = 2000;
+/** The size up to which messages are handed over together. */
+const GROUP_BYTES = 2 ** 20;
+
+/** Reads the stream of summaries with a push consumer. Flow control stops the server while the caller is busy. */
+export class SummaryReader implements SummarySource {
+  private readonly nats: NatsConnection;
+  private readonly prefix: string;
+  private readonly stream: string;
+  private readonly clock: Clock;
+
+  constructor(nats: NatsConnection, prefix: string, clock: Clock) {
+    this.nats = nats;
+    this.prefix = prefix;
+    this.stream = historyNames(prefix).summariesStream;
+    this.clock = clock;
+  }
+
+  async lastSequence(): Promise<number> {
+    const { state } = await this.request((jsm) => jsm.streams.info(this.stream));
+    return state.messages === 0 ? 0 : state.last_seq;
+  }
+
+  async *read(sinceMs: number, signal: AbortSignal): AsyncGenerator<readonly SummaryMessage[]> {
+    const { nats, stream } = this;
+    const received: Msg[] = [];
+    const arrival = new Progress(this.clock);
+    const inbox = createInbox(inboxOf(this.prefix));
+    using cleanup = new DisposableStack();
+    const subscription = nats.subscribe(inbox, {
+      callback: (error, message) => {
+        if (error === null) received.push(message);
+        arrival.notify();
+      },
+    });
+    cleanup.defer(() => subscription.unsubscribe());
+    const onAbort = (): void => arrival.notify();
+    signal.addEventListener('abort', onAbort);
+    cleanup.defer(() => signal.removeEventListener('abort', onAbort));
+    // NATS removes the consumer by itself, some time after its subscription has ended.
+    await this.request((jsm) =>
+      jsm.consumers.add(stream, {
+        ...pushConsumer(inbox),
+        deliver_policy: 'by_start_time' as ConsumerConfig['deliver_policy'],
+        opt_start_time: new Date(sinceMs).toISOString(),
+      }),
+    );
+    const count = { delivered: 0 };
+    while (!signal.aborted) {
+      yield this.takeGroup(received, count);
+      if (!(await arrival.until(() => received.length > 0 || signal.aborted, SILENCE_MS)))
+        throw this.interrupted('NATS sends no heartbeats');
+    }
+  }
+
+  /** Removes the next messages from `received`, and answers the control messages among them. */
+  private takeGroup(received: Msg[], count: { delivered: number }): SummaryMessage[] {
+    const group: SummaryMessage[] = [];
+    let taken = 0;
+    for (let bytes = 0; taken < received.length && bytes < GROUP_BYTES; taken++) {
+      const message = received[taken]!;
+      const metadata = pushMetadataOf(message);
+      if (metadata !== undefined) count.delivered++;
+      const sent = metadata?.delivered ?? handleControl(this.nats, message) ?? count.delivered;
+      if (sent !== count.delivered) throw this.interrupted('messages were lost in transit');
+      if (metadata === undefined) continue;
+      bytes += message.data.length;
+      group.push({
+        sequence: metadata.sequence,
+        storedAtMs: Number(BigInt(metadata.storedAt) / 1_000_000n),
+        envelope: readEnvelope(message.headers?.get(ENVELOPE_HEADER) ?? ''),
+        // Copied, because the data is a slice of a larger buffer, all of which would be sent to the SQLite thread.
+        batch: new Uint8Array(message.data),
+      });
+    }
+    received.splice(0, taken);
+    return group;
+  }
+
+  private async request<T>(send: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
+    try {
+      return await send(await this.nats.jetstreamManager({ checkAPI: false, timeout: REQUEST_MS }));
+    } catch (error) {
+      if (apiCode(error) !== API.noStream) throw fromNatsError(error, `reading the stream ${this.stream}`);
+      throw new HubError(
+        'unavailable',
+        `the stream ${this.stream} does not exist; a broker with history.enabled and the same nats.streamPrefix creates it`,
+      );
+    }
+  }
+
+  private interrupted(reason: string): HubError {
+    return new HubError('unavailable', `reading the stream ${this.stream}: ${reason}`);
+  }
+}
