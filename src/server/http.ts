@@ -1,8 +1,12 @@
 import type { Config } from '../config/schema.ts';
 import type { AccessControl } from '../auth/access-control.ts';
+import { isLoopbackHost } from '../auth/authenticator.ts';
+import type { Api } from '../api/api.ts';
 import type { OpsTarget } from '../api/admin/ops-target.ts';
 import { OpsApi } from '../api/ops.ts';
 import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';
+import type { ExchangeHandler } from '../transport/http/api/exchange.ts';
+import { ApiGate } from '../transport/http/api/gate.ts';
 import { HttpServer } from '../transport/http/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { CertificateReloader } from '../transport/tls/reloader.ts';
@@ -17,13 +21,16 @@ export interface HttpPortsParts {
   readonly access: AccessControl;
   readonly tls: TlsSource | undefined;
   readonly threshold: LogThreshold;
+  readonly metrics: Metrics;
+  /** Serves the HTTP API: {@link apiHandler}, or a forwarder to other processes. */
+  readonly api: ExchangeHandler;
 }
 
 /** The open HTTP ports. */
 export interface HttpPorts {
   readonly ports: {
     readonly httpPort: number;
-    /** Port for everything except health, if it is a separate one. */
+    /** Port for operations and administration, if it is a separate one. */
     readonly privateHttpPort?: number;
   };
   close(): Promise<void>;
@@ -52,20 +59,23 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
     maxConnections: capConnections(1 / 8, config.http.maxConnections),
   };
   const http = new HttpServer(
-    { ...parts, routes: privatePort === undefined ? routes : healthRoutes(ops) },
+    {
+      ...parts,
+      routes: privatePort === undefined ? routes : healthRoutes(ops),
+      mount: apiGate(config, given, { servesAdministration: privatePort === undefined, fileShare: 1 / 4 }),
+    },
     options,
   );
   const privateServer =
     privatePort === undefined
       ? undefined
       : new HttpServer(
-          { ...parts, routes },
           {
-            ...options,
-            key: 'http.privatePort',
-            host: privateHost,
-            port: privatePort,
+            ...parts,
+            routes,
+            mount: apiGate(config, given, { servesAdministration: true, fileShare: 1 / 32 }),
           },
+          { ...options, key: 'http.privatePort', host: privateHost, port: privatePort },
         );
   const httpPort = await http.listen();
   const privateHttpPort = await privateServer?.listen().catch(async (error: unknown) => {
@@ -79,6 +89,17 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
       await privateServer?.close();
     },
   };
+}
+
+/** Returns the HTTP API of a broker. Its framework takes 100 ms to load, so the first request loads it. */
+export function apiHandler({ http, limits }: Config, api: Api, logger: Logger): ExchangeHandler {
+  const load = async (): Promise<ExchangeHandler> => {
+    const { httpApi } = await import('../frontend/http/app.ts');
+    const { taskBytes } = limits;
+    return httpApi({ api, clock: systemClock, logger, taskBytes, maxBufferBytes: http.apiMaxBufferBytes });
+  };
+  let loaded: Promise<ExchangeHandler> | undefined;
+  return async (exchange) => (await (loaded ??= load()))(exchange);
 }
 
 /** Watches the certificate of both ports, if the configuration names one. */
@@ -96,5 +117,26 @@ export function watchCertificates(
     clock: systemClock,
     logger,
     counted: (result) => metrics.tlsReloads.of(result).add(),
+  });
+}
+
+/** The entrance to the API at one port, whose connections may take `fileShare` of the open-file limit. */
+function apiGate(
+  { http, grpc, insecure }: Config,
+  { api, tls, metrics }: HttpPortsParts,
+  { servesAdministration, fileShare }: { readonly servesAdministration: boolean; readonly fileShare: number },
+): ApiGate | undefined {
+  // Such a broker may expose its HTTP port for probes alone, and rely on `grpc.host` to keep strangers from its tasks.
+  const mode = http.api ?? (insecure && isLoopbackHost(grpc.host) ? 'local' : 'on');
+  if (mode === 'off') return undefined;
+  return new ApiGate({
+    handle: api,
+    servesAdministration,
+    isLocalOnly: mode === 'local',
+    browsers: { corsOrigins: http.corsOrigins, allowedHosts: insecure ? http.allowedHosts : undefined },
+    tls,
+    maxConnections: capConnections(fileShare, http.apiMaxConnections),
+    timeoutMs: http.apiTimeoutMs,
+    countResponse: (status) => metrics.httpResponses.of(String(status)).add(),
   });
 }

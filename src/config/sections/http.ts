@@ -1,9 +1,10 @@
-import { count, duration, port, size, text } from '../kinds.ts';
+import { count, duration, oneOf, port, size, text, UNBOUNDED } from '../kinds.ts';
+import { hostNames, origins } from '../origins.ts';
 import { HOUR, key, MIB, optional, section } from './builders.ts';
 
 /** The configuration keys `http.*`. */
 export function httpSection() {
-  return section('Health, metrics, capacity and drain over HTTP.', {
+  return section('The HTTP API, and health, metrics, capacity and drain.', {
     host: key(
       text,
       '127.0.0.1',
@@ -17,11 +18,52 @@ export function httpSection() {
     ),
     privatePort: optional(
       port,
-      'Port for all routes except health checks; `port` then serves only health checks. Default: `port` serves all routes.',
+      'Port for all routes; `port` then serves only health checks and the task API, without administration. Default: `port` serves all routes.',
     ),
-    maxConnections: key(count(1, 100_000), '1000', 'Maximum number of open connections.'),
-    maxBodyBytes: key(size(0, MIB), '64KiB', 'Largest request body.'),
-    requestTimeoutMs: key(duration(100, HOUR), '10s', 'Time for a request to arrive completely.'),
+    maxConnections: key(
+      count(1, 100_000),
+      '1000',
+      'Maximum number of open connections, apart from those of the API.',
+    ),
+    maxBodyBytes: key(
+      size(0, MIB),
+      '64KiB',
+      'Largest request body. For the API, `limits.taskBytes` applies.',
+    ),
+    requestTimeoutMs: key(
+      duration(100, HOUR),
+      '10s',
+      'Time for a request to arrive completely; for the API, its headers.',
+    ),
     idleTimeoutMs: key(duration(100, HOUR), '5s', 'Time that a connection stays open between requests.'),
+    api: optional(
+      oneOf('on', 'local', 'off'),
+      'Whether the API under `/v1/` is served: to all, only to this machine, or not at all. Default: `on`, but `local` if `insecure` is set and `grpc.host` is loopback.',
+    ),
+    apiMaxConnections: key(
+      count(1, 1_000_000),
+      '10000',
+      'Open connections of the API, capped at a quarter of the open-file limit of the process.',
+    ),
+    apiTimeoutMs: key(
+      duration(100, HOUR),
+      '1m',
+      'Time for the body of an API request to arrive, and time that a client may pause while it reads a response or an event stream.',
+    ),
+    apiMaxBufferBytes: key(
+      size(MIB, UNBOUNDED),
+      '128MiB',
+      'Memory for the request bodies and unread responses of the API. Beyond it, large ones are refused.',
+    ),
+    corsOrigins: key(
+      origins,
+      '',
+      'Origins of the web pages that may call the API (CORS). Without credentials, their requests from this machine count as local.',
+    ),
+    allowedHosts: key(
+      hostNames,
+      '',
+      'With `insecure`: the public DNS names at which the API answers, against DNS rebinding. IP addresses and private names are always accepted.',
+    ),
   });
 }

@@ -32,6 +32,7 @@ export function aggregateCapacity(
   return {
     broker,
     version: documents[0]?.version ?? '',
+    featureLevel: documents[0]?.featureLevel,
     time: max(({ time }) => time),
     workers,
     activeAgents: sum(({ activeAgents }) => activeAgents),

@@ -19,7 +19,7 @@ export function baseName({ service }: Config): string {
  * among the children; all other limits apply to each of them.
  */
 export function childConfig(config: Config, index: number): ChildConfig {
-  const { workers, service, limits, grpc, cluster } = config;
+  const { workers, service, limits, grpc, http, cluster } = config;
   const { address } = cluster;
   const part = (bytes: number): number => Math.floor(bytes / workers);
   return {
@@ -29,6 +29,7 @@ export function childConfig(config: Config, index: number): ChildConfig {
       service: { ...service, name: `${baseName(config)}.w${index}` },
       limits: { ...limits, memoryHighWaterBytes: part(limits.memoryHighWaterBytes) },
       grpc: { ...grpc, maxBufferBytes: part(grpc.maxBufferBytes) },
+      http: { ...http, apiMaxBufferBytes: part(http.apiMaxBufferBytes) },
       cluster: { ...cluster, ...(address === undefined ? {} : { address: offsetPort(address, index) }) },
     },
     ownPort: address === undefined ? undefined : grpc.port + index,

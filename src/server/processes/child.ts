@@ -1,4 +1,5 @@
 /** The entry point of a child process of `--workers`, started by the primary process only. */
+import { apiHandler } from '../http.ts';
 import { createLogger } from '../logger.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { BrokerProcess } from '../server.ts';
@@ -6,6 +7,9 @@ import { startBroker } from '../server.ts';
 import type { OpsTarget } from '../../api/admin/ops-target.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
+import { systemRandom } from '../../std/system.ts';
+import type { ForwardingListener } from '../../transport/http/api/forwarding.ts';
+import { listenForForwarded } from '../../transport/http/api/forwarding.ts';
 import type { ChildResponses, FromChild, ChildMethod, Start, ToChild } from './messages.ts';
 import { serializeError } from './messages.ts';
 import { baseName, childConfig } from './child-config.ts';
@@ -13,6 +17,7 @@ import { baseName, childConfig } from './child-config.ts';
 const threshold: LogThreshold = { level: 'info' };
 let logger: Logger | undefined;
 let broker: BrokerProcess | undefined;
+let httpApi: ForwardingListener | undefined;
 let stopping = false;
 
 // A terminal sends these to all processes; the primary decides what to do.
@@ -44,6 +49,11 @@ async function start({ index, config, level }: Start): Promise<void> {
       onDrainChange: (draining) => sendToPrimary({ kind: 'drains', draining }),
       isInPod: (other) => other.startsWith(`${baseName(config)}.w`),
     });
+    httpApi = await listenForForwarded(
+      apiHandler(ownConfig, broker.api, logger),
+      systemRandom.token(32),
+      logger,
+    );
   } catch (error) {
     return fail(toHubError(error));
   }
@@ -53,7 +63,7 @@ async function start({ index, config, level }: Start): Promise<void> {
     { broker: id, pid: process.pid, grpcPort, ownPort, durability: log.durability },
     'the worker is ready',
   );
-  sendToPrimary({ kind: 'ready', broker: id, grpcPort, durability: log.durability });
+  sendToPrimary({ kind: 'ready', broker: id, grpcPort, durability: log.durability, api: httpApi.target });
   fail(await failed);
 }
 
@@ -75,6 +85,7 @@ async function stop(): Promise<void> {
   if (stopping) return;
   stopping = true;
   await broker?.stop();
+  httpApi?.close();
   logger?.info({ broker: broker?.broker.id }, 'the worker has stopped');
   process.exit(0);
 }

@@ -5,6 +5,7 @@ import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError } from '../../std/errors.ts';
 import type { LogLevel } from '../../std/logger.ts';
+import type { ForwardingTarget } from '../../transport/http/api/forwarding.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 
@@ -52,6 +53,8 @@ export interface Ready {
   readonly broker: string;
   readonly grpcPort: number;
   readonly durability: string;
+  /** Where the child serves the HTTP API for the primary process. */
+  readonly api: ForwardingTarget;
 }
 
 /** Messages from a child to the primary process. */

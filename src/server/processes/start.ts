@@ -11,6 +11,7 @@ import { NodeProcess } from '../../obs/process.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger, LogLevel, LogThreshold } from '../../std/logger.ts';
 import { systemClock as clock, systemRandom as random } from '../../std/system.ts';
+import { forwardTo } from '../../transport/http/api/forwarding.ts';
 import { createSpawner } from './fork.ts';
 import type { Ready } from './messages.ts';
 import { baseName } from './child-config.ts';
@@ -34,7 +35,7 @@ const PRIMARY = '0';
 
 /**
  * Starts the configured number of brokers, each in a child process, behind shared ports. The primary process serves
- * HTTP for all of them, and restarts those that exit.
+ * HTTP for all of them, forwards requests of the API to them, and restarts those that exit.
  *
  * @throws HubError of the first child that can't start.
  */
@@ -82,10 +83,9 @@ export async function startProcesses(
   };
   const open = async (): Promise<readonly [Ready, HttpPorts]> => {
     const [first] = await supervisor.start();
-    return [
-      first!,
-      await openHttp(config, { opsTarget, logger, access: auth.access, tls, threshold: shared }),
-    ];
+    const api = forwardTo(() => supervisor.nextApi());
+    const parts = { opsTarget, logger, access: auth.access, tls, threshold: shared, metrics, api };
+    return [first!, await openHttp(config, parts)];
   };
   const [{ grpcPort, durability }, http] = await open().catch(async (error: unknown) => {
     await supervisor.stop();

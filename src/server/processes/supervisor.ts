@@ -4,6 +4,7 @@ import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
+import type { ForwardingTarget } from '../../transport/http/api/forwarding.ts';
 import type { ChildResponses, FromChild, ChildMethod, Ready, ToChild } from './messages.ts';
 import { deserializeError } from './messages.ts';
 
@@ -64,6 +65,7 @@ interface Child {
   process: ChildHandle | undefined;
   failures: number;
   readyAt: number;
+  api: ForwardingTarget | undefined;
   /** The error that the child reported before it exited. */
   fault: HubError | undefined;
   restart: Timer | undefined;
@@ -79,6 +81,7 @@ export class Supervisor {
   private readonly children: readonly Child[];
   private phase: 'new' | 'starting' | 'running' | 'stopping' = 'new';
   private lastRequestId = 0;
+  private apiRequests = 0;
   private drains = false;
   /** Settles the promise of `start`. */
   private started: { resolve(ready: readonly Ready[]): void; reject(error: HubError): void } | undefined;
@@ -94,6 +97,7 @@ export class Supervisor {
       process: undefined,
       failures: 0,
       readyAt: 0,
+      api: undefined,
       fault: undefined,
       restart: undefined,
       pending: new Map(),
@@ -171,8 +175,16 @@ export class Supervisor {
   /** The index of a ready child. @throws HubError `unavailable` if there is none. */
   anyReady(): number {
     const child = this.serving()[0];
-    if (child === undefined) throw new HubError('unavailable', 'no worker is ready; try again');
+    if (child === undefined) throw noneReady();
     return child.index;
+  }
+
+  /** The HTTP API of each ready child in turn. @throws HubError `unavailable` if there is none. */
+  nextApi(): ForwardingTarget {
+    const children = this.serving();
+    const api = children[this.apiRequests++ % children.length]?.api;
+    if (api === undefined) throw noneReady();
+    return api;
   }
 
   /** Starts or cancels the drain of all children. Resolves when the ready ones have confirmed it. */
@@ -270,6 +282,7 @@ export class Supervisor {
 
   private onReady(child: Child, ready: Ready): void {
     child.state = 'ready';
+    child.api = ready.api;
     child.readyAt = this.options.clock.now();
     // The drain began while this child was starting.
     if (this.drains) this.request(child.index, 'drain').catch(() => {});
@@ -324,4 +337,8 @@ export class Supervisor {
   private checkStopped(): void {
     if (this.children.every(({ process }) => process === undefined)) this.stopped?.();
   }
+}
+
+function noneReady(): HubError {
+  return new HubError('unavailable', 'no worker is ready; try again');
 }

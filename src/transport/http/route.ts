@@ -1,4 +1,5 @@
-import type { OutgoingHttpHeaders } from 'node:http';
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { Logger } from '../../std/logger.ts';
 import type { CallInfo } from '../call-info.ts';
 
 /** The handlers of one path, by HTTP method. `GET` also serves `HEAD`. A thrown HubError becomes the response. */
@@ -6,6 +7,19 @@ export type Route = Readonly<Record<string, (request: HttpRequest) => Promise<Ht
 
 /** Routes by path. */
 export type Routes = ReadonlyMap<string, Route>;
+
+/** Serves all paths with a prefix, with its own limits and its own format of errors. */
+export interface Mount {
+  readonly prefix: string;
+  /** How many connections the mount admits. The port accepts them in addition to those of its routes. */
+  readonly maxConnections: number;
+  /** How long a request may take to arrive, in milliseconds. */
+  readonly timeoutMs: number;
+  /** Responds to a request. `logger` names the request. */
+  serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void;
+  /** Ends the responses that would otherwise stay open. */
+  close(): void;
+}
 
 /** A request, as a handler sees it. */
 export interface HttpRequest {

@@ -1,7 +1,6 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
-import { TLSSocket } from 'node:tls';
 import type { Clock } from '../../std/clock.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
@@ -12,19 +11,22 @@ import { isProxied } from '../local-caller.ts';
 import { secureContext } from '../tls/certificates.ts';
 import { closeUntrusted } from '../tls/close-untrusted.ts';
 import type { TlsSource } from '../tls/reloader.ts';
-import type { HttpResponse, Routes } from './route.ts';
+import { ConnectionQuota } from './connection-quota.ts';
+import { peerOf } from './peer.ts';
+import type { HttpResponse, Mount, Routes } from './route.ts';
 import { json } from './route.ts';
 
 /** The dependencies of an {@link HttpServer}. */
 export interface HttpParts {
   readonly routes: Routes;
+  readonly mount?: Mount | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Creates an id for a request that has none. */
   readonly newId: () => string;
 }
 
-/** Where to listen, and with which limits. */
+/** Where to listen, and the limits of the routes. */
 export interface HttpOptions {
   /** The configuration key of the port: `http.port` or `http.privatePort`. */
   readonly key?: 'http.port' | 'http.privatePort';
@@ -64,17 +66,19 @@ const STATUS: Readonly<Partial<Record<ErrorCode, number>>> = {
 
 const BODY_TOO_LARGE = new HubError('exhausted', 'the body is larger than http.maxBodyBytes');
 
-/** An HTTP listener that serves the given routes. Errors are JSON: `{"error": {"code", "message"}}`. */
+/** An HTTP listener that serves routes and a mount. Errors of routes are JSON: `{"error": {"code", "message"}}`. */
 export class HttpServer {
   readonly #parts: HttpParts;
   readonly #options: HttpOptions;
   readonly #server: Server;
+  readonly #connections: ConnectionQuota;
   #closing = false;
 
   constructor(parts: HttpParts, options: HttpOptions) {
     this.#parts = parts;
     this.#options = options;
-    this.#server = newServer(options, (request, response) => void this.#serve(request, response));
+    this.#server = newServer(options, parts.mount, (request, response) => this.#dispatch(request, response));
+    this.#connections = new ConnectionQuota(options.maxConnections);
   }
 
   /**
@@ -99,6 +103,7 @@ export class HttpServer {
   /** Accepts no more requests, gives pending responses a second, and closes every connection. */
   close(): Promise<void> {
     this.#closing = true;
+    this.#parts.mount?.close();
     const late = this.#parts.clock.after(CLOSE_MS, () => this.#server.closeAllConnections());
     return new Promise((resolve) => {
       this.#server.close(() => {
@@ -108,35 +113,68 @@ export class HttpServer {
     });
   }
 
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { clock, logger, newId } = this.#parts;
+  #dispatch(request: IncomingMessage, response: ServerResponse): void {
+    const { clock, logger, newId, mount } = this.#parts;
     const began = clock.now();
-    const { method, headers } = request;
+    const { method, headers, socket } = request;
     const requestedId = headers['x-request-id'];
     const id = typeof requestedId === 'string' && REQUEST_ID.test(requestedId) ? requestedId : newId();
-    const requestLogger = logger.child({ request: id, method, path: request.url?.split('?', 1)[0] });
-    let result: HttpResponse;
-    try {
-      result = await this.#route(request);
-    } catch (error) {
-      result = failure(requestLogger, error);
+    // The query is never logged, because it may contain a token.
+    const path = request.url?.split('?', 1)[0] ?? '';
+    const requestLogger = logger.child({ request: id, method, path });
+    response.setHeader('x-request-id', id);
+    response.once('close', () => {
+      const ms = Math.round(clock.now() - began);
+      requestLogger.debug({ status: response.statusCode, ms }, 'an HTTP request');
+    });
+    if (mount && path.startsWith(mount.prefix)) {
+      const serve = (): void => mount.serve(request, response, requestLogger);
+      // Pipelined requests are served in turn, so that a connection holds the resources of only one.
+      if (response.socket) serve();
+      else response.once('socket', serve);
+    } else if (this.#connections.admit(socket)) {
+      this.#limitBodyTime(request);
+      void this.#serve(request, response, path, requestLogger);
+    } else {
+      socket.destroy();
     }
-    requestLogger.debug({ status: result.status, ms: Math.round(clock.now() - began) }, 'an HTTP request');
+  }
+
+  /** Node.js has one request timeout per server, which is the longer one of the mount. */
+  #limitBodyTime(request: IncomingMessage): void {
+    const { headers, socket } = request;
+    if (headers['content-length'] === undefined && headers['transfer-encoding'] === undefined) return;
+    const timer = this.#parts.clock.after(this.#options.requestTimeoutMs, () => {
+      if (!request.complete) socket.destroy();
+    });
+    const cancel = (): void => {
+      timer.cancel();
+      socket.off('close', cancel);
+    };
+    socket.once('close', cancel);
+    request.once('end', cancel);
+  }
+
+  async #serve(
+    request: IncomingMessage,
+    response: ServerResponse,
+    path: string,
+    logger: Logger,
+  ): Promise<void> {
+    const result = await this.#route(request, path).catch((error: unknown) => failure(logger, error));
     response.writeHead(result.status, {
       'content-type': 'application/json; charset=utf-8',
       'content-length': Buffer.byteLength(result.body),
       'cache-control': 'no-store',
       'x-content-type-options': 'nosniff',
-      'x-request-id': id,
       ...(this.#closing ? { connection: 'close' } : {}),
       ...result.headers,
     });
     response.end(result.body);
   }
 
-  async #route(request: IncomingMessage): Promise<HttpResponse> {
+  async #route(request: IncomingMessage, path: string): Promise<HttpResponse> {
     const { routes } = this.#parts;
-    const path = request.url?.split('?', 1)[0] ?? '';
     const route = routes.get(path);
     if (!route)
       return refusal(404, 'not_found', `there is no such resource; try ${[...routes.keys()].join(', ')}`);
@@ -165,37 +203,38 @@ function failure(logger: Logger, error: unknown): HttpResponse {
 
 function newServer(
   options: HttpOptions,
+  mount: Mount | undefined,
   serve: (request: IncomingMessage, response: ServerResponse) => void,
 ): Server {
   const { requestTimeoutMs, idleTimeoutMs, tls } = options;
   const settings = {
     maxHeaderSize: MAX_HEADER_BYTES,
     headersTimeout: requestTimeoutMs,
-    requestTimeout: requestTimeoutMs,
+    requestTimeout: Math.max(requestTimeoutMs, mount?.timeoutMs ?? 0),
     keepAliveTimeout: idleTimeoutMs,
     // How often the server looks for connections that exceed these timeouts. Node's default of 30 s would be the real
     // timeout.
     connectionsCheckingInterval: Math.max(50, Math.min(requestTimeoutMs, idleTimeoutMs) / 2),
   };
   const server = tls === undefined ? createServer(settings, serve) : newTlsServer(tls, settings, serve);
-  server.maxConnections = options.maxConnections;
+  server.maxConnections = options.maxConnections + (mount?.maxConnections ?? 0);
   server.timeout = requestTimeoutMs;
   return server;
 }
 
 function newTlsServer(
   tls: TlsSource,
-  settings: Readonly<{ requestTimeout: number }>,
+  settings: Readonly<{ headersTimeout: number }>,
   serve: (request: IncomingMessage, response: ServerResponse) => void,
 ): Server {
   const server = createTlsServer(
     {
       ...settings,
       ...secureContext(tls.current),
-      // Client certificates are optional here, because health probes have none.
+      // Client certificates are optional here, because health probes have none. The mount may require them.
       requestCert: tls.current.clientCa !== null,
       rejectUnauthorized: false,
-      handshakeTimeout: settings.requestTimeout,
+      handshakeTimeout: settings.headersTimeout,
     },
     serve,
   );
@@ -212,17 +251,7 @@ function callInfo({ headers, socket }: IncomingMessage, action: string): CallInf
   const site = headers['sec-fetch-site'] ?? 'none';
   const direct =
     site === 'none' && headers.origin === undefined && !isProxied((name) => headers[name] !== undefined);
-  return {
-    action,
-    peer: `${socket.remoteAddress ?? ''}:${socket.remotePort ?? 0}`,
-    authorization: headers.authorization,
-    address: direct ? socket.remoteAddress : undefined,
-    certificate: () => {
-      const verified = socket instanceof TLSSocket && socket.authorized;
-      const certificate = verified ? socket.getPeerCertificate() : undefined;
-      return certificate?.raw ? certificate : undefined;
-    },
-  };
+  return { ...peerOf(socket, direct), action, authorization: headers.authorization };
 }
 
 function readBody(request: IncomingMessage, limit: number): Promise<Buffer> {

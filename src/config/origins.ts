@@ -1,0 +1,37 @@
+import type { Kind } from './kinds.ts';
+import { itemsOf } from './kinds.ts';
+
+/** Origins of web pages, in the form in which browsers send them. */
+export const origins: Kind<readonly string[]> = {
+  secret: false,
+  accepts: 'origins, without a path or a wildcard',
+  hint: 'comma-separated, such as https://app.example.org or http://localhost:5173',
+  parse: (input) => parseEach(input, originOf),
+  format: (list) => list.join(', '),
+};
+
+/** DNS names, in lower case. */
+export const hostNames: Kind<readonly string[]> = {
+  secret: false,
+  accepts: 'DNS names, without a port or a wildcard',
+  hint: 'comma-separated, such as hub.example.org',
+  parse: (input) =>
+    parseEach(input, (name) => (/^[\w-]+(\.[\w-]+)*$/.test(name) ? name.toLowerCase() : undefined)),
+  format: (list) => list.join(', '),
+};
+
+function originOf(text: string): string | undefined {
+  const url = URL.parse(text);
+  if (url === null || url.host === '' || url.host.includes('*')) return undefined;
+  // `url.origin` is "null" for the schemes of browser extensions and desktop applications.
+  const origin = `${url.protocol}//${url.host}`;
+  return url.href.replace(/\/$/, '') === origin ? origin : undefined;
+}
+
+function parseEach(
+  input: unknown,
+  parse: (item: string) => string | undefined,
+): readonly string[] | undefined {
+  const items = itemsOf(input)?.map(parse);
+  return items?.every((item) => item !== undefined) ? items : undefined;
+}

@@ -1,0 +1,46 @@
+import type { Context, MiddlewareHandler } from 'hono';
+import { routePath } from 'hono/route';
+import type { Client, TaskClient } from '../../api/client.ts';
+import { promised } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
+import type { CallInfo } from '../../transport/call-info.ts';
+import type { AppEnv } from './context.ts';
+
+/** Middleware that sets `context.var.client`. It runs before parameters are validated and the body is read. */
+type Authenticating<T> = MiddlewareHandler<AppEnv & { Variables: { client: T } }>;
+
+/** Authenticates the caller as the gRPC port does. */
+export const authenticate: Authenticating<Client> = async (context, next) => {
+  context.set(
+    'client',
+    await promised<Client>((done) => context.env.api.authenticate(callOf(context), done)),
+  );
+  await next();
+};
+
+/** Like {@link authenticate}, but also accepts a task token, in the header or as `?token=`. */
+export const authenticateForTask: Authenticating<TaskClient> = async (context, next) => {
+  const [call, token] = [callOf(context), context.req.query('token')];
+  context.set(
+    'client',
+    await promised<TaskClient>((done) => context.env.api.authenticateForTask(call, token, done)),
+  );
+  await next();
+};
+
+/** Like {@link authenticate}, for routes that a public port does not serve if there is a private one. */
+export const authenticateForAdministration: Authenticating<Client> = (context, next) => {
+  if (context.env.servesAdministration) return authenticate(context, next);
+  throw new HubError('not_found', 'administration is served only at http.privatePort');
+};
+
+function callOf<Env extends AppEnv>(context: Context<Env>): CallInfo {
+  const { peer, request }: AppEnv['Bindings'] = context.env;
+  const { authorization, 'agenthub-namespace': namespace } = request.headers;
+  return {
+    ...peer,
+    authorization,
+    namespace: typeof namespace === 'string' && namespace !== '' ? namespace : undefined,
+    action: `${context.req.method} ${routePath(context)}`,
+  };
+}

@@ -1,0 +1,100 @@
+import { z } from '@hono/zod-openapi';
+import type { AgentView, MailboxView } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { BrokerView, DescribeClusterResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { DurabilitySchema } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import { timeOf, timeSchema } from './time.ts';
+
+/** A mailbox with its numbers of tasks and workers. */
+export const mailboxSchema = z
+  .object({
+    mailbox: z.string(),
+    shard: z.int(),
+    queued: z.int().describe('Tasks that wait to be delivered, including delayed ones.'),
+    delayed: z.int(),
+    running: z.int(),
+    suspended: z.int(),
+    bytes: z.int(),
+    workers: z.int(),
+    listeners: z.int(),
+    credit: z.int().describe('How many more tasks its workers can accept.'),
+    oldestMs: z.int().describe('The age of the task at the head of the queue.'),
+  })
+  .openapi('Mailbox');
+
+/** The attachment of an agent to a mailbox. */
+export const agentSchema = z
+  .object({
+    agent: z.string(),
+    mailbox: z.string(),
+    listener: z.boolean().describe('The agent gets copies, and holds no leases.'),
+    types: z.array(z.string()).describe('The task types that it accepts. Empty means all.'),
+    window: z.int(),
+    inFlight: z.int(),
+    sessionId: z.string(),
+    client: z.string(),
+    peer: z.string(),
+    connected: z.boolean(),
+    attachedAt: timeSchema.optional(),
+  })
+  .openapi('Agent');
+
+const brokerSchema = z
+  .object({
+    id: z.string(),
+    address: z.string(),
+    version: z.string(),
+    level: z.int().describe('Its feature level.'),
+    pool: z.string(),
+    shards: z.int(),
+    stalledShards: z.int().describe('Shards whose log does not respond.'),
+    sessions: z.int(),
+    agents: z.int(),
+    tasksPerSecond: z.number(),
+    load: z.number().describe('From 0 (idle) to 1 (full).'),
+    draining: z.boolean(),
+    cutOff: z.boolean().describe('The broker does not respond. The other fields are the last known values.'),
+    startedAt: timeSchema.optional(),
+  })
+  .openapi('Broker');
+
+/** The log and the brokers of a cluster. */
+export const clusterSchema = z
+  .object({
+    log: z.string().describe('`memory`, `file` or `jetstream`.'),
+    durability: z.string().describe('`memory`, `stored`, `replicated` or `synced`.'),
+    shards: z.int(),
+    broker: z.string().describe('The broker that answered.'),
+    brokers: z.array(brokerSchema),
+  })
+  .openapi('Cluster');
+
+/** The document for a mailbox. */
+export function mailboxDocument(view: MailboxView): z.infer<typeof mailboxSchema> {
+  const { queued, delayed, running, suspended, bytes, oldestMs } = view;
+  const counts = Object.entries({ queued, delayed, running, suspended, bytes, oldestMs });
+  return mailboxSchema.parse({
+    ...view,
+    ...Object.fromEntries(counts.map(([name, count]) => [name, Number(count)])),
+  });
+}
+
+/** The document for an agent. */
+export function agentDocument(view: AgentView): z.infer<typeof agentSchema> {
+  return agentSchema.parse({ ...view, attachedAt: timeOf(view.attachedAtMs) });
+}
+
+/** The document for a cluster. */
+export function clusterDocument(cluster: DescribeClusterResponse): z.infer<typeof clusterSchema> {
+  const { log, durability, shards, broker, brokers } = cluster;
+  return {
+    log,
+    durability: DurabilitySchema.value[durability]?.localName.toLowerCase() ?? '',
+    shards,
+    broker,
+    brokers: brokers.map(brokerDocument),
+  };
+}
+
+function brokerDocument(view: BrokerView): z.infer<typeof brokerSchema> {
+  return brokerSchema.parse({ ...view, startedAt: timeOf(view.startedAtMs) });
+}

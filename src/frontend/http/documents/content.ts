@@ -1,0 +1,92 @@
+import { z } from '@hono/zod-openapi';
+import { asBuffer } from '../../../wire/codec/bytes.ts';
+import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+
+/** A payload, a result, a chunk, a question or an input. It is always inside JSON, so a browser never runs it. */
+export const contentSchema = z
+  .object({
+    text: z.string().optional(),
+    json: z.unknown().optional(),
+    data: z.base64().optional().describe('Bytes, in base64.'),
+    contentType: z.string().optional(),
+    truncated: z
+      .boolean()
+      .optional()
+      .describe('The history has only the beginning of the content, or none of it.'),
+  })
+  .openapi('Content', { description: 'Exactly one of `text`, `json` and `data` is set.' });
+
+/** The type of {@link contentSchema}. */
+export type ContentDocument = z.infer<typeof contentSchema>;
+
+declare global {
+  interface JSON {
+    /** Wraps the text of a primitive, which `stringify` then writes unchanged. */
+    rawJSON(text: string): unknown;
+  }
+}
+
+/** The document for a chunk, a question or an input. */
+export function contentDocument({ value, contentType }: Content): ContentDocument {
+  switch (value.case) {
+    case 'text':
+      return { text: value.value };
+    case 'json':
+      return jsonDocument(value.value);
+    case 'data':
+    case undefined:
+      return { data: base64(value.value ?? new Uint8Array()), contentType: contentType || undefined };
+  }
+}
+
+/**
+ * The document for the payload of a task or a result: JSON if its type says so, otherwise text or bytes.
+ *
+ * @param fullBytes the size of the payload before the history truncated it
+ */
+export function payloadDocument(
+  { payload, contentType }: { readonly payload: Uint8Array; readonly contentType: string },
+  fullBytes = 0,
+): ContentDocument {
+  const isTruncated = payload.length < fullBytes;
+  const about = { contentType: contentType || undefined, truncated: isTruncated || undefined };
+  const kind = mediaKind(contentType);
+  const text = kind === 'data' ? undefined : decode(payload, isTruncated);
+  if (text === undefined || (kind === 'unknown' && CONTROL_CHARACTER.test(text)))
+    return { data: base64(payload), ...about };
+  return { ...(kind === 'json' && !isTruncated ? jsonDocument(text) : { text }), ...about };
+}
+
+/** What a media type says about a content. `curl --data` sends any text as a form, so that type says nothing. */
+export function mediaKind(contentType: string): 'json' | 'text' | 'data' | 'unknown' {
+  const essence = contentType.split(';', 1)[0]!.trim().toLowerCase();
+  if (essence === 'application/json' || essence.endsWith('+json')) return 'json';
+  if (essence.startsWith('text/')) return 'text';
+  return essence === '' || essence === 'application/x-www-form-urlencoded' ? 'unknown' : 'data';
+}
+
+const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u;
+
+/** Numbers keep their digits, because a double can't hold every integer. Invalid JSON stays text. */
+function jsonDocument(text: string): ContentDocument {
+  const keepDigits = (_key: string, value: unknown, context?: { source: string }): unknown =>
+    typeof value === 'number' ? JSON.rawJSON(context!.source) : value;
+  try {
+    return { json: JSON.parse(text, keepDigits) };
+  } catch {
+    return { text };
+  }
+}
+
+/** Decodes UTF-8, or returns `undefined`. Truncated text may end within a character. */
+function decode(bytes: Uint8Array, isTruncated: boolean): string | undefined {
+  try {
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes, { stream: isTruncated });
+  } catch {
+    return undefined;
+  }
+}
+
+function base64(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString('base64');
+}

@@ -1,0 +1,164 @@
+import { z } from '@hono/zod-openapi';
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { contentDocument, contentSchema, payloadDocument } from './content.ts';
+import { timeOf, timeSchema } from './time.ts';
+
+/** The states in which a task ends. */
+export const END_STATES = ['succeeded', 'failed', 'cancelled', 'expired', 'delivered'] as const;
+
+/** How a task has ended. */
+export const endSchema = z.object({
+  state: z.enum([...END_STATES, 'finished']),
+  result: contentSchema.optional(),
+  error: z.string().optional(),
+  executor: z.string().optional().describe('The agent that holds the task, or held it last.'),
+  attempts: z.int(),
+  finishedAt: timeSchema.optional(),
+});
+
+/** A task in any state. */
+export const taskSchema = z
+  .object({
+    id: z.string(),
+    mailbox: z.string(),
+    ...endSchema.shape,
+    state: z
+      .enum(['queued', 'delayed', 'running', 'suspended', ...END_STATES, 'finished'])
+      .describe(
+        '`suspended` waits for input. `finished` has ended in a way that the broker no longer knows.',
+      ),
+    type: z.string().optional(),
+    requester: z.string().optional(),
+    context: z.string().optional(),
+    headers: z.record(z.string(), z.string()).optional(),
+    payload: contentSchema.optional(),
+    question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
+    deadLetter: z.object({ reason: z.string(), stack: z.string().optional() }).optional(),
+    acceptedAt: timeSchema.optional(),
+    notBefore: timeSchema.optional(),
+    deadline: timeSchema.optional(),
+    startedAt: timeSchema.optional(),
+  })
+  .openapi('Task');
+
+/** The type of {@link taskSchema}. */
+export type TaskDocument = z.infer<typeof taskSchema>;
+
+/** The document for all that the broker and the history know about a task. The payload is included if requested. */
+export function taskDocument(
+  { task: view, result, record }: GetTaskResponse,
+  withPayload: boolean,
+): TaskDocument {
+  const live = viewDocument(view!);
+  // The search index truncates results that the shard may still keep whole.
+  const isKeptWhole = result !== undefined && result.payload.length >= (record?.resultBytes ?? 0);
+  const { payload, ...stored }: Partial<TaskDocument> = record ? recordDocument(record) : {};
+  return {
+    ...live,
+    ...stored,
+    ...(isKeptWhole ? endDocument(result) : {}),
+    payload: withPayload ? (live.payload ?? payload) : undefined,
+  };
+}
+
+/** The document for a task in its shard. */
+export function viewDocument(view: TaskView): TaskDocument {
+  const { id, attempts, task, question, deadReason } = view;
+  const content = question?.content && contentDocument(question.content);
+  return {
+    id,
+    mailbox: sourceMailbox(view.mailbox),
+    state: stateOf(view),
+    type: view.type || undefined,
+    requester: view.requester || undefined,
+    ...(task && publishedFields(task, 0)),
+    question: question && { number: view.questionNumber, ...content, at: timeOf(question.atMs) },
+    error: view.deadError || undefined,
+    deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },
+    executor: view.executor || undefined,
+    attempts,
+    acceptedAt: timeOf(view.acceptedAtMs),
+    notBefore: timeOf(view.notBeforeMs),
+    deadline: timeOf(view.deadlineMs),
+    startedAt: timeOf(view.heldSinceMs),
+    finishedAt: timeOf(view.deadAtMs),
+  };
+}
+
+/** The document for an ended task in the history. */
+export function recordDocument(record: TaskRecord): TaskDocument {
+  const { task, result, payloadBytes, resultBytes } = record;
+  return {
+    ...resultDocument(result!, resultBytes),
+    ...(task && publishedFields(task, payloadBytes)),
+    acceptedAt: timeOf(record.acceptedAtMs),
+    startedAt: timeOf(record.startedAtMs),
+  };
+}
+
+/** The document for a task of which only the result is known. */
+export function resultDocument(result: Result, fullBytes = 0): TaskDocument {
+  return {
+    id: result.taskId,
+    mailbox: result.to,
+    ...endDocument(result, fullBytes),
+    type: result.type || undefined,
+    requester: result.requester || undefined,
+    context: result.contextId || undefined,
+  };
+}
+
+/** How a task has ended. `fullBytes` is the size of the result before the history truncated it. */
+export function endDocument(result: Result, fullBytes = 0): z.infer<typeof endSchema> {
+  const hasPayload = result.payload.length > 0 || result.contentType !== '' || fullBytes > 0;
+  return {
+    state: OUTCOMES[result.outcome] ?? 'finished',
+    result: hasPayload ? payloadDocument(result, fullBytes) : undefined,
+    error: result.error || undefined,
+    executor: result.executor || undefined,
+    attempts: result.attempts,
+    finishedAt: timeOf(result.finishedAtMs),
+  };
+}
+
+const OUTCOMES: Readonly<Record<number, (typeof END_STATES)[number]>> = {
+  [Outcome.SUCCEEDED]: 'succeeded',
+  [Outcome.FAILED]: 'failed',
+  [Outcome.CANCELLED]: 'cancelled',
+  [Outcome.EXPIRED]: 'expired',
+  [Outcome.DELIVERED]: 'delivered',
+};
+
+const STATES: Readonly<Record<number, TaskDocument['state']>> = {
+  [TaskState.QUEUED]: 'queued',
+  [TaskState.DELAYED]: 'delayed',
+  [TaskState.RUNNING]: 'running',
+  [TaskState.SUSPENDED]: 'suspended',
+  [TaskState.SUCCEEDED]: 'succeeded',
+  [TaskState.FAILED]: 'failed',
+  [TaskState.CANCELLED]: 'cancelled',
+  [TaskState.EXPIRED]: 'expired',
+  [TaskState.DELIVERED]: 'delivered',
+};
+
+/** A dead letter has the state of its result, so that a task has one state in its events, its document and searches. */
+function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
+  if (state !== TaskState.DEAD) return STATES[state] ?? 'finished';
+  return deadReason === 'deadline' || deadReason === 'retention' ? 'expired' : 'failed';
+}
+
+function publishedFields(
+  task: Task,
+  fullBytes: number,
+): Pick<TaskDocument, 'context' | 'headers' | 'payload'> {
+  return {
+    context: task.contextId || undefined,
+    headers: Object.keys(task.headers).length > 0 ? task.headers : undefined,
+    payload: payloadDocument(task, fullBytes),
+  };
+}

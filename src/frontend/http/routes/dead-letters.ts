@@ -1,0 +1,92 @@
+import { create } from '@bufbuild/protobuf';
+import { createRoute, z } from '@hono/zod-openapi';
+import { deadMailbox } from '../../../core/mailbox-name.ts';
+import {
+  PurgeMailboxRequestSchema,
+  ReplayDeadLettersRequestSchema,
+} from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import { ListTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { authenticateForAdministration } from '../authentication.ts';
+import type { App } from '../context.ts';
+import { taskSchema, viewDocument } from '../documents/task.ts';
+import { boolean, commonHeaders, mailboxPath, paging, repeated, text } from '../parameters.ts';
+import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+
+/** Adds the routes that list, replay and delete the dead letters of a mailbox. */
+export function addDeadLetterRoutes(app: App): void {
+  app.openapi(listRoute, async (context) => {
+    const { payload: includeTask = false, ...same } = context.req.valid('query');
+    const request = { ...context.req.valid('param'), ...same, includeTask, states: [TaskState.DEAD] };
+    const page = await context.var.client.listTasks(create(ListTasksRequestSchema, request));
+    return json(context, 200, {
+      tasks: page.tasks.map(viewDocument),
+      ...nextPageOf(page),
+      missingPools: page.missingPools,
+    });
+  });
+
+  app.openapi(replayRoute, async (context) => {
+    const request = { ...context.req.valid('param'), taskIds: context.req.valid('query').id ?? [] };
+    const { replayed } = await context.var.client.admin.replayDeadLetters(
+      create(ReplayDeadLettersRequestSchema, request),
+    );
+    return json(context, 200, { replayed: Number(replayed) });
+  });
+
+  app.openapi(purgeRoute, async (context) => {
+    const mailbox = deadMailbox(context.req.valid('param').mailbox);
+    const request = { mailbox, taskIds: context.req.valid('query').id ?? [] };
+    const { purged } = await context.var.client.admin.purgeMailbox(
+      create(PurgeMailboxRequestSchema, request),
+    );
+    return json(context, 200, { purged: Number(purged) });
+  });
+}
+
+const selection = {
+  params: mailboxPath,
+  query: z.strictObject({
+    id: repeated(text).optional().describe('The ids of the dead letters. Default: all.'),
+  }),
+  headers: commonHeaders,
+};
+
+const listRoute = createRoute({
+  method: 'get',
+  path: '/v1/mailboxes/{mailbox}/dead-letters',
+  operationId: 'listDeadLetters',
+  tags: ['administration'],
+  summary: 'List the dead letters of a mailbox',
+  middleware: [authenticateForAdministration] as const,
+  request: {
+    params: mailboxPath,
+    query: z.strictObject({ payload: boolean.optional().describe('Include the payloads.'), ...paging }),
+    headers: commonHeaders,
+  },
+  responses: {
+    200: jsonResponse('One page.', z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools })),
+    ...PROBLEMS,
+  },
+});
+
+const replayRoute = createRoute({
+  method: 'post',
+  path: '/v1/mailboxes/{mailbox}/dead-letters/replay',
+  operationId: 'replayDeadLetters',
+  tags: ['administration'],
+  summary: 'Put dead letters back into their mailbox, with their attempts reset',
+  middleware: [authenticateForAdministration] as const,
+  request: selection,
+  responses: { 200: jsonResponse('How many were replayed.', z.object({ replayed: z.int() })), ...PROBLEMS },
+});
+
+const purgeRoute = createRoute({
+  method: 'delete',
+  path: '/v1/mailboxes/{mailbox}/dead-letters',
+  operationId: 'purgeDeadLetters',
+  tags: ['administration'],
+  summary: 'Delete dead letters',
+  middleware: [authenticateForAdministration] as const,
+  request: selection,
+  responses: { 200: jsonResponse('How many were deleted.', z.object({ purged: z.int() })), ...PROBLEMS },
+});

@@ -1,0 +1,202 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
+import { createRoute, z } from '@hono/zod-openapi';
+import type { Client } from '../../../api/client.ts';
+import type { PublishOutcome } from '../../../api/tasks/publisher.ts';
+import { BROADCAST, capabilityOf } from '../../../core/mailbox-name.ts';
+import { invalid, retryable } from '../../../std/errors.ts';
+import { acceptsEventStream, beginEventStream } from '../../../transport/http/api/event-stream.ts';
+import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { Priority, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { Ranges } from '../../../wire/native/client-frame.ts';
+import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
+import { authenticate } from '../authentication.ts';
+import { readBody } from '../body.ts';
+import type { App, Bindings } from '../context.ts';
+import { EVENT_SCHEMAS } from '../documents/events.ts';
+import { resultDocument, taskDocument, taskSchema } from '../documents/task.ts';
+import { sendEvents } from '../event-stream.ts';
+import {
+  commonHeaders,
+  headerPairs,
+  idempotencyKey,
+  integer,
+  keyOf,
+  mailboxPath,
+  milliseconds,
+  text,
+} from '../parameters.ts';
+import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
+import type { TaskName } from '../wait.ts';
+import { waitForEnd } from '../wait.ts';
+
+/** Adds the route that publishes a task. */
+export function addPublishRoute(app: App): void {
+  app.openapi(route, async (context) => {
+    const { env, req } = context;
+    const { client } = context.var;
+    const { mailbox } = req.valid('param');
+    const query = req.valid('query');
+    const name = await publish(
+      client,
+      env,
+      taskOf(client, mailbox, query, req.valid('header')),
+      query.durability,
+    );
+    const accepted = { id: name.taskId, mailbox };
+    const location = `/v1/mailboxes/${encodeURIComponent(mailbox)}/tasks/${encodeURIComponent(name.taskId)}`;
+    env.response.setHeader('location', location);
+    const wantsEvents = acceptsEventStream(req.header('accept'));
+    try {
+      if (wantsEvents)
+        return await sendEvents(env, client.events(create(ReadEventsRequestSchema, name), env.signal));
+      if (query.wait === undefined) return json(context, 202, accepted);
+      const end = await waitForEnd(client, name, { ms: query.wait, clock: env.clock, signal: env.signal });
+      if (end)
+        return json(context, 200, {
+          ...resultDocument(end.result!),
+          incomplete: end.incomplete || undefined,
+        });
+      if (env.signal.aborted) return json(context, 202, accepted);
+      const request = create(GetTaskRequestSchema, { ...name, includeResult: true, includeHistory: true });
+      const task = taskDocument(await client.getTask(request), false);
+      return json(context, task.finishedAt === undefined ? 202 : 200, task);
+    } catch (error) {
+      // The task is published. An error that invites a retry would make the client publish it again.
+      if (!retryable(error)) throw error;
+      if (!wantsEvents) return json(context, 202, accepted);
+      beginEventStream(env.response);
+      env.response.end();
+      return RESPONSE_ALREADY_SENT;
+    }
+  });
+}
+
+const DAY_MS = 86_400_000;
+
+const PRIORITIES = {
+  low: Priority.LOW,
+  medium: Priority.MEDIUM,
+  high: Priority.HIGH,
+  critical: Priority.CRITICAL,
+  urgent: Priority.URGENT,
+};
+
+const DURABILITIES = {
+  memory: Durability.MEMORY,
+  stored: Durability.STORED,
+  replicated: Durability.REPLICATED,
+  synced: Durability.SYNCED,
+};
+
+const querySchema = z.strictObject({
+  type: text.optional().describe('The kind of work. Default: the capability of a `type:` mailbox.'),
+  requester: text
+    .optional()
+    .describe(
+      "The agent whose permissions apply to the task's events and result. Default: the caller, under a policy.",
+    ),
+  priority: keyOf(PRIORITIES).optional().describe('Default: `medium`.'),
+  context: text.optional().describe('The conversation that the task belongs to.'),
+  header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
+  delay: milliseconds(0, 3650 * DAY_MS, 'Time before the task may be delivered.'),
+  ttl: milliseconds(1, 3650 * DAY_MS, 'Time after which the task expires instead of being delivered.'),
+  maxAttempts: integer(1, 255).optional().describe('Attempts before the task becomes a dead letter.'),
+  backoff: milliseconds(1, DAY_MS, 'Delay before the second attempt. It doubles with each attempt.'),
+  maxRun: milliseconds(1, 49 * DAY_MS, 'Time limit for an attempt.'),
+  durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
+  wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
+});
+
+const headersSchema = commonHeaders.extend({
+  'idempotency-key': idempotencyKey.describe(
+    'The id of the task. Sending it again attaches to the existing task.',
+  ),
+  traceparent: z.string().optional().describe('W3C trace context, which the worker continues.'),
+  tracestate: z.string().optional(),
+});
+
+const location = z.object({ Location: z.string().describe('The path of the task.') });
+
+const route = createRoute({
+  method: 'post',
+  path: '/v1/mailboxes/{mailbox}/tasks',
+  operationId: 'publishTask',
+  tags: ['tasks'],
+  summary: 'Publish a task',
+  description:
+    'The body is the payload. With `Accept: text/event-stream`, the response has the events of the task.',
+  middleware: [authenticate] as const,
+  request: { params: mailboxPath, query: querySchema, headers: headersSchema, body: BODY_OF_ANY_TYPE },
+  responses: {
+    200: {
+      description: 'The task has ended within `wait`, in any state; or its events.',
+      headers: location,
+      content: {
+        'application/json': {
+          schema: taskSchema.extend({ incomplete: EVENT_SCHEMAS.EndEvent.shape.incomplete }),
+        },
+        ...EVENT_STREAM_CONTENT,
+      },
+    },
+    202: {
+      ...jsonResponse(
+        'The task is durable. After `wait`, the response also has its state, and its question if it is suspended.',
+        z.object(taskSchema.shape).partial().required({ id: true, mailbox: true }),
+      ),
+      headers: location,
+    },
+    ...PROBLEMS,
+  },
+});
+
+/** The task of a request, without its payload. */
+function taskOf(
+  client: Client,
+  mailbox: string,
+  query: z.output<typeof querySchema>,
+  { 'idempotency-key': id = '', traceparent = '', tracestate }: z.output<typeof headersSchema>,
+): Task {
+  if (mailbox === BROADCAST)
+    throw invalid('mailbox', 'a broadcast has no result to read; publish it over gRPC');
+  if (id === '.' || id === '..') throw invalid('idempotency-key', `a URL can't name the task "${id}"`);
+  const trace = traceContextOf(traceparent, tracestate);
+  return create(TaskSchema, {
+    id,
+    to: mailbox,
+    type: query.type ?? capabilityOf(mailbox),
+    requester: query.requester ?? client.defaultRequester,
+    priority: query.priority === undefined ? Priority.UNSPECIFIED : PRIORITIES[query.priority],
+    contextId: query.context ?? '',
+    headers: { ...(trace && traceHeaders(trace)), ...query.header },
+    delayMs: BigInt(query.delay ?? 0),
+    ttlMs: BigInt(query.ttl ?? 0),
+    maxAttempts: query.maxAttempts ?? 0,
+    backoffMs: query.backoff ?? 0,
+    maxRunMs: query.maxRun ?? 0,
+    retain: true,
+    noReply: true,
+  });
+}
+
+/** Publishes the task with the body as its payload. Nothing refers to the body afterwards, so a wait does not hold it. */
+async function publish(
+  client: Client,
+  bindings: Bindings,
+  task: Task,
+  level: keyof typeof DURABILITIES | undefined,
+): Promise<TaskName> {
+  const contentType = bindings.request.headers['content-type'] ?? '';
+  const bytes = toBinary(TaskSchema, { ...task, contentType, payload: await readBody(bindings) });
+  const tasks = new Ranges();
+  tasks.add(0, bytes.length);
+  const durability = level === undefined ? Durability.UNSPECIFIED : DURABILITIES[level];
+  const { refused, details } = await new Promise<PublishOutcome>((resolve) =>
+    client.publish({ bytes, tasks, durability }, resolve),
+  );
+  bindings.buffer.resize(0);
+  if (refused[0]) throw refused[0].error;
+  return { mailbox: task.to, taskId: details?.assigned?.[0]?.id ?? task.id };
+}

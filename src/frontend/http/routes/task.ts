@@ -1,0 +1,183 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
+import { createRoute, z } from '@hono/zod-openapi';
+import { HubError, invalid, messageOf } from '../../../std/errors.ts';
+import {
+  CancelTaskRequestSchema,
+  GetTaskRequestSchema,
+  ReadEventsRequestSchema,
+  SendInputRequestSchema,
+} from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelOutcome } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { authenticateForTask } from '../authentication.ts';
+import { decodeUtf8, readBody } from '../body.ts';
+import type { App } from '../context.ts';
+import { mediaKind } from '../documents/content.ts';
+import { taskDocument, taskSchema } from '../documents/task.ts';
+import { sendEvents } from '../event-stream.ts';
+import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath } from '../parameters.ts';
+import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
+
+/** Adds the routes of one task, which also accept a task token. */
+export function addTaskRoutes(app: App): void {
+  app.openapi(getRoute, async (context) => {
+    const { mailbox, id: taskId } = context.req.valid('param');
+    const { payload: includeTask = false } = context.req.valid('query');
+    const request = { mailbox, taskId, includeTask, includeResult: true, includeHistory: true };
+    const response = await context.var.client.getTask(create(GetTaskRequestSchema, request));
+    return json(context, 200, taskDocument(response, includeTask));
+  });
+
+  app.openapi(eventsRoute, (context) => {
+    const { env, req } = context;
+    const { mailbox, id: taskId } = req.valid('param');
+    // `EventSource` resumes with the same URL, so the header is the later cursor.
+    const after = req.valid('header')['last-event-id'] ?? req.valid('query').after ?? 0;
+    const request = create(ReadEventsRequestSchema, { mailbox, taskId, after });
+    return sendEvents(env, context.var.client.events(request, env.signal));
+  });
+
+  app.openapi(inputRoute, async (context) => {
+    const { env, req } = context;
+    const { mailbox, id: taskId } = req.valid('param');
+    const { number, duplicate } = await context.var.client.sendInput(
+      create(SendInputRequestSchema, {
+        mailbox,
+        taskId,
+        inputId: req.valid('header')['idempotency-key'] ?? '',
+        questionNumber: req.valid('query').question ?? 0,
+        content: contentOf(await readBody(env), req.header('content-type') ?? ''),
+      }),
+    );
+    return json(context, 200, { number, duplicate });
+  });
+
+  app.openapi(cancelRoute, async (context) => {
+    const { mailbox, id: taskId } = context.req.valid('param');
+    const { reason = '' } = context.req.valid('query');
+    const { outcome } = await context.var.client.cancelTask(
+      create(CancelTaskRequestSchema, { mailbox, taskId, reason }),
+    );
+    if (outcome === CancelOutcome.NOT_FOUND)
+      throw new HubError('not_found', `there is no task ${taskId} in ${mailbox}`);
+    return json(context, 200, {
+      outcome: outcome === CancelOutcome.CANCELLED ? 'cancelled' : 'too_late',
+    } as const);
+  });
+}
+
+const tokenQuery = z.strictObject({
+  token: z
+    .string()
+    .optional()
+    .describe('A task token, for clients that can send no header, such as `EventSource`.'),
+});
+
+const getRoute = createRoute({
+  method: 'get',
+  path: '/v1/mailboxes/{mailbox}/tasks/{id}',
+  operationId: 'getTask',
+  tags: ['tasks'],
+  summary: 'Get the state, question and result of a task',
+  middleware: [authenticateForTask] as const,
+  request: {
+    params: taskPath,
+    query: tokenQuery.extend({ payload: boolean.optional().describe('Include the payload of the task.') }),
+    headers: commonHeaders,
+  },
+  responses: { 200: jsonResponse('The task.', taskSchema), ...PROBLEMS },
+});
+
+const eventsRoute = createRoute({
+  method: 'get',
+  path: '/v1/mailboxes/{mailbox}/tasks/{id}/events',
+  operationId: 'readEvents',
+  tags: ['tasks'],
+  summary: 'Read the events of a task, while it runs or afterwards',
+  description:
+    'If the stream ends without the event `end`, request it again with `Last-Event-ID`, from any broker.',
+  middleware: [authenticateForTask] as const,
+  request: {
+    params: taskPath,
+    query: tokenQuery.extend({
+      after: eventNumber(0).optional().describe('Like `Last-Event-ID`, which overrides it.'),
+    }),
+    headers: commonHeaders.extend({
+      'last-event-id': eventNumber(0)
+        .optional()
+        .describe('The number of the last event that the client has.'),
+    }),
+  },
+  responses: {
+    200: { description: 'Server-sent events.', content: EVENT_STREAM_CONTENT },
+    204: { description: 'The client has all events, including `end`.' },
+    ...PROBLEMS,
+  },
+});
+
+const inputRoute = createRoute({
+  method: 'post',
+  path: '/v1/mailboxes/{mailbox}/tasks/{id}/input',
+  operationId: 'sendInput',
+  tags: ['tasks'],
+  summary: 'Answer the question of a suspended task',
+  description: 'The body is the input: text, JSON or bytes, as its `Content-Type` says.',
+  middleware: [authenticateForTask] as const,
+  request: {
+    params: taskPath,
+    query: tokenQuery.extend({
+      question: eventNumber(1)
+        .optional()
+        .describe('Refuse the input unless it answers the question with this number.'),
+    }),
+    headers: commonHeaders.extend({
+      'idempotency-key': idempotencyKey.describe('The id of the input. Sending it again has no effect.'),
+    }),
+    body: BODY_OF_ANY_TYPE,
+  },
+  responses: {
+    200: jsonResponse(
+      'The input is durable.',
+      z.object({
+        number: z.int().describe('The number of its event.'),
+        duplicate: z.boolean().describe('The task already had an input with this id.'),
+      }),
+    ),
+    ...PROBLEMS,
+  },
+});
+
+const cancelRoute = createRoute({
+  method: 'post',
+  path: '/v1/mailboxes/{mailbox}/tasks/{id}/cancel',
+  operationId: 'cancelTask',
+  tags: ['tasks'],
+  summary: 'Cancel a task',
+  middleware: [authenticateForTask] as const,
+  request: {
+    params: taskPath,
+    query: tokenQuery.extend({ reason: z.string().optional().describe('Becomes the error of the task.') }),
+    headers: commonHeaders,
+  },
+  responses: {
+    200: jsonResponse(
+      'The task is cancelled, or had already ended.',
+      z.object({ outcome: z.enum(['cancelled', 'too_late']) }),
+    ),
+    ...PROBLEMS,
+  },
+});
+
+function contentOf(body: Buffer, contentType: string): MessageInitShape<typeof ContentSchema> {
+  const kind = mediaKind(contentType);
+  if (kind === 'data') return { value: { case: 'data', value: body }, contentType };
+  const value = decodeUtf8(body, 'body');
+  if (kind !== 'json') return { value: { case: 'text', value } };
+  try {
+    JSON.parse(value);
+  } catch (error) {
+    throw invalid('body', `is not JSON: ${messageOf(error)}`);
+  }
+  return { value: { case: 'json', value } };
+}

@@ -1,0 +1,24 @@
+import type { ServerResponse } from 'node:http';
+
+/** The media type of server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
+export const EVENT_STREAM = 'text/event-stream';
+
+/** Whether an `Accept` header names server-sent events. */
+export function acceptsEventStream(accept = ''): boolean {
+  return /(^|,)\s*text\/event-stream\s*($|,|;(?!\s*q=0(\.0*)?\s*($|,)))/i.test(accept);
+}
+
+/** Writes the status and headers of an event stream, which tell nginx not to buffer it. */
+export function beginEventStream(response: ServerResponse): void {
+  response.writeHead(200, { 'content-type': EVENT_STREAM, 'x-accel-buffering': 'no' });
+}
+
+/** One event. JSON has no line breaks, so no data can start another field. */
+export function eventFrame(id: number, name: string, data: object): string {
+  return `id: ${id}\nevent: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
+}
+
+/** The end of a stream that the client should resume after `delayMs`. The reason is a comment. */
+export function reconnectFrame(reason: string, delayMs: number): string {
+  return `: ${reason.replace(/[\r\n]/g, ' ')}\nretry: ${Math.ceil(delayMs)}\n\n`;
+}

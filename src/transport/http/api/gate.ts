@@ -1,0 +1,118 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { HubError, limitReached } from '../../../std/errors.ts';
+import type { Logger } from '../../../std/logger.ts';
+import { isLocalPeer, isProxied } from '../../local-caller.ts';
+import type { TlsSource } from '../../tls/reloader.ts';
+import { ConnectionQuota } from '../connection-quota.ts';
+import type { Peer } from '../peer.ts';
+import { peerOf } from '../peer.ts';
+import type { Mount } from '../route.ts';
+import type { BrowserPolicy } from './browser-policy.ts';
+import { isLoopbackHost, pageRefusal } from './browser-policy.ts';
+import type { ExchangeHandler } from './exchange.ts';
+import { ExchangeSignals } from './exchange.ts';
+import { sendProblem } from './problem.ts';
+
+/**
+ * Admits requests to the API at one port. The gate applies everything that depends on the connection or on the browser:
+ * limits, client certificates, `Origin`, `Host` and CORS. So the handler may be in another process.
+ */
+export class ApiGate implements Mount {
+  readonly prefix = '/v1/';
+  readonly maxConnections: number;
+  readonly timeoutMs: number;
+  readonly #options: ApiGateOptions;
+  readonly #connections: ConnectionQuota;
+  readonly #signals = new ExchangeSignals();
+
+  constructor(options: ApiGateOptions) {
+    this.maxConnections = options.maxConnections;
+    this.timeoutMs = options.timeoutMs;
+    this.#options = options;
+    this.#connections = new ConnectionQuota(options.maxConnections);
+  }
+
+  serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void {
+    response.once('close', () => {
+      if (response.headersSent) this.#options.countResponse(response.statusCode);
+    });
+    this.#admit(request, response).catch((error: unknown) => sendProblem(response, error, logger));
+  }
+
+  close(): void {
+    this.#signals.abortAll();
+  }
+
+  async #admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { browsers, handle, servesAdministration } = this.#options;
+    const { headers, socket } = request;
+    response.setHeaders(RESPONSE_HEADERS);
+    if (headers.origin !== undefined && browsers.corsOrigins.includes(headers.origin)) {
+      response.setHeader('access-control-allow-origin', headers.origin);
+      response.setHeader('access-control-expose-headers', 'location, retry-after, x-request-id');
+    }
+    this.#limitConnection(request, response);
+    const refusal = pageRefusal(headers, browsers);
+    if (refusal) throw refusal;
+    // A preflight has no credentials, not even a client certificate.
+    if (request.method === 'OPTIONS' && headers['access-control-request-method'] !== undefined)
+      return void response.writeHead(204, PREFLIGHT_HEADERS).end();
+    const isDirect = isLoopbackHost(headers.host) && !isProxied((name) => headers[name] !== undefined);
+    const peer = peerOf(socket, isDirect);
+    this.#checkPeer(socket.remoteAddress ?? '', peer);
+    await handle({ request, response, peer, servesAdministration, signal: this.#signals.open(response) });
+  }
+
+  #limitConnection(request: IncomingMessage, response: ServerResponse): void {
+    const { socket } = request;
+    if (!this.#connections.admit(socket)) {
+      response.setHeader('connection', 'close');
+      throw limitReached('http.apiMaxConnections', `the API has ${this.maxConnections} connections`, 1000);
+    }
+    // A connection may be silent while its client waits for the broker, but not while the broker waits for the client.
+    response.setTimeout(this.timeoutMs, () => {
+      if (!request.complete || socket.writableLength > 0) socket.destroy();
+    });
+  }
+
+  #checkPeer(address: string, peer: Peer): void {
+    const { tls, isLocalOnly } = this.#options;
+    if (isLocalOnly && !isLocalPeer(address)) {
+      const message = 'the HTTP API serves only this machine; to serve others, set http.api to on';
+      throw new HubError('permission', message);
+    }
+    const needsCertificate = tls?.clientCertificates === 'require' && tls.current.clientCa !== null;
+    if (needsCertificate && peer.certificate() === undefined)
+      throw new HubError('unauthenticated', 'a valid client certificate is needed (tls.clientCertificates)');
+  }
+}
+
+/** The dependencies and limits of an {@link ApiGate}. */
+export interface ApiGateOptions {
+  readonly handle: ExchangeHandler;
+  readonly servesAdministration: boolean;
+  /** Whether to refuse connections from other machines. */
+  readonly isLocalOnly: boolean;
+  readonly browsers: BrowserPolicy;
+  readonly tls: TlsSource | undefined;
+  readonly maxConnections: number;
+  /** How long a request may take to arrive, and how long a client may pause while it reads, in milliseconds. */
+  readonly timeoutMs: number;
+  readonly countResponse: (status: number) => void;
+}
+
+/** Responses contain users' payloads, which a browser must never run, embed or cache. */
+const RESPONSE_HEADERS = new Map([
+  ['cache-control', 'no-store'],
+  ['content-security-policy', "default-src 'none'; frame-ancestors 'none'; sandbox"],
+  ['cross-origin-resource-policy', 'same-origin'],
+  ['vary', 'origin'],
+  ['x-content-type-options', 'nosniff'],
+]);
+
+const PREFLIGHT_HEADERS = {
+  'access-control-allow-methods': 'GET, POST, DELETE',
+  // The wildcard does not cover `authorization`.
+  'access-control-allow-headers': 'authorization, *',
+  'access-control-max-age': '600',
+};

@@ -1,0 +1,68 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { STATUS_CODES } from 'node:http';
+import type { ErrorCode, HubError } from '../../../std/errors.ts';
+import { toHubError } from '../../../std/errors.ts';
+import type { Logger } from '../../../std/logger.ts';
+import { acceptsEventStream, beginEventStream, reconnectFrame } from './event-stream.ts';
+
+/** The media type of errors (RFC 9457). */
+export const PROBLEM_JSON = 'application/problem+json';
+
+const STATUS: Readonly<Record<ErrorCode, number>> = {
+  invalid: 400,
+  unauthenticated: 401,
+  permission: 403,
+  not_found: 404,
+  unimplemented: 405,
+  conflict: 409,
+  precondition: 409,
+  aborted: 409,
+  exhausted: 429,
+  cancelled: 499,
+  corrupt: 500,
+  internal: 500,
+  unavailable: 503,
+  deadline: 503,
+};
+
+/** The limits that a request exceeds by its own size, so that a retry can't succeed. */
+const SIZE_LIMITS = new Set([
+  'limits.taskBytes',
+  'limits.chunkBytes',
+  'limits.streamBytes',
+  'maxRecordBytes',
+]);
+
+/** The retry delay for errors that name none, in milliseconds. */
+const DEFAULT_RETRY_MS = 1000;
+
+/** Ends a response with an error, as problem details. A response that has already begun is cut off. */
+export function sendProblem(response: ServerResponse, thrown: unknown, logger: Logger): void {
+  const error = toHubError(thrown);
+  const status = statusOf(error);
+  if (status === 500) logger.error({ error }, 'an HTTP request failed');
+  if (response.headersSent) return void response.destroy();
+  const { code, message: detail, field, limit, retryAfterMs = DEFAULT_RETRY_MS } = error;
+  if (mustReconnect(response.req, status)) {
+    beginEventStream(response);
+    return void response.end(reconnectFrame(detail, retryAfterMs));
+  }
+  if (status === 401) response.setHeader('www-authenticate', 'Bearer');
+  if (status === 429 || status === 503) response.setHeader('retry-after', Math.ceil(retryAfterMs / 1000));
+  const body = JSON.stringify({ title: STATUS_CODES[status], status, detail, code, field, limit });
+  response.writeHead(status, { 'content-type': PROBLEM_JSON, 'content-length': Buffer.byteLength(body) });
+  response.end(body);
+}
+
+function statusOf({ code, limit = '' }: HubError): number {
+  return code === 'exhausted' && SIZE_LIMITS.has(limit) ? 413 : STATUS[code];
+}
+
+/**
+ * `EventSource` never reconnects after a status other than 200. So it gets an empty stream while the broker is
+ * unavailable, and instead of a refusal that would end a stream that it has begun to read.
+ */
+function mustReconnect({ method, headers }: IncomingMessage, status: number): boolean {
+  if (method !== 'GET' || !acceptsEventStream(headers.accept)) return false;
+  return status === 503 || (status === 429 && headers['last-event-id'] !== undefined);
+}
