@@ -13,13 +13,19 @@ const python = await preparePython();
 const oldest = await preparePython('oldest');
 const { start } = brokers();
 
-/** Runs a part of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
-async function pytestFailures({ path, env }: Python, part: string): Promise<string> {
+/** Runs parts of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
+async function pytestFailures({ path, env }: Python, ...parts: string[]): Promise<string> {
   const broker = await start();
   const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${broker.embedded.grpcPort}` } };
   // A test that hangs ends the run with the stacks of all threads.
   const watchdog = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_timeout=true'];
-  const args = ['-m', 'pytest', '--quiet', ...watchdog, `packages/python/tests/${part}`];
+  const args = [
+    '-m',
+    'pytest',
+    '--quiet',
+    ...watchdog,
+    ...parts.map((part) => `packages/python/tests/${part}`),
+  ];
   return new Promise((resolve) => {
     execFile(path, args, options, (error, stdout) => resolve(error ? `${error.message}\n${stdout}` : ''));
   });
@@ -42,7 +48,7 @@ print(google.protobuf.__version__, grpc.__version__)
     const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
     const project = readFileSync('packages/python/pyproject.toml', 'utf8');
     expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
-    expect(await pytestFailures(oldest, 'broker/test_browse.py')).toBe('');
+    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_output.py')).toBe('');
   });
 
   test('has the license of the project', () => {

@@ -53,7 +53,7 @@ class Output:
         with self._session._lock:
             self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
             is_full = len(self._pending) > MAX_PENDING_WRITES
-            answer = self._pending[-MAX_PENDING_WRITES].acknowledged if is_full else READY
+            answer = self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
         return wait_unless_on_loop(answer)
 
     def save(self, state: task_pb2.Content) -> Answer[None]:

@@ -39,6 +39,7 @@ class Reader:
         self._published = published
         self._call: Call | None = None
         self._pause_s = MIN_PAUSE_S
+        self._was_admitted = False
         self._page: Future[Any] | None = None
 
     def next_page(self) -> Future[broker_pb2.ReadEventsResponse | None]:
@@ -61,8 +62,9 @@ class Reader:
             return await self._read_with_retries()
         except BaseException:
             self._end_call()
-            # The pool has cancelled the call.
-            self._pool.raise_if_ended()
+            # A closed connection raises CancelledError too. Only a consumer that still waits needs the real cause.
+            if (task := asyncio.current_task()) and not task.cancelling():
+                self._pool.raise_if_ended()
             raise
 
     async def _read_with_retries(self) -> broker_pb2.ReadEventsResponse | None:
@@ -74,16 +76,21 @@ class Reader:
             except TimeoutError:
                 await self._back_off(HubError("the broker does not respond", grpc.StatusCode.UNAVAILABLE), silent=True)
             except grpc.RpcError as error:
-                if error.code() not in TRANSIENT_CODES and not is_proxy_error(error):
-                    raise rpc_error(error) from None
-                await self._back_off(rpc_error(error), silent=False)
+                failure = rpc_error(error)
+                if not (self._is_transient(failure) or is_proxy_error(error)):
+                    raise failure from None
+                await self._back_off(failure, silent=False)
             else:
-                self._pause_s = MIN_PAUSE_S
+                self._pause_s, self._was_admitted = MIN_PAUSE_S, True
                 if page is None:
                     return None
                 if page.events:
                     self._request.after = page.first_number + len(page.events) - 1
                     return page
+
+    def _is_transient(self, error: HubError) -> bool:
+        # A new reader beyond the limit is refused. A reader that has lost its broker waits for room at the next one.
+        return self._was_admitted if error.limit == "limits.readers" else error.code in TRANSIENT_CODES
 
     async def _back_off(self, error: HubError, *, silent: bool) -> None:
         if self._call and (silent or self._pause_s == MAX_PAUSE_S):

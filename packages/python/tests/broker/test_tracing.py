@@ -68,6 +68,14 @@ def test_a_failure_marks_the_process_and_request_spans(address, mailbox, tracer,
     assert all("ZeroDivisionError" in span.status.description for span in failed)
 
 
+def test_a_suspension_marks_no_span_as_failed(address, mailbox, tracer, exporter):
+    with Hub(address, tracer=tracer) as hub:
+        hub.work(mailbox, lambda task, job: None if job.inputs else job.suspend("go on?"))
+        hub.request(mailbox, on_question=lambda question: "yes").result(TIMEOUT_S)
+    processed = [span for span in exporter.get_finished_spans() if span.kind == SpanKind.CONSUMER]
+    assert [(span.status.status_code, len(span.events)) for span in processed] == [(StatusCode.UNSET, 0)] * 2
+
+
 def test_a_batch_has_one_span_whose_context_is_in_each_task(address, mailbox, tracer, exporter):
     with Hub(address, tracer=tracer) as hub:
         hub.publish_batch(task(mailbox, type=name, id=name, headers={"tenant": "a"}) for name in "xy").result(TIMEOUT_S)

@@ -1,0 +1,111 @@
+import asyncio
+import queue
+import threading
+from concurrent.futures import CancelledError, ThreadPoolExecutor
+
+import grpc
+import pytest
+from waiting import TIMEOUT_S, state_of, until
+
+from agenthub import Hub, HubError
+
+
+def spell(task, job):
+    yield from task.text()
+
+
+def open_calls(hub):
+    return sum(connection.calls for connection in hub._readers._connections)
+
+
+def test_a_second_loop_and_another_hub_continue_after_the_last_event_that_was_read(hub, other, mailbox):
+    hub.work(mailbox, spell)
+    stream = hub.stream(mailbox, "abc")
+    for event in stream:
+        if event.kind == "output":
+            break
+    rest = other.events(mailbox, stream.id, after=stream.cursor)
+    assert [event.number for event in stream] == [event.number for event in rest] == [3, 4, 5]
+    assert (stream.text(), rest.text()) == ("abc", "bc")
+    assert list(stream) == list(other.events(mailbox, stream.id, after=5)) == []
+
+
+def test_a_stream_ends_with_the_result_of_a_task_without_output(hub, mailbox):
+    hub.work(mailbox, lambda task, job: 1 / 0)
+    [end] = hub.stream(mailbox, max_attempts=1)
+    assert (end.kind, end.result.outcome, end.incomplete) == ("end", "failed", False)
+
+
+def test_the_loop_raises_if_the_task_is_unknown_or_its_publish_is_refused(hub, mailbox):
+    with pytest.raises(HubError) as unknown:
+        list(hub.events(mailbox, "unknown"))
+    with pytest.raises(HubError) as refused:
+        list(hub.stream(mailbox, id="x" * 300))
+    assert (unknown.value.code, refused.value.field) == (grpc.StatusCode.NOT_FOUND, "task.id")
+
+
+def test_invalid_arguments_raise_at_the_call(hub, mailbox):
+    with pytest.raises(ValueError, match="a broadcast has many results"):
+        hub.stream("*")
+    with pytest.raises(ValueError, match="after must be the number of an event"):
+        hub.events(mailbox, "a", after=-1)
+
+
+def test_more_streams_than_a_connection_allows_are_read_at_once_without_a_thread_each(hub, mailbox):
+    count = 1100
+
+    async def read(stream):
+        return [event.kind async for event in stream]
+
+    async def main():
+        streams = [hub.stream(mailbox) for _ in range(count)]
+        *others, last = [asyncio.create_task(read(stream)) for stream in streams]
+        await asyncio.to_thread(until, lambda: open_calls(hub) == count)
+        assert threading.active_count() < count / 10
+        # The last call is the one that would be queued behind the others.
+        await hub.cancel(mailbox, streams[-1].id)
+        assert await last == ["end"]
+        assert not any(each.done() for each in others)
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    until(lambda: (open_calls(hub), len(hub._readers._connections)) == (0, 1))
+
+
+def test_closing_the_hub_ends_a_loop_that_waits_with_an_error(address, mailbox):
+    with ThreadPoolExecutor() as pool:
+        with Hub(address) as hub:
+            reading = pool.submit(list, hub.stream(mailbox))
+            until(lambda: open_calls(hub))
+        with pytest.raises(RuntimeError, match="the session has ended"):
+            reading.result(TIMEOUT_S)
+
+
+def test_cancelling_a_task_cancels_the_sub_task_that_its_handler_streams(hub, mailbox):
+    errors = queue.Queue()
+
+    def handler(task, job):
+        try:
+            list(hub.stream(f"{mailbox}-unserved", id="sub"))
+        except CancelledError as error:
+            errors.put(error)
+
+    hub.work(mailbox, handler)
+    request = hub.request(mailbox)
+    until(lambda: open_calls(hub))
+    request.cancel()
+    errors.get(timeout=TIMEOUT_S)
+    until(lambda: state_of(hub, f"{mailbox}-unserved", "sub") == "cancelled")
+
+
+def test_a_blocking_loop_raises_instead_of_stopping_the_async_handlers(hub, mailbox):
+    async def handler(task, job):
+        yield "token"
+
+    async def main():
+        hub.work(mailbox, handler)
+        stream = hub.stream(mailbox)
+        with pytest.raises(RuntimeError, match="use `async for`"):
+            list(stream)
+        assert [event.kind async for event in stream] == ["attempt", "output", "end"]
+
+    asyncio.run(main())
