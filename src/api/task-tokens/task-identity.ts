@@ -1,5 +1,6 @@
 import { HubError } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 
 /** What distinguishes a task from an earlier or a later one with the same mailbox and id. */
 export interface TaskIdentity {
@@ -14,9 +15,13 @@ export interface TaskIdentity {
  */
 export function identityOf({ task, result, record }: GetTaskResponse): TaskIdentity | undefined {
   if (!task || task.acceptedAtMs === 0n) return undefined;
-  const end = record?.result;
-  if (end && end.requester !== task.requester) return undefined;
-  if (end && result && end.finishedAtMs !== result.finishedAtMs) return undefined;
+  if (record) {
+    const isSameTask =
+      task.state === TaskState.DEAD
+        ? task.acceptedAtMs === record.acceptedAtMs
+        : !result || result.finishedAtMs === record.result?.finishedAtMs;
+    if (!isSameTask || task.requester !== record.result?.requester) return undefined;
+  }
   // The record comes first, because the view of a kept result has the time of that result.
   return { requester: task.requester, acceptedAtMs: Number((record ?? task).acceptedAtMs) };
 }

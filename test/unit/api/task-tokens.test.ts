@@ -1,12 +1,15 @@
+import { create } from '@bufbuild/protobuf';
 import { describe, expect, jest, test } from '@jest/globals';
 import { UnsecuredJWT } from 'jose';
 import { SigningKeys } from '../../../src/api/task-tokens/signing-key.ts';
+import { identityOf } from '../../../src/api/task-tokens/task-identity.ts';
 import type { TaskClaims } from '../../../src/api/task-tokens/token.ts';
 import { signToken, verifyToken } from '../../../src/api/task-tokens/token.ts';
 import { taskTokenIn } from '../../../src/auth/tokens.ts';
 import { LocalStore } from '../../../src/cluster/local-store.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { systemRandom } from '../../../src/std/system.ts';
+import { GetTaskResponseSchema, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { get, put, remove } from '../../support/store.ts';
 
@@ -105,5 +108,29 @@ describe('the signing key', () => {
     await put(store, DOCUMENT, 'short.00', 0);
     await expect(broker().current()).rejects.toMatchObject({ code: 'corrupt' });
     expect(await get(store, DOCUMENT)).toMatchObject({ value: 'short.00' });
+  });
+});
+
+describe('the identity of a task', () => {
+  const record = { acceptedAtMs: 10n, result: { requester: 'ann', finishedAtMs: 20n } };
+  const kept = (requester: string, at: bigint) => ({
+    task: { requester, acceptedAtMs: at },
+    result: { requester, finishedAtMs: at },
+  });
+  const dead = (acceptedAtMs: bigint) => ({
+    task: { state: TaskState.DEAD, requester: 'ann', acceptedAtMs },
+  });
+  const ann = { requester: 'ann', acceptedAtMs: 10 };
+
+  test.each([
+    ['an unfinished task', ann, { task: { requester: 'ann', acceptedAtMs: 10n } }],
+    ['a kept result with its record', ann, { ...kept('ann', 20n), record }],
+    ['a dead letter with its record', ann, { ...dead(10n), record }],
+    ['a dead letter with the record of an earlier task', undefined, { ...dead(30n), record }],
+    ['a task of which only the outcome is known', undefined, { task: {} }],
+    ["a kept result with the record of another requester's task", undefined, { ...kept('bob', 20n), record }],
+    ['a kept result with the record of an earlier task', undefined, { ...kept('ann', 30n), record }],
+  ])('the identity of %s is %j', (_what, identity, response) => {
+    expect(identityOf(create(GetTaskResponseSchema, response))).toEqual(identity);
   });
 });
