@@ -13,19 +13,10 @@ import type { Log } from '../log/log.ts';
 import { MemoryLog } from '../log/memory.ts';
 import { NatsCredentials } from '../nats/credentials.ts';
 import { NatsMetrics } from '../nats/metrics.ts';
-import { sleep } from '../std/clock.ts';
-import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { packageVersion, stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { packageVersion, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { withRetry } from './retry.ts';
 import { openSpans } from './tracing.ts';
-
-/** How long transient errors are retried at startup, by error code and field, in milliseconds. */
-const RETRY_TIMEOUT_MS: Readonly<Record<string, number>> = {
-  unavailable: 60_000,
-  // NATS servers that have not found each other yet can't provide enough replicas.
-  'precondition nats.replicas': 20_000,
-};
-const RETRY_INTERVAL_MS = 1000;
 
 /** The infrastructure of a broker: its id, log, cluster membership and trace exporter. */
 export interface Backend {
@@ -80,22 +71,6 @@ export async function openBackend(
   const traces = spans && new TaskTraces({ spans, clock, broker: id, taskTypes, taskBytes });
   const closing = open.move();
   return { id, version, log, clusterHandle, nats, traces, close: () => closing.disposeAsync() };
-}
-
-/** Retries transient errors, because NATS servers that start together with the broker need time to elect a leader. */
-async function withRetry<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
-  const elapsed = stopwatch();
-  for (;;) {
-    try {
-      return await open();
-    } catch (error) {
-      const { code, message, field } = toHubError(error);
-      const timeoutMs = RETRY_TIMEOUT_MS[`${code} ${field ?? ''}`] ?? RETRY_TIMEOUT_MS[code] ?? 0;
-      if (elapsed() > timeoutMs) throw error;
-      logger.warn({ error: message }, `${what} can't be opened yet; trying again`);
-      await sleep(clock, RETRY_INTERVAL_MS);
-    }
-  }
 }
 
 async function openLog(
