@@ -1,6 +1,6 @@
 /**
- * `make cluster`: three NATS servers and three brokers on this machine, as a cluster to play with. It runs until
- * Ctrl-C, and keeps its data in `agenthub-data/cluster`.
+ * `make cluster`: three NATS servers, three brokers and an indexer on this machine, as a cluster to play with. It runs
+ * until Ctrl-C, and keeps its data in `agenthub-data/cluster`.
  */
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
@@ -19,6 +19,7 @@ const nats = (index: number): string => `127.0.0.1:${4222 + index}`;
 const route = (index: number): string => `127.0.0.1:${6222 + index}`;
 const grpc = (index: number): number => 50_051 + index;
 const http = (index: number): number => 8081 + index;
+const INDEXER_HTTP = 8084;
 
 const children = new Map<string, ChildProcess>();
 /** How long to wait before a killed program is started again, in milliseconds. */
@@ -46,7 +47,7 @@ function run(name: string, command: string, args: readonly string[]): ChildProce
   return child;
 }
 
-/** Stops the brokers gracefully, then the NATS servers. */
+/** Stops the indexer and the brokers gracefully, then the NATS servers. */
 async function stop(code: number, why: string): Promise<never> {
   if (stopping) {
     for (const child of children.values()) child.kill('SIGKILL');
@@ -54,7 +55,7 @@ async function stop(code: number, why: string): Promise<never> {
   }
   stopping = true;
   process.stderr.write(`\n${why}\n`);
-  for (const kind of ['broker', 'nats']) {
+  for (const kind of ['indexer', 'broker', 'nats']) {
     const ending = [...children].filter(([name]) => name.startsWith(kind)).map(([, child]) => child);
     const ends = ending.map((child) => once(child, 'exit'));
     for (const child of ending) child.kill('SIGTERM');
@@ -90,13 +91,23 @@ async function startBroker(index: number): Promise<void> {
   await once(child.stdout!, 'data');
 }
 
+/** Resolves when the indexer answers searches. */
+async function startIndexer(): Promise<void> {
+  const child = run('indexer', process.execPath, [
+    ...[MAIN, 'indexer', '-o', 'json', '--service-name', 'indexer', '--http-port', String(INDEXER_HTTP)],
+    ...['--data-dir', join(DATA, 'indexer'), '--nats-servers', NODES.map(nats).join(',')],
+  ]);
+  await once(child.stdout!, 'data');
+}
+
 process.on('SIGINT', () => void stop(0, 'Stopping; press Ctrl-C again to force it.'));
 process.on('SIGTERM', () => void stop(0, 'Stopping.'));
 process.stderr.write(
-  'Starting three NATS servers and three brokers; on the first run, leader election takes a while.\n',
+  'Starting three NATS servers, three brokers and an indexer; on the first run, leader election takes a while.\n',
 );
 for (const index of NODES) startNats(index);
 await Promise.all(NODES.map(startBroker));
+await startIndexer();
 ready = true;
 
 process.stdout.write(`
@@ -105,6 +116,7 @@ ${pc.bold('A cluster of three brokers')} on three NATS servers with three replic
   broker-1  localhost:${grpc(0)}  http://localhost:${http(0)}/metrics   pid ${children.get('broker-1')?.pid}
   broker-2  localhost:${grpc(1)}  http://localhost:${http(1)}/metrics   pid ${children.get('broker-2')?.pid}
   broker-3  localhost:${grpc(2)}  http://localhost:${http(2)}/metrics   pid ${children.get('broker-3')?.pid}
+  indexer                    http://localhost:${INDEXER_HTTP}/readyz    pid ${children.get('indexer')?.pid}
 
 In another terminal, in this folder:
 
