@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { immutable, stringMap, objectName, passThrough, withRules, seconds, section } from './schema.ts';
 import { auth, tls } from './spec/access.ts';
 import { autoscaling } from './spec/autoscaling.ts';
+import { resources } from './spec/pods.ts';
 import { MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
 import { durability, nats } from './spec/storage.ts';
 
@@ -36,6 +37,14 @@ const service = section(
       .default('ClusterIP')
       .describe('Type of the Service.'),
     port: z.int().min(1).max(65_535).default(50_051).describe('Port of the gRPC services.'),
+    httpPort: z
+      .int()
+      .min(0)
+      .max(65_535)
+      .default(8080)
+      .describe(
+        'Port of the HTTP API, without metrics and administration. 0, or the value of `port`: the Service has no HTTP port.',
+      ),
     annotations: stringMap('Annotations of the Service, for cloud providers.'),
     labels: stringMap('Labels of the Service.'),
     loadBalancerClass: z.string().max(253).optional().describe('Class of the load balancer.'),
@@ -51,6 +60,17 @@ const service = section(
       ),
   },
   'The Service through which agents reach the cluster.',
+);
+
+const indexer = section(
+  {
+    enabled: z.boolean().default(true).describe('Whether to run the indexer. Without it, searches fail.'),
+    resources: resources(
+      { requests: { cpu: '100m', memory: '256Mi' }, limits: { memory: '512Mi' } },
+      'Requests and limits of the indexer container.',
+    ),
+  },
+  'The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the pool without rules.',
 );
 
 const monitored = (what: string) =>
@@ -82,27 +102,41 @@ const networkPolicy = section(
       .array(passThrough('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
-      .describe('Peers that may reach the gRPC port. Empty: all.'),
+      .describe('Peers that may reach the gRPC port and the HTTP API. Empty: all.'),
     http: z
       .array(passThrough('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
-      .describe('Peers that may reach the HTTP port; must include Prometheus and the operator. Empty: all.'),
+      .describe(
+        'Peers that may reach the HTTP port for metrics and administration; must include Prometheus and the operator. Empty: all.',
+      ),
     egress: z
       .array(passThrough('A rule of `egress`, as in a NetworkPolicy.'))
       .max(64)
       .default([])
       .describe(
-        'Egress allowed to brokers besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.',
+        'Egress allowed to brokers and the indexer besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.',
       ),
   },
-  'Network access to and from the cluster. Only brokers can reach NATS.',
+  'Network access to and from the cluster. Only brokers and the indexer can reach NATS.',
 );
 
 const config = section(
   Object.fromEntries(
     (
-      ['service', 'grpc', 'log', 'limits', 'session', 'delivery', 'retention', 'metrics', 'tracing'] as const
+      [
+        'service',
+        'grpc',
+        'http',
+        'log',
+        'limits',
+        'session',
+        'delivery',
+        'retention',
+        'history',
+        'metrics',
+        'tracing',
+      ] as const
     ).map((name) => [name, passThrough(`Keys of the section \`${name}\`.`).optional()] as const),
   ),
   "Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.",
@@ -114,6 +148,7 @@ const config = section(
  */
 const PATCHABLE_KINDS = [
   'StatefulSet',
+  'Deployment',
   'ConfigMap',
   'Service',
   'ServiceAccount',
@@ -212,6 +247,7 @@ export const specSchema = withRules(
         'The PodDisruptionBudget of each pool.',
       ),
       service,
+      indexer,
       tls,
       auth,
       monitoring,

@@ -10,7 +10,7 @@ import { Informer } from '../kube/informer.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 import { LABEL } from '../plan/context.ts';
 import type { PodObject } from '../plan/pod-view.ts';
-import { AUTOSCALER, BROKER_CLUSTER, CHILDREN, OPTIONAL, POD } from './kinds.ts';
+import { AUTOSCALER, BROKER_CLUSTER, CHILDREN, DEPLOYMENT, OPTIONAL, POD } from './kinds.ts';
 import type { AutoscalerObject, BrokerClusterObject } from './kinds.ts';
 
 /** Options of {@link Caches}. */
@@ -119,8 +119,16 @@ export class Caches {
 
   #addChildren(type: KubeType): Informer<KubeObject> {
     const informer = this.#informer(type, MANAGED_SELECTOR, (error) => {
-      // The CRD was uninstalled. `#discover` notices if it returns.
-      if (!OPTIONAL.includes(type) || !isNotFound(error)) return;
+      const isUninstalled = OPTIONAL.includes(type) && isNotFound(error);
+      const isForbidden = type === DEPLOYMENT && error.code === 'permission';
+      if (!isUninstalled && !isForbidden) return;
+      if (isForbidden) {
+        this.#options.logger.warn(
+          { error: error.message },
+          'the operator may not manage Deployments, so it starts no indexer; apply the roles of the current chart',
+        );
+      }
+      // `#discover` tries the kind again.
       informer.stop();
       this.#children.delete(type.kind);
     });

@@ -75,5 +75,7 @@ export const CERTIFICATE = type('cert-manager.io/v1', 'Certificate', 'certificat
 /** Kinds of the Prometheus Operator. */
 export const SERVICE_MONITOR = type('monitoring.coreos.com/v1', 'ServiceMonitor', 'servicemonitors');
 export const PROMETHEUS_RULE = type('monitoring.coreos.com/v1', 'PrometheusRule', 'prometheusrules');
-/** Kinds of child objects that may be installed later than the operator, or never. */
-export const OPTIONAL: readonly KubeType[] = [SERVICE_MONITOR, PROMETHEUS_RULE, CERTIFICATE];
+/** The kind of the indexer. Roles that an administrator made for release 0.1.0 don't cover it. */
+export const DEPLOYMENT = type('apps/v1', 'Deployment', 'deployments');
+/** Kinds of child objects that may become available later than the operator, or never. */
+export const OPTIONAL: readonly KubeType[] = [SERVICE_MONITOR, PROMETHEUS_RULE, CERTIFICATE, DEPLOYMENT];

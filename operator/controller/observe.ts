@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import type { Clock, Random } from '../../src/std/clock.ts';
 import type { BrokerCluster } from '../api/brokercluster.ts';
 import type { Kube } from '../kube/kube.ts';
-import { host, INTERNAL_KEYS, LABEL, nameOf, PORTS, selector } from '../plan/context.ts';
+import { host, INTERNAL_KEYS, isOfIndexer, LABEL, nameOf, PORTS, selector } from '../plan/context.ts';
 import type { VolumeView } from '../plan/context.ts';
 import type { NatsKeys } from '../plan/nats/keys.ts';
 import { NATS_KEYS } from '../plan/nats/keys.ts';
@@ -78,7 +78,8 @@ export class Observer {
   ): Promise<Observation> {
     const { caches, clock, random, reports, defaultImages } = this.#options;
     const { name, namespace, uid } = cluster.metadata;
-    const pods = caches.podsOf(namespace, name);
+    // No decision depends on the health of the indexer.
+    const pods = caches.podsOf(namespace, name).filter((pod) => !isOfIndexer(pod));
     const secrets = await this.#readSecrets(cluster, pods, signal);
     const addressOf = this.#addresses(cluster, secrets, pods);
     const targets = pods.flatMap((pod) => {

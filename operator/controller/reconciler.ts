@@ -12,7 +12,7 @@ import type { EventRecorder } from '../kube/events.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 import { mergeConditions } from '../plan/status/merge-conditions.ts';
 import type { PlannedEvent } from '../plan/status/events.ts';
-import { nameOf as childName, ROTATE_NATS } from '../plan/context.ts';
+import { isOfIndexer, nameOf as childName, ROTATE_NATS } from '../plan/context.ts';
 import type { NatsKeys, RotationStep } from '../plan/nats/keys.ts';
 import { NATS_KEYS, rotated } from '../plan/nats/keys.ts';
 import { plan } from '../plan/plan.ts';
@@ -177,16 +177,25 @@ export class Reconciler {
     }
   }
 
-  /** Applies the plan's objects, continuing past permanent errors, which it returns as blockers. */
+  /**
+   * Applies the plan's objects, continuing past permanent errors, which it returns as blockers. No error about the
+   * indexer keeps the brokers from being scaled or updated.
+   */
   async #apply(planned: Plan, cluster: BrokerCluster, signal: AbortSignal): Promise<readonly Blocker[]> {
-    const { applier, caches, kube, observer } = this.#options;
+    const { applier, caches, kube, observer, logger } = this.#options;
     const refused: Blocker[] = [];
-    const attempt = async (what: string, write: () => Promise<unknown>): Promise<void> => {
+    const attempt = async (
+      what: string,
+      write: () => Promise<unknown>,
+      isOptional = false,
+    ): Promise<void> => {
       try {
         await write();
       } catch (error) {
-        if (!isPermanent(error)) throw error;
-        refused.push({ reason: 'ApplyFailed', message: `${what}: ${error.message}` });
+        if (isPermanent(error)) refused.push({ reason: 'ApplyFailed', message: `${what}: ${error.message}` });
+        else if (isOptional && !signal.aborted)
+          logger.warn({ error: toHubError(error).message }, `failed to apply ${what}`);
+        else throw error;
       }
     };
     for (const secret of planned.create) {
@@ -197,8 +206,10 @@ export class Reconciler {
       const type = TYPES.get(child.kind);
       const cache = caches.childrenOf(child.kind);
       if (type === undefined || cache === undefined) continue;
-      await attempt(`${child.kind} ${child.metadata.name}`, () =>
-        applier.apply(type, child, cache, { signal }),
+      await attempt(
+        `${child.kind} ${child.metadata.name}`,
+        () => applier.apply(type, child, cache, { signal }),
+        isOfIndexer(child),
       );
     }
     const resources = { requests: { storage: cluster.spec.nats.managed?.volume.size } };

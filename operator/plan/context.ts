@@ -1,5 +1,6 @@
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import type { BrokerCluster } from '../api/brokercluster.ts';
+import type { KubeObject } from '../api/object.ts';
 import type { PoolSpec } from '../api/spec.ts';
 import type { NatsKeys } from './nats/keys.ts';
 
@@ -47,8 +48,8 @@ export interface Images {
   readonly nats: string;
 }
 
-/** The ports of brokers. */
-export const PORTS = { grpc: 50_051, http: 8080 } as const;
+/** The ports of brokers. `api` serves the HTTP API to clients; `http` also serves metrics and administration. */
+export const PORTS = { grpc: 50_051, http: 8080, api: 50_080 } as const;
 /** The ports of NATS servers. */
 export const NATS_PORTS = { client: 4222, cluster: 6222, monitor: 8222 } as const;
 
@@ -64,6 +65,8 @@ export const nameOf = {
   /** The headless Service that gives each broker a DNS name. */
   brokers: ({ metadata }: BrokerCluster): string => `${metadata.name}-brokers`,
   account: ({ metadata }: BrokerCluster): string => `${metadata.name}-broker`,
+  /** The Deployment and the NetworkPolicy of the indexer. */
+  indexer: ({ metadata }: BrokerCluster): string => `${metadata.name}-indexer`,
   nats: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats`,
   /** The headless Service of the NATS servers. */
   natsPeers: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-peers`,
@@ -120,7 +123,7 @@ export const LABEL = {
 } as const;
 
 /** The part of a cluster that an object belongs to. */
-export type Component = 'broker' | 'nats';
+export type Component = 'broker' | 'nats' | 'indexer';
 
 /** The labels that select the pods of a component, or of one of its pools. */
 export function selector(
@@ -133,6 +136,11 @@ export function selector(
     [LABEL.component]: component,
     ...(pool === undefined ? {} : { [LABEL.pool]: pool }),
   };
+}
+
+/** Whether an object or a pod belongs to the indexer. */
+export function isOfIndexer({ metadata }: KubeObject): boolean {
+  return metadata.labels?.[LABEL.component] === 'indexer';
 }
 
 /** The labels of an object. */

@@ -6,8 +6,18 @@ import type { KubeObject } from '../api/object.ts';
 import type { BrokerClusterStatus, Condition } from '../api/status.ts';
 import { childrenOf } from './resources/children.ts';
 import { invalidConfig } from './resources/config-validation.ts';
-import { IMAGE, LABEL, nameOf, PAUSE, PAUSE_UPDATE, ROTATE_NATS, usesAgentToken } from './context.ts';
+import {
+  IMAGE,
+  isOfIndexer,
+  LABEL,
+  nameOf,
+  PAUSE,
+  PAUSE_UPDATE,
+  ROTATE_NATS,
+  usesAgentToken,
+} from './context.ts';
 import type { Context, OptionalKinds, VolumeView } from './context.ts';
+import { planIndexer } from './indexer.ts';
 import { isLost } from './pools/drain.ts';
 import { eventsOf } from './status/events.ts';
 import type { PlannedEvent } from './status/events.ts';
@@ -166,7 +176,8 @@ export function plan(snapshot: Snapshot): Plan {
   if (paused) return { ...NO_ACTIONS, status, events, requeueAfterMs: IDLE_MS };
   // The objects of a deleted cluster must be removed first: they have the same names, and old tokens.
   if (input.former.length > 0) return { ...NO_ACTIONS, status, events, requeueAfterMs: BUSY_MS };
-  const wanted = childrenOf(context, pools);
+  const indexer = planIndexer(cluster, pools, frozen);
+  const wanted = childrenOf(context, pools, { withIndexer: indexer === 'apply' });
   return {
     create,
     apply: wanted.filter(({ kind }) => kind !== 'StatefulSet' || !frozen),
@@ -187,7 +198,9 @@ export function plan(snapshot: Snapshot): Plan {
     ],
     place: placement.change,
     rotate: rotation?.step,
-    removeObjects: obsoleteObjects(snapshot, wanted, orphanedPools),
+    removeObjects: obsoleteObjects(snapshot, wanted, orphanedPools).filter(
+      (object) => indexer !== 'keep' || !isOfIndexer(object),
+    ),
     events,
     // The next plan sees the new Secrets, so it can run immediately unless something is blocked.
     requeueAfterMs: create.length > 0 && snapshot.blockers.length === 0 ? 0 : requeueDelay(input, now),

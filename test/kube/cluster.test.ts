@@ -45,7 +45,19 @@ test('agents inside and outside Kubernetes work through the Service, with the ge
   });
 });
 
-test('enforced network policies allow the traffic that brokers and NATS need, and no other', async () => {
+test("the Service's HTTP port finds an ended task through the indexer, also after the index was lost", async () => {
+  const base = `http://127.0.0.1:${await cluster.forward('hub', 8080, 'agents')}`;
+  const get = (path: string) => fetch(base + path, { headers: { authorization: `Bearer ${hub.token}` } });
+  await hub.indexerReady();
+  await until(async () => (await hub.search('outside')).join() === 'HELLO');
+  await hub.kubectl('delete', 'pod', '--selector=app.kubernetes.io/component=indexer', WAIT_TIMEOUT);
+  await until(async () => (await hub.search('outside')).join() === 'HELLO');
+  const found = await get('/v1/tasks?mailbox=outside');
+  expect([found.status, await found.text()]).toEqual([200, expect.stringContaining('"outside"')]);
+  expect((await get('/metrics')).status).toBe(404);
+});
+
+test('enforced network policies allow the traffic that brokers, the indexer and NATS need, and no other', async () => {
   const broker = ['--namespace', 'agents', 'hub-default-0'];
   const outsider = ['--namespace', OPERATOR, 'deployment/agenthub-operator'];
   const forbidden = async (): Promise<boolean[]> => [
@@ -62,6 +74,7 @@ test('enforced network policies allow the traffic that brokers and NATS need, an
     await hub.wait('pod/hub-nats-0', '--for=condition=Ready');
     await hub.settled(3);
   }, CRASH);
+  await until(async () => (await hub.search('outside')).length > 0);
 });
 
 test('kubectl scale removes and adds brokers under load', async () => {

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { Authority } from '../support/authority.ts';
+import { until } from '../support/inbox.ts';
 import { KubeCluster } from '../support/kube.ts';
 import { install, KubeHub, SMALL } from '../support/kube-hub.ts';
 
@@ -132,6 +133,12 @@ test('agents connect through the Service only if they trust the CA', async () =>
     const attempt = connect({ address, token, agent: 'a', connectTimeoutMs: 5000, ...(tls ? { tls } : {}) });
     await expect(attempt).rejects.toThrow();
   }
+});
+
+test('the indexer reaches NATS over TLS, and finds an ended task', async () => {
+  await hub.indexerReady();
+  await until(async () => (await hub.search('outside')).length > 0);
+  expect(await hub.search('outside')).toEqual(['HELLO']);
 });
 
 test('the Helm test trusts the CA in the Secret', async () => {

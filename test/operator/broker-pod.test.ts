@@ -49,8 +49,9 @@ let address: PodAddress;
 beforeAll(async () => {
   writeFileSync(file, (ofBrokers('ConfigMap')['data'] as Record<string, string>)[CONFIG_FILE]!);
   const flags = { grpcHost: '127.0.0.1', grpcPort: 0, httpHost: '127.0.0.1', httpPort: 0, dataLog: 'memory' };
-  broker = await startServer(loadConfig({ file, env, flags }).config, silent);
-  address = { ip: '127.0.0.1', port: broker.httpPort, token: secret('admin-token') };
+  const privateFlags = { httpPrivateHost: '127.0.0.1', httpPrivatePort: 0 };
+  broker = await startServer(loadConfig({ file, env, flags: { ...flags, ...privateFlags } }).config, silent);
+  address = { ip: '127.0.0.1', port: broker.privateHttpPort!, token: secret('admin-token') };
 });
 
 afterAll(async () => {
@@ -65,9 +66,20 @@ test("the configuration of the operator's broker pods causes no access warning",
 test("a broker pod's probes succeed without a token, also through a service mesh", async () => {
   for (const { httpGet } of [container.livenessProbe, container.readinessProbe]) {
     const headers = { 'x-forwarded-proto': 'http' };
-    const response = await fetch(`http://127.0.0.1:${broker.httpPort}${httpGet.path}`, { headers });
+    const response = await fetch(`http://127.0.0.1:${address.port}${httpGet.path}`, { headers });
     expect(response.status).toBe(200);
   }
+});
+
+test('the port behind the Service serves the task API, and neither metrics nor administration', async () => {
+  const statusOf = async (path: string, token: string) => {
+    const headers = { authorization: `Bearer ${secret(token)}` };
+    return (await fetch(`http://127.0.0.1:${broker.httpPort}${path}`, { headers })).status;
+  };
+  expect(await statusOf('/v1/tasks', 'token')).toBe(200);
+  expect(await statusOf('/v1/tasks', 'wrong')).toBe(401);
+  for (const path of ['/metrics', '/capacity', '/drain', '/placement', '/v1/cluster'])
+    expect([path, await statusOf(path, 'admin-token')]).toEqual([path, 404]);
 });
 
 test('a broker reports the busiest mailbox of a shard to the operator, and not to the public', async () => {
@@ -93,7 +105,7 @@ test("the operator's drain calls rely on its token, not on being local", async (
 });
 
 test("the preStop hook drains the broker with the pod's environment", async () => {
-  await promisify(execFile)(process.execPath, [PRE_STOP, '60', `http://127.0.0.1:${broker.httpPort}`], {
+  await promisify(execFile)(process.execPath, [PRE_STOP, '60', `http://127.0.0.1:${address.port}`], {
     env,
   });
   expect((await pods.drainStatus(address, signal)).state).toBe('drained');

@@ -7,7 +7,14 @@ import { controllerOf } from '../../operator/api/object.ts';
 import type { KubeObject } from '../../operator/api/object.ts';
 import type { BrokerClusterStatus } from '../../operator/api/status.ts';
 import { loadOperatorConfig } from '../../operator/config.ts';
-import { BROKER_CLUSTER, CERTIFICATE, CHILDREN, CLAIM, SECRET } from '../../operator/controller/kinds.ts';
+import {
+  BROKER_CLUSTER,
+  CERTIFICATE,
+  CHILDREN,
+  CLAIM,
+  DEPLOYMENT,
+  SECRET,
+} from '../../operator/controller/kinds.ts';
 import type { SecretObject } from '../../operator/controller/kinds.ts';
 import { natsPublicKey } from '../../src/std/nkeys.ts';
 import type { KubeClient } from '../../operator/kube/client.ts';
@@ -20,6 +27,7 @@ import { CERTIFICATE as CERTIFICATE_PEM, KEY as KEY_PEM } from '../support/certi
 import { BROKEN, FakeWorkloads } from '../support/fake-workloads.ts';
 import { KubeApiServer, TOKENS } from '../support/kube-apiserver.ts';
 import { kubeClient } from '../support/kube-client.ts';
+import type { Seen } from '../support/kube-faults.ts';
 import { KubeFaults } from '../support/kube-faults.ts';
 import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
@@ -277,6 +285,49 @@ describe('the operator, on a real API server', () => {
     // Several hundred polls of three brokers; a busy machine manages fewer.
     expect(workloads.capacityCalls).toBeGreaterThan(before.asked + 100);
   }, 180_000);
+
+  test('starts the indexer when brokers of release 0.1.0 are upgraded, and removes it when it is disabled', async () => {
+    const indexers = async () => (await direct.list(DEPLOYMENT, { namespace })).items;
+    await make({ replicas: 1 });
+    await phase('Ready');
+    expect(await indexers()).toEqual([]);
+    await change({ image: 'agenthub:2' });
+    await eventually(async () => (await images()).join() === 'agenthub:2');
+    workloads.featureLevel = 3;
+    await eventually(async () => (await indexers()).length === 1);
+    expect(await indexers()).toMatchObject([
+      { spec: { template: { spec: { containers: [{ image: 'agenthub:2' }] } } } },
+    ]);
+    // No pod of the indexer ever runs here.
+    await phase('Ready');
+    await eventually(() => operator.depth === 0);
+    const before = { writes: writes(), asked: workloads.capacityCalls };
+    await eventually(() => workloads.capacityCalls > before.asked + 1);
+    expect(writes()).toBe(before.writes);
+    await change({ indexer: { enabled: false } });
+    await eventually(async () => (await indexers()).length === 0);
+  }, 120_000);
+
+  test.each([
+    ['lacks the permissions for Deployments', 403, () => true],
+    ['fails to write the Deployment of the indexer', 500, ({ write }: Seen) => write],
+  ])(
+    'scales a cluster although it %s',
+    async (_, code, matches) => {
+      await stopOperator();
+      const refuses = (request: Seen) => request.path.includes('/deployments') && matches(request);
+      proxy.plan = (request) => (refuses(request) ? { kind: 'refuse', status: code } : undefined);
+      const seenBefore = proxy.seen.length;
+      await startOperator();
+      workloads.featureLevel = 3;
+      await make({ replicas: 2 });
+      await phase('Ready');
+      await change({ replicas: 1 });
+      await eventually(async () => (await status()).ready === '1/1', 60_000);
+      expect(proxy.seen.slice(seenBefore).some(refuses)).toBe(true);
+    },
+    120_000,
+  );
 
   test('scales up at once, and scales down one drained broker at a time', async () => {
     await make();

@@ -66,6 +66,8 @@ export class FakeWorkloads implements BrokerClient {
   capacityCalls = 0;
   /** The user that brokers report to be logged in to NATS as. */
   natsUser: string | undefined;
+  /** The feature level that brokers report. Release 0.1.0 reports none. */
+  featureLevel: number | undefined;
   /** Names of pods that don't answer. */
   readonly mute = new Set<string>();
   readonly #kube: Kube;
@@ -134,6 +136,7 @@ export class FakeWorkloads implements BrokerClient {
       return {
         broker: `${name}-${uid.slice(0, 4)}`,
         version: '0.1.0',
+        featureLevel: this.featureLevel,
         time: 1,
         activeAgents: Math.round(this.agents / serving),
         activeTasks: 0,

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TlsOptions } from '../../src/client/index.ts';
+import { connect, HubError } from '../../src/client/index.ts';
 import { AgentGroup } from './agent-group.ts';
 import { until } from './inbox.ts';
 import type { KubeCluster } from './kube.ts';
@@ -144,6 +145,25 @@ export class KubeHub {
     await this.wait('bc/hub', '--for=condition=Progressing=False');
   }
 
+  /** Waits until the operator has started the indexer, and the indexer is ready. */
+  async indexerReady(): Promise<void> {
+    await this.wait('deployment/hub-indexer', '--for=create');
+    await this.wait('deployment/hub-indexer', '--for=condition=Available');
+  }
+
+  /** The results of a mailbox's ended tasks, as text; none while the indexer is unavailable. */
+  async search(mailbox: string): Promise<string[]> {
+    const { address, token, tls } = this;
+    await using client = await connect({ address, token, ...(tls === undefined ? {} : { tls }) });
+    try {
+      return await Array.fromAsync(client.search({ mailbox }), ({ result }) => result.text());
+    } catch (error) {
+      if (!(error instanceof HubError) || error.code !== 'unavailable') throw error;
+      await sleep(500);
+      return [];
+    }
+  }
+
   async scale(brokers: number): Promise<void> {
     await this.kubectl('scale', 'bc/hub', `--replicas=${brokers}`);
   }
@@ -156,9 +176,12 @@ export class KubeHub {
     return await this.kubectl('get', object, '--output', `jsonpath={${path}}`);
   }
 
-  /** The UIDs of its pods. */
+  /** The UIDs of its brokers and NATS servers. */
   async pods(): Promise<string[]> {
-    return (await this.field('pods', '.items[*].metadata.uid')).split(' ');
+    const selector = '--selector=app.kubernetes.io/component in (broker,nats)';
+    return (await this.kubectl('get', 'pods', selector, '--output=jsonpath={.items[*].metadata.uid}')).split(
+      ' ',
+    );
   }
 
   /** Changes the spec, and waits until all three brokers have been replaced. At most one may be missing at a time. */

@@ -929,6 +929,7 @@ spec:
                   default:
                     type: ClusterIP
                     port: 50051
+                    httpPort: 8080
                     annotations: {}
                     labels: {}
                     advertise: true
@@ -948,6 +949,13 @@ spec:
                       description: Port of the gRPC services.
                       type: integer
                       minimum: 1
+                      maximum: 65535
+                      format: int32
+                    httpPort:
+                      default: 8080
+                      description: "Port of the HTTP API, without metrics and administration. 0, or the value of `port`: the Service has no HTTP port."
+                      type: integer
+                      minimum: 0
                       maximum: 65535
                       format: int32
                     annotations:
@@ -978,6 +986,46 @@ spec:
                       default: true
                       description: Whether to redirect clients to the broker that owns their mailboxes. Disable it if clients can reach only the Service; brokers then relay.
                       type: boolean
+                indexer:
+                  default:
+                    enabled: true
+                    resources:
+                      requests:
+                        cpu: 100m
+                        memory: 256Mi
+                      limits:
+                        memory: 512Mi
+                  description: The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the pool without rules.
+                  type: object
+                  properties:
+                    enabled:
+                      default: true
+                      description: Whether to run the indexer. Without it, searches fail.
+                      type: boolean
+                    resources:
+                      default:
+                        requests:
+                          cpu: 100m
+                          memory: 256Mi
+                        limits:
+                          memory: 512Mi
+                      description: Requests and limits of the indexer container.
+                      type: object
+                      properties:
+                        requests:
+                          description: "Reserved resources: cpu, memory, and extended ones."
+                          type: object
+                          additionalProperties:
+                            description: An amount.
+                            x-kubernetes-int-or-string: true
+                            pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                        limits:
+                          description: Resource limits. A CPU limit increases latency, and is rarely useful.
+                          type: object
+                          additionalProperties:
+                            description: An amount.
+                            x-kubernetes-int-or-string: true
+                            pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                 tls:
                   description: Encrypts the gRPC and HTTP ports. Changes in the Secrets need no restart.
                   x-kubernetes-validations:
@@ -1351,7 +1399,7 @@ spec:
                     agents: []
                     http: []
                     egress: []
-                  description: Network access to and from the cluster. Only brokers can reach NATS.
+                  description: Network access to and from the cluster. Only brokers and the indexer can reach NATS.
                   type: object
                   properties:
                     enabled:
@@ -1360,7 +1408,7 @@ spec:
                       type: boolean
                     agents:
                       default: []
-                      description: "Peers that may reach the gRPC port. Empty: all."
+                      description: "Peers that may reach the gRPC port and the HTTP API. Empty: all."
                       maxItems: 64
                       type: array
                       items:
@@ -1369,7 +1417,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     http:
                       default: []
-                      description: "Peers that may reach the HTTP port; must include Prometheus and the operator. Empty: all."
+                      description: "Peers that may reach the HTTP port for metrics and administration; must include Prometheus and the operator. Empty: all."
                       maxItems: 64
                       type: array
                       items:
@@ -1378,7 +1426,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     egress:
                       default: []
-                      description: Egress allowed to brokers besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.
+                      description: Egress allowed to brokers and the indexer besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.
                       maxItems: 64
                       type: array
                       items:
@@ -1397,6 +1445,10 @@ spec:
                     grpc:
                       type: object
                       description: Keys of the section `grpc`.
+                      x-kubernetes-preserve-unknown-fields: true
+                    http:
+                      type: object
+                      description: Keys of the section `http`.
                       x-kubernetes-preserve-unknown-fields: true
                     log:
                       type: object
@@ -1417,6 +1469,10 @@ spec:
                     retention:
                       type: object
                       description: Keys of the section `retention`.
+                      x-kubernetes-preserve-unknown-fields: true
+                    history:
+                      type: object
+                      description: Keys of the section `history`.
                       x-kubernetes-preserve-unknown-fields: true
                     metrics:
                       type: object
@@ -1442,6 +1498,7 @@ spec:
                         type: string
                         enum:
                           - StatefulSet
+                          - Deployment
                           - ConfigMap
                           - Service
                           - ServiceAccount

@@ -46,7 +46,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [brokerclusters/status]
   verbs: [patch]
 - apiGroups: [apps]
-  resources: [statefulsets]
+  resources: [statefulsets, deployments]
   verbs: [list, watch, create, patch, delete]
 - apiGroups: ['']
   resources: [configmaps]

@@ -77,8 +77,7 @@ export function brokerConfig(context: Context, pool: PoolSpec): Child {
 export function configDocument(context: Context, pool: PoolSpec): Readonly<Record<string, unknown>> {
   const { cluster } = context;
   const { config, auth, tls, monitoring } = cluster.spec;
-  // `::` also stands for all IPv4 addresses, but can't be used on nodes without IPv6.
-  const host = context.ipv6 === true ? '::' : '0.0.0.0';
+  const host = listenHost(context);
   const userConfig = strategicMerge(
     { service: { environment: 'production' }, log: { format: 'json' } },
     config,
@@ -87,7 +86,9 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
     grpc: { host, port: PORTS.grpc },
     http: {
       host,
-      port: PORTS.http,
+      port: PORTS.api,
+      privateHost: host,
+      privatePort: PORTS.http,
       maxBodyBytes: MAX_RULES_BYTES,
     },
     insecure: auth.anonymous,
@@ -118,6 +119,11 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
     stop: { deadlineMs: `${shutdownBudget(cluster.spec).stop}s` },
     metrics: { public: monitoring.public },
   });
+}
+
+/** The address on which pods listen. `::` also stands for all IPv4 addresses, but fails on nodes without IPv6. */
+export function listenHost({ ipv6 }: Context): string {
+  return ipv6 === true ? '::' : '0.0.0.0';
 }
 
 /** The issuers whose tokens are accepted. */

@@ -114,6 +114,7 @@ function container({ cluster, images }: Context, pool: PoolSpec): object {
     ports: [
       { name: 'grpc', containerPort: PORTS.grpc, protocol: 'TCP' },
       { name: 'http', containerPort: PORTS.http, protocol: 'TCP' },
+      { name: 'api', containerPort: PORTS.api, protocol: 'TCP' },
       ...workerPorts(pool).map((containerPort, index) => ({
         name: `worker-${index + 1}`,
         containerPort,
@@ -166,7 +167,8 @@ function environment(cluster: Context['cluster']): readonly object[] {
   ];
 }
 
-interface Files {
+/** A volume, and where it is mounted. */
+export interface Files {
   readonly volume: object;
   readonly mountPath: string;
 }
@@ -212,16 +214,19 @@ function secretFiles(cluster: Context['cluster']): ReadonlyMap<string, Files> {
   if (spec.tls !== undefined)
     files.set('tls', { mountPath: FILES.tls, volume: secretVolume('tls', nameOf.certificate(cluster)) });
   add('client-ca', FILES.clientCa, spec.tls?.clientCa, 'ca.crt');
-  const sources = natsFiles(cluster);
-  if (sources.length > 0)
-    files.set('nats', {
-      mountPath: FILES.nats,
-      volume: { name: 'nats', projected: { defaultMode: 0o440, sources } },
-    });
+  const nats = natsFiles(cluster);
+  if (nats !== undefined) files.set('nats', nats);
   return files;
 }
 
-function natsFiles(cluster: Context['cluster']): readonly object[] {
+/** The volume `nats`, with the credentials and certificates for NATS; undefined if NATS needs none. */
+export function natsFiles(cluster: Context['cluster']): Files | undefined {
+  const sources = natsSources(cluster);
+  if (sources.length === 0) return undefined;
+  return { mountPath: FILES.nats, volume: { name: 'nats', projected: { defaultMode: 0o440, sources } } };
+}
+
+function natsSources(cluster: Context['cluster']): readonly object[] {
   const { external, managed } = cluster.spec.nats;
   const source = (name: string, items: readonly [key: string, path: string][]): object => ({
     secret: { name, items: items.map(([key, path]) => ({ key, path })) },

@@ -8,6 +8,7 @@ import type { Child } from './child.ts';
 import { clientService } from './client-service.ts';
 import { disruptionBudget, natsDisruptionBudget } from './disruption-budget.ts';
 import { headlessService } from './headless-service.ts';
+import { indexerObjects } from './indexer.ts';
 import { monitoringObjects } from './monitoring.ts';
 import { natsConfig } from './nats-config.ts';
 import { natsClientService, natsPeersService } from './nats-services.ts';
@@ -19,6 +20,7 @@ import { serviceAccount } from './service-account.ts';
 export function childrenOf(
   context: Context,
   pools: readonly Pick<PoolPlan, 'pool' | 'replicas'>[],
+  { withIndexer }: { readonly withIndexer: boolean },
 ): readonly Child[] {
   const { spec } = context.cluster;
   const { managed } = spec.nats;
@@ -44,6 +46,7 @@ export function childrenOf(
       brokerSet(context, pool, replicas),
     ]),
     ...monitoringObjects(context),
+    ...(withIndexer ? indexerObjects(context) : []),
   ];
   return objects.map((object) => patched(context, object));
 }

@@ -3,9 +3,12 @@ import { nameOf, selector } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** The Service for agents, which routes to any ready broker. */
+/** The Service for agents, which routes to any ready broker. It exposes neither metrics nor HTTP administration. */
 export function clientService({ cluster }: Context): Child {
   const { service, tls } = cluster.spec;
+  // A cluster that is older than `httpPort` may use its default for gRPC.
+  const servesHttp = service.httpPort !== 0 && service.httpPort !== service.port;
+  const http = { name: 'http', port: service.httpPort, targetPort: 'api', protocol: 'TCP' };
   const identity = {
     apiVersion: 'v1',
     kind: 'Service',
@@ -26,6 +29,7 @@ export function clientService({ cluster }: Context): Child {
           protocol: 'TCP',
           ...(tls === undefined ? { appProtocol: 'kubernetes.io/h2c' } : {}),
         },
+        ...(servesHttp ? [http] : []),
       ],
       ...(service.loadBalancerClass === undefined ? {} : { loadBalancerClass: service.loadBalancerClass }),
       ...(service.externalTrafficPolicy === undefined

@@ -1,4 +1,4 @@
-import type { Context } from '../context.ts';
+import type { Component, Context } from '../context.ts';
 import { nameOf, NATS_PORTS, PORTS, selector, workerPorts } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
@@ -27,7 +27,7 @@ export function brokerNetworkPolicy({ cluster }: Context): Child {
     spec: {
       podSelector: brokers.podSelector,
       policyTypes: ['Ingress', 'Egress'],
-      ingress: [from(agents, PORTS.grpc, last), from(http, PORTS.http)],
+      ingress: [from(agents, PORTS.grpc, last), from(http, PORTS.http), from(agents, PORTS.api)],
       egress: [
         DNS_EGRESS,
         { to: [brokers] },
@@ -41,7 +41,28 @@ export function brokerNetworkPolicy({ cluster }: Context): Child {
   });
 }
 
-/** The rules of the NATS servers: ingress from brokers and peers, plus monitoring; egress only to peers and DNS. */
+/** The rules of the indexer: no ingress, and egress to DNS and NATS. Kubernetes always lets its probes through. */
+export function indexerNetworkPolicy({ cluster }: Context): Child {
+  const identity = {
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    name: nameOf.indexer(cluster),
+    component: 'indexer',
+  } as const;
+  const nats =
+    cluster.spec.nats.managed === undefined
+      ? { ports: [...new Set(externalNatsPorts(cluster))].map(tcp) }
+      : { to: [podsOf(cluster, 'nats')], ports: [tcp(NATS_PORTS.client)] };
+  return child(cluster, identity, {
+    spec: {
+      podSelector: podsOf(cluster, 'indexer').podSelector,
+      policyTypes: ['Ingress', 'Egress'],
+      egress: [DNS_EGRESS, nats, ...cluster.spec.networkPolicy.egress],
+    },
+  });
+}
+
+/** The rules of the NATS servers: ingress from their clients and peers, plus monitoring; egress only to peers and DNS. */
 export function natsNetworkPolicy({ cluster }: Context): Child {
   const servers = podsOf(cluster, 'nats');
   const identity = {
@@ -55,7 +76,7 @@ export function natsNetworkPolicy({ cluster }: Context): Child {
       podSelector: servers.podSelector,
       policyTypes: ['Ingress', 'Egress'],
       ingress: [
-        from([podsOf(cluster, 'broker'), servers], NATS_PORTS.client),
+        from([podsOf(cluster, 'broker'), podsOf(cluster, 'indexer'), servers], NATS_PORTS.client),
         from([servers], NATS_PORTS.cluster),
         from(cluster.spec.networkPolicy.http, NATS_PORTS.monitor),
       ],
@@ -68,16 +89,21 @@ export function natsNetworkPolicy({ cluster }: Context): Child {
  * The ports of external services that brokers call: NATS servers, token issuers and trace collectors. NetworkPolicies
  * can't match host names, so these ports are open to any address.
  */
-function externalPorts({ spec }: Context['cluster']): readonly number[] {
+function externalPorts(cluster: Context['cluster']): readonly number[] {
+  const { spec } = cluster;
   const { jwt, serviceAccounts } = spec.auth;
   const collector = spec.config['tracing']?.['endpoint'];
   const ports = [
-    ...(spec.nats.external?.servers ?? []).map((server) => portOf(server, 4222)),
+    ...externalNatsPorts(cluster),
     ...(jwt?.jwksUrl === undefined ? [] : [portOf(jwt.jwksUrl, 80)]),
     ...(serviceAccounts === undefined ? [] : API_SERVER_PORTS),
     ...(typeof collector === 'string' ? [portOf(collector, 80)] : []),
   ];
   return [...new Set(ports)].sort((a, b) => a - b);
+}
+
+function externalNatsPorts({ spec }: Context['cluster']): readonly number[] {
+  return (spec.nats.external?.servers ?? []).map((server) => portOf(server, NATS_PORTS.client));
 }
 
 /** The port in `host:port` or in a URL. */
@@ -87,7 +113,7 @@ function portOf(address: string, fallback: number): number {
   return url?.protocol === 'https:' ? 443 : fallback;
 }
 
-function podsOf(cluster: Context['cluster'], component: 'broker' | 'nats') {
+function podsOf(cluster: Context['cluster'], component: Component) {
   return { podSelector: { matchLabels: selector(cluster, component) } };
 }
 

@@ -85,6 +85,13 @@ test('a broker is called with the TLS settings of its pod, even after the spec h
   });
 });
 
+test('a pod of the indexer counts neither as a broker nor as a NATS server', async () => {
+  const labels = { 'agenthub.io/cluster': 'hub', 'app.kubernetes.io/component': 'indexer' };
+  const metadata = { name: 'hub-indexer-5d8f7-24567', namespace: 'agents', uid: 'indexer', labels };
+  const { snapshot } = await observe([{ ...broker(0), metadata }]);
+  expect([snapshot.pods, snapshot.natsPods]).toEqual([{}, []]);
+});
+
 test('a rejected pod creation is reported with its reason while it is the latest Event', async () => {
   const set = {
     apiVersion: 'apps/v1',

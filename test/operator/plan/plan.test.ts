@@ -1149,7 +1149,7 @@ describe('a pool with several processes per pod', () => {
     const [container] = templateOf(named(planned, 'StatefulSet', 'hub-default')).spec.containers;
     expect(
       (container!['ports'] as { containerPort: number }[]).map(({ containerPort }) => containerPort),
-    ).toEqual([50_051, 8080, 50_052, 50_053, 50_054]);
+    ).toEqual([50_051, 8080, 50_080, 50_052, 50_053, 50_054]);
     const { ingress } = named(planned, 'NetworkPolicy', 'hub-brokers').spec as {
       ingress: { ports: object[] }[];
     };

@@ -14,7 +14,7 @@ interface Rule {
 export type Policy = KubeObject<{
   readonly podSelector: Selector;
   readonly egress: readonly Rule[];
-  readonly ingress: readonly Rule[];
+  readonly ingress?: readonly Rule[];
 }>;
 
 /** The fields of a pod that policies depend on. */
@@ -35,7 +35,7 @@ export function policyTable(policies: readonly Policy[], pods: readonly PolicedP
   );
   const into = policies.flatMap(({ spec }) =>
     selected(pods, spec!.podSelector).flatMap((pod) => [
-      ...spec!.ingress.map(
+      ...(spec!.ingress ?? []).map(
         ({ from, ports }) => `ip daddr ${pod} ${peers('saddr', from, pods)}${range(ports)} return`,
       ),
       `ip daddr ${pod} reject`,
