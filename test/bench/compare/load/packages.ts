@@ -56,6 +56,6 @@ export interface BullMq {
 }
 
 /** Loads a package of tools/compare. @throws Error if it is not installed. */
-export function packageOf<T>(name: 'amqplib' | 'bullmq'): T {
+export function packageOf<T>(name: 'amqplib' | 'bullmq' | 'ioredis'): T {
   return require(name) as T;
 }
