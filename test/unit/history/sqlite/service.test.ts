@@ -1,0 +1,209 @@
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { create } from '@bufbuild/protobuf';
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { lookupQuery, searchQuery } from '../../../../src/history/sqlite/request.ts';
+import { HISTORY_FILE, StoreService } from '../../../../src/history/sqlite/service.ts';
+import { SearchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { batchOf, summary } from '../../../support/summaries.ts';
+
+const MIB = 2 ** 20;
+const HOUR = 3_600_000;
+
+let dir: string;
+let file: string;
+let clock: VirtualClock;
+let logged: string[];
+let service: StoreService;
+
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), 'agenthub-history-'));
+  file = join(dir, HISTORY_FILE);
+  clock = new VirtualClock();
+  logged = [];
+  service = createService();
+});
+
+afterEach(async () => {
+  await service.close();
+  rmSync(dir, { recursive: true });
+});
+
+function createService(maxBytes = MIB): StoreService {
+  const log = (_: unknown, message: string) => void logged.push(message);
+  return new StoreService({
+    dir,
+    maxAgeMs: HOUR,
+    maxBytes,
+    flushRecords: false,
+    clock,
+    logger: { warn: log, error: log },
+  });
+}
+
+async function reopen(maxBytes?: number): Promise<void> {
+  await service.close();
+  service = createService(maxBytes);
+  service.open();
+}
+
+const put = (id: string, bytes = 10) =>
+  service.putRecords([{ mailbox: 'type:ocr', id, record: Buffer.alloc(bytes, id) }]);
+const hasRecord = (id: string) => service.getRecord('type:ocr', id) !== undefined;
+const hasSummary = (id: string) => service.find(lookupQuery('type:ocr', id)) !== undefined;
+const folderBytes = () => readdirSync(dir).reduce((sum, name) => sum + statSync(join(dir, name)).size, 0);
+
+function addSummaries(ids: string[]): void {
+  const records = ids.map((id) => summary({ id, endedMs: clock.now(), payload: 'x'.repeat(2000) }));
+  service.append({ batches: [batchOf(records)], gaps: [] });
+  clock.advance(1);
+}
+
+/** Adds 2 MiB of summaries, and returns the largest size of the folder. */
+function flood(): number {
+  let largest = 0;
+  for (let round = 0; round < 50; round++) {
+    addSummaries(Array.from({ length: 20 }, (_, number) => `flood-${round}-${number}`));
+    largest = Math.max(largest, folderBytes());
+  }
+  return largest;
+}
+
+async function gaps(request = {}) {
+  const query = searchQuery('', create(SearchTasksRequestSchema, request));
+  const result = await service.search(query);
+  // Ends the search's turn.
+  clock.advance(0);
+  return result.gaps.map(({ sinceMs, untilMs }) => [sinceMs, untilMs]);
+}
+
+test('records, summaries and the position survive reopening, in a file that only its owner can read', async () => {
+  expect(service.position()).toBeUndefined();
+  put('a');
+  service.append({
+    batches: [batchOf([summary({ id: 'a', endedMs: clock.now() })])],
+    gaps: [],
+    position: '7',
+  });
+  expect(readdirSync(dir).map((name) => statSync(join(dir, name)).mode & 0o777)).toEqual([0o600, 0o600]);
+  await reopen();
+  expect([hasRecord('a'), hasSummary('a'), service.position(), await gaps()]).toEqual([true, true, '7', []]);
+});
+
+test('a flood of summaries evicts the oldest summaries and no record, and the files stay within the size limit', () => {
+  const ids = Array.from({ length: 12 }, (_, number) => `record-${number}`);
+  for (const id of ids) put(id, 50_000);
+  expect(flood()).toBeLessThanOrEqual(MIB);
+  expect(ids.filter(hasRecord)).toEqual(ids);
+  expect(['flood-0-0', 'flood-49-0'].map(hasSummary)).toEqual([false, true]);
+  expect(folderBytes()).toBeGreaterThan(0.75 * MIB);
+});
+
+test('a flood of records evicts the oldest records, and leaves room for the newest summaries', () => {
+  flood();
+  for (let number = 0; number < 500; number++) {
+    // A record of this size wastes half of a page.
+    put(`record-${number}`, 2100);
+    expect(folderBytes()).toBeLessThanOrEqual(MIB);
+  }
+  expect(['record-0', 'record-400', 'record-499'].map(hasRecord)).toEqual([false, true, true]);
+  expect(hasSummary('flood-49-0')).toBe(true);
+});
+
+test('a record that can never fit is dropped with its predecessor, and evicts no other record', () => {
+  put('a');
+  put('b');
+  put('b', MIB);
+  expect(['a', 'b'].map(hasRecord)).toEqual([true, false]);
+  expect(logged).toEqual(['a task record is too large for history.maxBytes, and was dropped']);
+});
+
+test('a lower size limit shrinks the file when it is opened', async () => {
+  await reopen(4 * MIB);
+  expect(flood()).toBeGreaterThan(2 * MIB);
+  await reopen(MIB);
+  expect(folderBytes()).toBeLessThanOrEqual(MIB);
+  expect(hasSummary('flood-49-0')).toBe(true);
+});
+
+test('expired tasks are hidden at once, and an idle store deletes them', () => {
+  put('expired-task');
+  addSummaries(['expired-task']);
+  clock.advance(HOUR / 2);
+  put('young-task');
+  addSummaries(['young-task']);
+  clock.set(HOUR / 2);
+  expect(['expired-task', 'young-task'].map((id) => [hasRecord(id), hasSummary(id)])).toEqual([
+    [false, false],
+    [true, true],
+  ]);
+  clock.advance(60_000);
+  clock.set(-HOUR / 2);
+  expect([hasRecord('expired-task'), hasSummary('expired-task')]).toEqual([false, false]);
+});
+
+test('gaps are merged, and a search reports those that overlap its time', async () => {
+  const at = clock.now() - 60_000;
+  for (const [since, until] of [
+    [0, 10],
+    [4000, 4010],
+    [500, 3500],
+    [9000, 9010],
+  ])
+    service.append({ batches: [], gaps: [{ sinceMs: at + since, untilMs: at + until }] });
+  expect(await gaps()).toEqual([
+    [at, at + 4010],
+    [at + 9000, at + 9010],
+  ]);
+  expect(await gaps({ sinceMs: BigInt(at + 4010), untilMs: BigInt(at + 9000) })).toEqual([[at, at + 4010]]);
+  expect(await gaps({ sinceMs: BigInt(at + 4011) })).toEqual([[at + 9000, at + 9010]]);
+});
+
+test('the time that the last writer left unwritten becomes a gap, once', async () => {
+  const since = clock.now();
+  service.append({ batches: [], gaps: [], unwrittenSinceMs: since });
+  clock.advance(5000);
+  await reopen();
+  clock.advance(5000);
+  await reopen();
+  expect(await gaps()).toEqual([[since, since + 5000]]);
+});
+
+test('a file with a later schema is refused, and left unchanged', () => {
+  const later = new DatabaseSync(file);
+  later.exec('PRAGMA user_version = 2');
+  later.close();
+  const before = readFileSync(file);
+  expect(() => service.open()).toThrow(
+    `${file} has schema version 2, but this release supports only version 1`,
+  );
+  expect(readFileSync(file).equals(before)).toBe(true);
+});
+
+test.each([
+  ['header', 0],
+  ['tables', 4 * 4096],
+])('a file with damaged %s is renamed, and a gap marks the loss', async (_, offset) => {
+  addSummaries(['a']);
+  await service.close();
+  const damaged = readFileSync(file).fill('?', offset);
+  writeFileSync(file, damaged);
+  await reopen();
+  put('b');
+  expect([hasSummary('a'), hasRecord('b')]).toEqual([false, true]);
+  expect(await gaps()).toEqual([[clock.now() - HOUR, clock.now()]]);
+  expect(readFileSync(`${file}.corrupt`).equals(damaged)).toBe(true);
+  expect(logged).toEqual(['the history was corrupt, and starts empty; the damaged file was renamed']);
+});
+
+test('calls fail as unavailable while another connection has the file, and succeed afterwards', async () => {
+  const other = createService();
+  other.open();
+  expect(() => put('a')).toThrow('the history is unavailable: database is locked');
+  await other.close();
+  put('a');
+  expect(hasRecord('a')).toBe(true);
+});
