@@ -59,7 +59,7 @@ func startBroker(t *testing.T, flags ...string) *broker {
 
 func (b *broker) start(port string) error {
 	flags := []string{"src/cli/main.ts", "serve", "--port", port, "--http-port", "0", "--log-level", "error", "--data-dir", b.dir}
-	command := []string{"-c", `"$0" "$@" & read -r _; kill -9 $!; wait`, "node_modules/.bin/node"}
+	command := []string{"-c", `"$0" "$@" & exec >&-; read -r _; kill -9 $!; wait`, "node_modules/.bin/node"}
 	b.process = exec.Command("sh", append(append(command, flags...), b.flags...)...)
 	b.process.Dir = "../.."
 	b.process.Stderr = os.Stderr

@@ -30,8 +30,10 @@ type TaskInfo struct {
 	Executor string
 	// HeldSince is when the worker received a running task.
 	HeldSince time.Time
-	// WaitsFor is why a queued or delayed task is not running, such as turn, backoff, no-worker or throttle.
+	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle or input.
 	WaitsFor string
+	// Question is set if the task is suspended.
+	Question *Question
 	// Repeat is set if the task repeats. It was last due at AcceptedAt, and is next due at NotBefore.
 	Repeat *Repeat
 	// DeadReason is why the broker gave up on a dead letter.
@@ -49,6 +51,8 @@ type TaskInfo struct {
 	Task *Task
 	// Result is set if IncludeResult was set and the result is kept.
 	Result *Result
+	// Record is set if IncludeHistory was set, the task has ended, and the history has it.
+	Record *TaskRecord
 }
 
 // GetTaskOptions select the optional parts of a [TaskInfo].
@@ -57,6 +61,8 @@ type GetTaskOptions struct {
 	IncludeTask bool
 	// IncludeResult returns the result of a dead letter, or of a task with KeepResult.
 	IncludeResult bool
+	// IncludeHistory returns the record of an ended task. It needs the mailbox.
+	IncludeHistory bool
 }
 
 // GetTask returns what the broker knows about a task. For an unknown task, the error is an [*Error] with the code
@@ -65,11 +71,17 @@ func (c *Client) GetTask(ctx context.Context, mailbox, id string, options *GetTa
 	if options == nil {
 		options = &GetTaskOptions{}
 	}
+	if options.IncludeHistory {
+		if err := c.session.requireEvents(); err != nil {
+			return nil, err
+		}
+	}
 	found, err := pb.NewBrokerClient(c).GetTask(ctx, &pb.GetTaskRequest{
-		Mailbox:       mailbox,
-		TaskId:        id,
-		IncludeTask:   options.IncludeTask,
-		IncludeResult: options.IncludeResult,
+		Mailbox:        mailbox,
+		TaskId:         id,
+		IncludeTask:    options.IncludeTask,
+		IncludeResult:  options.IncludeResult,
+		IncludeHistory: options.IncludeHistory,
 	})
 	if err != nil {
 		return nil, err
@@ -78,6 +90,9 @@ func (c *Client) GetTask(ctx context.Context, mailbox, id string, options *GetTa
 	if found.Result != nil {
 		info.Result = resultOf(found.Result)
 	}
+	if found.Record != nil {
+		info.Record = recordOf(found.Record)
+	}
 	return info, nil
 }
 
@@ -85,7 +100,8 @@ func (c *Client) GetTask(ctx context.Context, mailbox, id string, options *GetTa
 type TaskQuery struct {
 	// Mailbox selects the tasks and dead letters of one mailbox.
 	Mailbox string
-	// States default to queued, delayed, running and dead. Succeeded and cancelled select tasks whose results are kept.
+	// States default to queued, delayed, running, suspended and dead. Succeeded and cancelled select tasks whose
+	// results are kept.
 	States    []TaskState
 	Type      string
 	Requester string
@@ -98,14 +114,10 @@ type TaskQuery struct {
 // ListTasks iterates over the tasks that match a query, loading one page at a time. An error ends the iteration. Tasks in
 // a pool without a live broker are missing, with a warning in the log.
 func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*TaskInfo, error] {
-	states := make([]pb.TaskState, len(query.States))
-	for i, state := range query.States {
-		states[i] = pb.TaskState(state)
-	}
 	return paginate(taskInfoOf, func(token string) ([]*pb.TaskView, string, error) {
 		page, err := pb.NewBrokerClient(c).ListTasks(ctx, &pb.ListTasksRequest{
 			Mailbox:     query.Mailbox,
-			States:      states,
+			States:      stateMessages(query.States),
 			Type:        query.Type,
 			Requester:   query.Requester,
 			PageSize:    uint32(min(max(query.PageSize, 0), maxPageSize)),
@@ -166,6 +178,14 @@ func paginate[View, Info any](convert func(View) *Info, load func(token string) 
 	}
 }
 
+func stateMessages(states []TaskState) []pb.TaskState {
+	messages := make([]pb.TaskState, len(states))
+	for i, state := range states {
+		messages[i] = pb.TaskState(state)
+	}
+	return messages
+}
+
 func taskInfoOf(view *pb.TaskView) *TaskInfo {
 	info := &TaskInfo{
 		ID:           view.Id,
@@ -190,6 +210,13 @@ func taskInfoOf(view *pb.TaskView) *TaskInfo {
 	if view.WaitsFor != pb.WaitCause_WAIT_CAUSE_UNSPECIFIED {
 		cause := strings.TrimPrefix(view.WaitsFor.String(), "WAIT_CAUSE_")
 		info.WaitsFor = strings.ReplaceAll(strings.ToLower(cause), "_", "-")
+	}
+	if view.State == pb.TaskState_TASK_STATE_SUSPENDED {
+		info.Question = &Question{
+			Content: contentOf(view.Question.GetContent()),
+			Number:  int(view.QuestionNumber),
+			At:      optionalTime(view.Question.GetAtMs()),
+		}
 	}
 	if view.Repeat != nil {
 		info.Repeat = &Repeat{Cron: view.Repeat.Cron, TimeZone: view.Repeat.TimeZone}

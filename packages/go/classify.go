@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ const (
 	// The attempt has failed, and the task is retried.
 	kindOrdinary
 	kindRetryLater
+	kindSuspend
 	kindPermanent
 )
 
@@ -31,6 +33,8 @@ type verdict struct {
 	kind errorKind
 	// The delay of kindRetryLater.
 	after time.Duration
+	// The question and the state of kindSuspend.
+	suspension *suspendError
 }
 
 var (
@@ -39,7 +43,8 @@ var (
 )
 
 // classify decides what a handler's error means. In a chain of wrappers, the outermost error with a kind of its own
-// decides. A group is permanent if any member is, and is retried later only if all members ask for that.
+// decides. A group is permanent if any member is, and is retried later or suspended only if no
+// member is an ordinary failure. Of several suspensions, the first counts.
 func classify(err error) verdict {
 	budget := maxClassifiedErrors
 	var visit func(error) verdict
@@ -54,10 +59,14 @@ func classify(err error) verdict {
 		combined, hasOrdinary := verdict{}, false
 		for _, cause := range causes {
 			member := visit(cause)
-			combined = verdict{max(combined.kind, member.kind), max(combined.after, member.after)}
+			combined = verdict{
+				kind:       max(combined.kind, member.kind),
+				after:      max(combined.after, member.after),
+				suspension: cmp.Or(combined.suspension, member.suspension),
+			}
 			hasOrdinary = hasOrdinary || member.kind == kindOrdinary
 		}
-		if combined.kind != kindRetryLater {
+		if combined.kind != kindRetryLater && combined.kind != kindSuspend {
 			return verdict{kind: combined.kind}
 		}
 		// fmt.Errorf("%w: %w", ErrModel, err) labels one failure. It is not a group of independent failures.
@@ -78,7 +87,10 @@ func ownVerdict(err error) (verdict, bool) {
 		return verdict{kind: kindPermanent}, true
 	}
 	if later, ok := matches[laterError](err); ok {
-		return verdict{kindRetryLater, later.after}, true
+		return verdict{kind: kindRetryLater, after: later.after}, true
+	}
+	if suspension, ok := matches[*suspendError](err); ok {
+		return verdict{kind: kindSuspend, suspension: suspension}, true
 	}
 	if failed, ok := matches[*TaskFailedError](err); ok {
 		if failed.Result.Outcome == OutcomeExpired {

@@ -93,7 +93,7 @@ func isNilPointer(content any) bool {
 // typeName is the name of an error's type, such as fs.PathError, or empty for types that only carry or mark a message.
 func typeName(err error) string {
 	switch err.(type) {
-	case permanentError, laterError:
+	case permanentError, laterError, *suspendError:
 		return ""
 	}
 	kind := reflect.TypeOf(err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -75,29 +76,39 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 	if d.namespace != "" {
 		headers = append(headers, "agenthub-namespace", d.namespace)
 	}
+	conn, err := d.open(address)
+	outgoing := func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, headers...) }
+	return conn, outgoing, err
+}
+
+// open returns a connection to address, which its first call establishes.
+func (d *dialer) open(address string) (*grpc.ClientConn, error) {
 	config, err := d.tls()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	security := insecure.NewCredentials()
 	if config != nil {
 		security = credentials.NewTLS(config)
 	}
-	conn, err := grpc.NewClient(address,
+	// Readers keep their connection when it breaks, and gRPC would wait for up to two minutes to establish it again.
+	reconnect := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: maxDialTimeoutFactor * dialTimeout}
+	reconnect.Backoff.BaseDelay, reconnect.Backoff.MaxDelay = initialBackoff, maxBackoff
+	return grpc.NewClient(address,
+		grpc.WithConnectParams(reconnect),
 		grpc.WithTransportCredentials(security),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 		// The session does its own resending.
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 	)
-	outgoing := func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, headers...) }
-	return conn, outgoing, err
 }
 
 // link is a connection with its queue of outgoing frames. Frames for a nil link are dropped: senders that need an
 // acknowledgement resend on the next connection.
 type link struct {
 	conn       *grpc.ClientConn
+	readers    *readerPool
 	outgoing   func(context.Context) context.Context
 	disconnect func()
 	wake       chan struct{}

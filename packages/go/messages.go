@@ -51,6 +51,9 @@ type TaskInput struct {
 	ID string
 	// KeepResult keeps the result, for a day by default, so that a request with the same ID gets it again.
 	KeepResult bool
+	// Retain keeps the task and its whole result in the history, for [Client.Events] and [Client.GetTask]. A task with
+	// output or a question is retained anyway.
+	Retain bool
 	// Type is the kind of work. Default: the capability.
 	Type string
 	// Requester is the agent that gets the result. Default: none. Request sets it.
@@ -118,6 +121,7 @@ func (t TaskInput) message() (*pb.Task, error) {
 		DelayMs:     int64(math.Ceil(t.Delay.Seconds() * 1000)),
 		TtlMs:       int64(math.Ceil(t.TTL.Seconds() * 1000)),
 		KeepResult:  t.KeepResult,
+		Retain:      t.Retain,
 	}
 	err = cmp.Or(
 		checkText("ID", t.ID), checkText("To", t.To), checkText("Type", t.Type), checkText("Requester", t.Requester),
@@ -149,6 +153,10 @@ type Task struct {
 	Attempt int
 	// AcceptedAt is when the broker accepted the task.
 	AcceptedAt time.Time
+	// State is what an earlier delivery last saved with [Task.Save] or [Suspend], or nil.
+	State *Content
+	// Inputs are the answers to the questions of the task so far, oldest first.
+	Inputs []Input
 
 	// Nil for listeners, lookups, and unit tests of handlers.
 	job *job
@@ -163,8 +171,8 @@ func (t *Task) Decode(into any) error {
 	return nil
 }
 
-// Progress reports progress to the requester. data is partial output: bytes, text, a JSON-serializable value, or nil.
-// Reports may be dropped, so send the whole output so far each time.
+// Progress reports progress to the requester. data is bytes, text, a JSON-serializable value, or nil. Each report
+// replaces the one before, and reports may be dropped: use [Task.Emit] for output.
 func (t *Task) Progress(percent int, message string, data any) {
 	if t.job != nil {
 		t.job.progress(percent, message, data)
@@ -179,7 +187,7 @@ func (t *Task) Extend(by time.Duration) {
 }
 
 func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
-	return &Task{
+	converted := &Task{
 		ID:          task.GetId(),
 		To:          task.GetTo(),
 		Type:        task.GetType(),
@@ -191,6 +199,14 @@ func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
 		Attempt:     int(attempt),
 		AcceptedAt:  time.UnixMilli(acceptedAtMs),
 	}
+	if saved := task.GetContinuation().GetState(); saved != nil {
+		state := contentOf(saved)
+		converted.State = &state
+	}
+	for _, each := range task.GetContinuation().GetInputs() {
+		converted.Inputs = append(converted.Inputs, inputOf(each))
+	}
+	return converted
 }
 
 // Result is the result of a task.
@@ -242,7 +258,7 @@ type Progress struct {
 	// Percent is from 0 to 100.
 	Percent int
 	Message string
-	// Payload is the partial output.
+	// Payload is the data of the report.
 	Payload     []byte
 	ContentType string
 }

@@ -7,7 +7,10 @@ import (
 	"unicode/utf8"
 )
 
-const plainText = "text/plain"
+const (
+	plainText = "text/plain"
+	jsonText  = "application/json"
+)
 
 // encode returns the bytes and the content type of a value. It refuses a value that JSON would change, with a path that
 // begins with root.
@@ -27,7 +30,7 @@ func encode(root string, content any) ([]byte, string, error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("agenthub: %s is not JSON-serializable: %w", root, err)
 	}
-	return payload, "application/json", nil
+	return payload, jsonText, nil
 }
 
 // decode reads what encode has made. A string is text, not JSON. Paths in errors begin with root.

@@ -18,8 +18,6 @@ const (
 	batchBytes = 256 << 10
 	// Bytes of unacknowledged tasks above which publishing blocks.
 	maxUnacknowledged = 16 << 20
-	// The lowest feature level that supports schedules.
-	repeatLevel = 2
 )
 
 // Duplicate says whether the broker dropped a published task because its ID was already in use.
@@ -94,6 +92,9 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 	for i, each := range tasks {
 		if each.Repeat != nil && level < repeatLevel {
 			return nil, errors.New("agenthub: this broker is too old for schedules, and would run the task only once: update it")
+		}
+		if each.Retain && level < eventsLevel {
+			return nil, errBrokerTooOld()
 		}
 		message, err := each.message()
 		if err != nil {
@@ -211,7 +212,7 @@ func (b batch) answer(ackCtx context.Context) answer {
 func (c *Client) send(ackCtx context.Context, tasks []*pb.Task, check []bool, indexes []int) []batch {
 	s := c.session
 	s.mu.Lock()
-	maxTasks, maxBytes := int(s.limits.GetBatchTasks()), min(batchBytes, int(s.limits.GetFrameBytes())/2)
+	maxTasks, maxBytes := int(s.limits.GetBatchTasks()), s.maxBatchBytes()
 	s.mu.Unlock()
 	var batches []batch
 	for len(indexes) > 0 {

@@ -33,12 +33,36 @@ const (
 // The error is a [*TaskFailedError] if the task did not succeed. If ctx is done first, the task is cancelled, unless it
 // has KeepResult and an ID. Such a task continues, and repeating the request, even after a crash or from another
 // program, returns its progress and the same result.
-func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(Progress)) (result *Result, err error) {
+func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(Progress)) (*Result, error) {
+	return c.RequestWithOptions(ctx, input, RequestOptions{OnProgress: onProgress})
+}
+
+// RequestOptions configure [Client.RequestWithOptions]. All of them are optional.
+type RequestOptions struct {
+	// OnProgress is called with each progress report.
+	OnProgress func(Progress)
+	// OnQuestion answers the questions of the task. Without it, the request waits until [Client.Answer] is called.
+	OnQuestion QuestionHandler
+}
+
+// QuestionHandler returns the answer to an open question: text, bytes or a JSON-serializable value. An error ends the
+// request like the end of its ctx, and is returned from it.
+//
+// The handler runs in its own goroutine. Its ctx ends with the request, which waits for the handler to return.
+type QuestionHandler func(ctx context.Context, question Question) (any, error)
+
+// RequestWithOptions is [Client.Request] for a task that may ask questions.
+func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, options RequestOptions) (result *Result, err error) {
 	if input.To == "*" || input.Repeat != nil {
 		return nil, errors.New("agenthub: this task has many results: publish it with a Requester, and read its Results")
 	}
 	if input.KeepResult && input.ID == "" {
 		return nil, errors.New("agenthub: KeepResult needs an explicit ID, to request the result again")
+	}
+	if input.Retain || options.OnQuestion != nil {
+		if err := c.session.requireEvents(); err != nil {
+			return nil, err
+		}
 	}
 	chosen := input.ID != ""
 	input.Requester = c.agent
@@ -79,15 +103,15 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 	}()
 	waiting := accepted
 
-	observations := make(chan observation)
+	observations, questionsEnded := make(chan observation), make(chan error, 1)
 	var polls sync.WaitGroup
 	defer polls.Wait()
 	polling, stop := context.WithCancel(ctx)
 	defer stop()
 	var merger progressMerger
 	report := func(progress *pb.Progress, polled bool) {
-		if onProgress != nil && merger.accepts(progress, polled) {
-			onProgress(progressOf(progress))
+		if options.OnProgress != nil && merger.accepts(progress, polled) {
+			options.OnProgress(progressOf(progress))
 		}
 	}
 	for {
@@ -107,6 +131,17 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 			}
 			waiting = nil
 			polls.Go(func() { poller{c, task, chosen, receipt.Duplicate}.run(polling, observations) })
+			if options.OnQuestion != nil {
+				polls.Go(func() { questionsEnded <- c.answerQuestions(polling, task, options.OnQuestion) })
+			}
+		case err := <-questionsEnded:
+			if err == nil || ctx.Err() != nil {
+				continue
+			}
+			if !task.KeepResult {
+				c.abandon(task, nil)
+			}
+			return nil, err
 		case <-w.replies.terminated:
 			return nil, w.replies.err
 		case <-ctx.Done():

@@ -3,6 +3,7 @@ package agenthub
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,16 +23,37 @@ type scriptedBroker struct {
 	outgoing chan *pb.ServerFrame
 	// The answers to GetTask. A call waits for the next one.
 	views chan *pb.GetTaskResponse
+	// The answers to SearchTasks.
+	pages chan *pb.SearchTasksResponse
+	// The feature level in the next welcome.
+	level atomic.Uint32
+	// The calls of ReadEvents.
+	reads chan scriptedRead
+}
+
+// scriptedRead is a call of ReadEvents, which lasts until the test sends its status to end, or the client leaves.
+type scriptedRead struct {
+	pb.Broker_ReadEventsServer
+	request *pb.ReadEventsRequest
+	end     chan error
 }
 
 func startScripted(t *testing.T) (*scriptedBroker, *Client) {
+	t.Helper()
+	return startScriptedAt(t, eventsLevel)
+}
+
+func startScriptedAt(t *testing.T, level uint32) (*scriptedBroker, *Client) {
 	t.Helper()
 	b := &scriptedBroker{
 		t:        t,
 		received: make(chan *pb.ClientFrame, 1000),
 		outgoing: make(chan *pb.ServerFrame),
 		views:    make(chan *pb.GetTaskResponse),
+		pages:    make(chan *pb.SearchTasksResponse, 10),
+		reads:    make(chan scriptedRead, 10),
 	}
+	b.level.Store(level)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -52,8 +74,8 @@ func (b *scriptedBroker) Connect(stream pb.Broker_ConnectServer) error {
 		for frame, err := stream.Recv(); err == nil; frame, err = stream.Recv() {
 			reply := &pb.ServerFrame{Heartbeat: frame.Heartbeat}
 			if frame.Hello != nil {
-				limits := &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}
-				reply.Welcome = &pb.Welcome{SessionId: "s", Resumed: frame.Hello.SessionId != "", Limits: limits}
+				limits := &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20, ChunkBytes: 256 << 10}
+				reply.Welcome = &pb.Welcome{SessionId: "s", Resumed: frame.Hello.SessionId != "", Limits: limits, Level: b.level.Load()}
 			}
 			for _, each := range frame.Attach {
 				reply.Attached = append(reply.Attached, &pb.Attached{Attachment: each.Attachment})
@@ -86,6 +108,21 @@ func (b *scriptedBroker) GetTask(ctx context.Context, _ *pb.GetTaskRequest) (*pb
 		return view, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+}
+
+func (b *scriptedBroker) SearchTasks(_ context.Context, _ *pb.SearchTasksRequest) (*pb.SearchTasksResponse, error) {
+	return <-b.pages, nil
+}
+
+func (b *scriptedBroker) ReadEvents(request *pb.ReadEventsRequest, stream pb.Broker_ReadEventsServer) error {
+	read := scriptedRead{stream, request, make(chan error, 1)}
+	b.reads <- read
+	select {
+	case err := <-read.end:
+		return err
+	case <-stream.Context().Done():
+		return nil
 	}
 }
 

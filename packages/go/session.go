@@ -10,12 +10,12 @@ import (
 	"log/slog"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -79,7 +79,8 @@ type session struct {
 	// Unsettled deliveries, by lease.
 	held map[string]*lease
 	// Unacknowledged calls, by number.
-	calls map[uint64]*call
+	calls  map[uint64]*call
+	writer writer
 	// The size of the publishes in calls.
 	unacknowledged int
 	// How many requests were abandoned before the broker acknowledged their task.
@@ -155,6 +156,7 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 		calls:       map[uint64]*call{},
 	}
 	s.changed = sync.NewCond(&s.mu)
+	s.writer = writer{session: s, inFlight: map[uint64][]*output{}}
 	return s
 }
 
@@ -174,8 +176,7 @@ func (s *session) run(ctx context.Context) {
 			s.end(ErrClosed)
 			return
 		}
-		pause := min(initialBackoff<<min(failures, 10), maxBackoff)
-		pause -= rand.N(pause / 2)
+		pause := retryPause(failures)
 		failures++
 		if refusal := (*Error)(nil); errors.As(err, &refusal) {
 			// If an established session is refused, its token has expired, and the next one may be valid.
@@ -243,6 +244,8 @@ func (s *session) runConnection(ctx context.Context, failures int) (welcomed boo
 		return false, cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
 	}
 	l := &link{conn: conn, outgoing: outgoing, disconnect: func() { cancel(errGoAway) }, wake: make(chan struct{}, 1)}
+	l.readers = newReaderPool(func() (*grpc.ClientConn, error) { return s.dialer.open(conn.Target()) })
+	defer l.readers.close()
 	s.sendHello(l)
 	written := make(chan struct{})
 	go func() {
@@ -295,6 +298,9 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 		if l.welcomed && !time.Now().Before(nextHeartbeat) {
 			nextHeartbeat = time.Now().Add(s.heartbeat)
 			l.send(&pb.ClientFrame{Heartbeat: s.newHeartbeat()})
+		}
+		if l.welcomed {
+			s.writer.flush(l)
 		}
 		frames := l.take()
 		s.mu.Unlock()
@@ -363,10 +369,10 @@ func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 		s.settled(ack)
 	}
 	for _, each := range frame.Abort {
-		if held := s.held[string(each.Lease)]; held != nil {
-			held.aborted = true
-			s.drop(held, errors.New(each.Reason))
-		}
+		s.abortLease(each.Lease, errors.New(each.Reason))
+	}
+	for _, ack := range frame.WriteAck {
+		s.writer.acknowledged(ack)
 	}
 	// Progress comes first, because a result in the same frame ends its request.
 	for _, each := range frame.Progress {
@@ -410,6 +416,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	for _, number := range slices.Sorted(maps.Keys(s.calls)) {
 		s.send(number)
 	}
+	s.writer.resend()
 	s.changed.Broadcast()
 }
 
@@ -572,6 +579,14 @@ func (s *session) delivered(delivery *pb.Delivery) {
 	a.deliver(delivery, held)
 }
 
+// abortLease stops the work on a lease that the broker has ended.
+func (s *session) abortLease(id []byte, why error) {
+	if held := s.held[string(id)]; held != nil {
+		held.aborted = true
+		s.drop(held, why)
+	}
+}
+
 // drop forgets a lease, and cancels its handler.
 func (s *session) drop(held *lease, why error) {
 	delete(s.held, string(held.id))
@@ -691,13 +706,8 @@ func (s *session) send(number uint64) {
 	if c == nil || s.link == nil || !s.link.welcomed {
 		return
 	}
-	if limit := int(s.limits.GetFrameBytes()); limit > 0 && c.size > limit {
-		// The broker would end this connection, and the next one as well.
-		s.answered(number, answer{err: &Error{
-			Code:    codes.ResourceExhausted,
-			Message: fmt.Sprintf("%d bytes exceed the message size limit (grpc.maxMessageBytes is %d)", c.size, limit),
-			Limit:   "grpc.maxMessageBytes",
-		}})
+	if refusal := s.checkFrameSize(c.size); refusal != nil {
+		s.answered(number, answer{err: refusal})
 		return
 	}
 	if c.sends++; c.sends > 1 {
@@ -708,6 +718,22 @@ func (s *session) send(number uint64) {
 	}
 	s.link.batch(c, s.limits)
 }
+
+// checkFrameSize refuses a frame for which the broker would end this connection, and the next one as well.
+func (s *session) checkFrameSize(size int) *Error {
+	limit := int(s.limits.GetFrameBytes())
+	if limit == 0 || size <= limit {
+		return nil
+	}
+	return &Error{
+		Code:    codes.ResourceExhausted,
+		Message: fmt.Sprintf("%d bytes exceed the message size limit (grpc.maxMessageBytes is %d)", size, limit),
+		Limit:   "grpc.maxMessageBytes",
+	}
+}
+
+// maxBatchBytes returns the size up to which tasks or writes are combined in one batch.
+func (s *session) maxBatchBytes() int { return min(batchBytes, int(s.limits.GetFrameBytes())/2) }
 
 // taskBytes returns the maximum payload size.
 func (s *session) taskBytes() int { return int(cmp.Or(s.limits.GetTaskBytes(), math.MaxInt32)) }

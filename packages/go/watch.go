@@ -29,6 +29,8 @@ const (
 	// StateDead is the state of a dead letter.
 	StateDead      = TaskState(pb.TaskState_TASK_STATE_DEAD)
 	StateDelivered = TaskState(pb.TaskState_TASK_STATE_DELIVERED)
+	// StateSuspended is the state of a task that waits for the answer to its question.
+	StateSuspended = TaskState(pb.TaskState_TASK_STATE_SUSPENDED)
 	// StateFinished is the state of an ended task whose outcome the broker no longer remembers.
 	StateFinished = TaskState(pb.TaskState_TASK_STATE_FINISHED)
 )

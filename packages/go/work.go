@@ -24,7 +24,7 @@ const (
 var abortGrace = 10 * time.Second
 
 // Handler processes a task. Its return value is the result: bytes, text, or a JSON-serializable value. After an error
-// the task is retried until its attempts are used up; see [Permanent] and [RetryLater].
+// the task is retried until its attempts are used up; see [Permanent], [RetryLater] and [Suspend].
 //
 // ctx ends when the task is cancelled, redelivered to another worker, or requeued. What the handler returns after that
 // is discarded.
@@ -59,13 +59,18 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
 		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
+		var done *pb.Settlement
 		answer, err := handler(ctx, task)
 		if err == nil {
-			var done *pb.Settlement
-			if done, err = c.completed(answer); err == nil {
-				done.GetCompleted().Headers = headersOf(ctx)
-				return done, nil
-			}
+			done, err = c.completed(answer, headersOf(ctx))
+		} else if verdict := classify(err); verdict.kind == kindSuspend {
+			done, err = c.session.suspended(verdict.suspension)
+		}
+		if refusal := j.output.finish(); refusal != nil {
+			err = Permanent(refusal)
+		}
+		if err == nil {
+			return done, nil
 		}
 		fail(span, err)
 		verdict := classify(err)
@@ -190,7 +195,14 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	defer stopAbortTimer()
 	log := w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
 	settlement = failure("the handler called runtime.Goexit", true)
-	// The task must be settled even after a panic or runtime.Goexit.
+	j := &job{session: s, lease: held, log: log, output: output{session: s, lease: held, ctx: ctx}}
+	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
+	defer func() {
+		if refusal := j.output.finish(); refusal != nil {
+			log.Warn("a task has failed, because its output was refused", "error", refusal)
+			settlement = failure(refusal.Message, false)
+		}
+	}()
 	defer func() {
 		if recovered := recover(); recovered != nil {
 			stack := string(debug.Stack())
@@ -199,7 +211,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 		}
 	}()
 	var err error
-	settlement, err = w.handle(ctx, delivery, &job{session: s, lease: held, log: log})
+	settlement, err = w.handle(ctx, delivery, j)
 	if err != nil && ctx.Err() == nil {
 		log.Warn("a task has failed", "error", err)
 	}
@@ -219,11 +231,12 @@ func (w *worker) awaitSlot(ctx context.Context, held *lease) bool {
 	}
 }
 
-// job connects a running task to its lease, for progress reports and extensions.
+// job connects a running task to its lease, for output, progress reports and extensions.
 type job struct {
 	session *session
 	lease   *lease
 	log     *slog.Logger
+	output  output
 }
 
 func (j *job) progress(percent int, message string, data any) {
@@ -249,7 +262,7 @@ func (j *job) progress(percent int, message string, data any) {
 	}
 }
 
-func (c *Client) completed(answer any) (*pb.Settlement, error) {
+func (c *Client) completed(answer any, headers map[string]string) (*pb.Settlement, error) {
 	payload, contentType, err := encode("result", answer)
 	if err != nil {
 		return nil, Permanent(err)
@@ -261,6 +274,6 @@ func (c *Client) completed(answer any) (*pb.Settlement, error) {
 		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; return a reference instead", len(payload), limit))
 	}
 	return &pb.Settlement{Verdict: &pb.Settlement_Completed{
-		Completed: &pb.Completed{Payload: payload, ContentType: contentType},
+		Completed: &pb.Completed{Payload: payload, ContentType: contentType, Headers: headers},
 	}}, nil
 }

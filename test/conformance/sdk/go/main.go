@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,7 +25,11 @@ type call struct {
 	Agent, Op string
 	Args      struct {
 		Address, Namespace, Mailbox, ID, Name string
+		InputID, Text                         string
 		Concurrency, PageSize                 int
+		After, Limit, Question                int
+		Content                               contentSpec
+		Answers                               map[string]contentSpec
 		TimeoutMs                             time.Duration
 		States                                []string
 		Task                                  taskSpec
@@ -35,7 +40,7 @@ type call struct {
 type taskSpec struct {
 	Mailbox, ID, BadValue string
 	Steps                 json.RawMessage
-	KeepResult            bool
+	KeepResult, Retain    bool
 	MaxRunMs              time.Duration
 	MaxAttempts           int
 }
@@ -45,7 +50,15 @@ type step struct {
 	Tasks              []taskSpec
 	Error              *errorSpec
 	Value              any
+	Chunks             []contentSpec
+	Question, State    contentSpec
+	IgnoreError        bool
+	Attempt, Inputs    *int
+	Steps              []step
 }
+
+// contentSpec has one of the keys text, json and hex.
+type contentSpec map[string]any
 
 type errorSpec struct {
 	Kind, Message string
@@ -68,7 +81,10 @@ var (
 	clients, timeouts, workers, gates sync.Map
 
 	outputLock sync.Mutex
-	states     = map[string]agenthub.TaskState{"queued": agenthub.StateQueued, "dead": agenthub.StateDead}
+	states     = map[string]agenthub.TaskState{
+		"queued": agenthub.StateQueued, "suspended": agenthub.StateSuspended, "dead": agenthub.StateDead,
+		"succeeded": agenthub.StateSucceeded, "failed": agenthub.StateFailed,
+	}
 	duplicates = map[agenthub.Duplicate]any{agenthub.DuplicateNo: false, agenthub.DuplicateYes: true}
 )
 
@@ -135,7 +151,43 @@ func run(ctx context.Context, c call) (any, error) {
 		}
 		return answers, err
 	case "request":
-		return request(ctx, client, c.Agent, args.Task)
+		return request(ctx, client, c.Agent, args.Task, args.Answers)
+	case "stream":
+		stream, err := client.Stream(ctx, args.Task.input())
+		if err != nil {
+			return nil, err
+		}
+		return read(ctx, stream, c.Agent, 0)
+	case "events":
+		return read(ctx, client.Events(args.Mailbox, args.ID, args.After), c.Agent, args.Limit)
+	case "answer":
+		options := &agenthub.AnswerOptions{ID: args.InputID, Question: args.Question}
+		receipt, err := client.Answer(ctx, args.Mailbox, args.ID, args.Content.value(), options)
+		return receipt.Duplicate, err
+	case "getQuestion":
+		info, err := client.GetTask(ctx, args.Mailbox, args.ID, nil)
+		if err != nil || info.Question == nil {
+			return nil, err
+		}
+		return object{"number": info.Question.Number, "content": specOf(info.Question.Content)}, nil
+	case "getRecord":
+		info, err := client.GetTask(ctx, args.Mailbox, args.ID, &agenthub.GetTaskOptions{IncludeHistory: true})
+		if status.Code(err) == codes.NotFound {
+			return nil, nil
+		} else if err != nil || info.Record == nil {
+			return nil, err
+		}
+		return recordSummaryOf(info.Record), nil
+	case "search":
+		query := agenthub.SearchQuery{Mailbox: args.Mailbox, States: statesOf(args.States), Text: args.Text, PageSize: args.PageSize}
+		records := []object{}
+		for record, err := range client.Search(query).All(ctx) {
+			if err != nil {
+				return nil, err
+			}
+			records = append(records, recordSummaryOf(record))
+		}
+		return records, nil
 	case "cancel":
 		return client.Cancel(ctx, args.Mailbox, args.ID)
 	case "getTask":
@@ -147,10 +199,7 @@ func run(ctx context.Context, c call) (any, error) {
 		}
 		return summaryOf(info), nil
 	case "listTasks":
-		query := agenthub.TaskQuery{Mailbox: args.Mailbox, PageSize: args.PageSize}
-		for _, name := range args.States {
-			query.States = append(query.States, states[name])
-		}
+		query := agenthub.TaskQuery{Mailbox: args.Mailbox, States: statesOf(args.States), PageSize: args.PageSize}
 		tasks := []object{}
 		for info, err := range client.ListTasks(ctx, query) {
 			if err != nil {
@@ -177,27 +226,46 @@ func run(ctx context.Context, c call) (any, error) {
 	return nil, fmt.Errorf("unknown operation %q", c.Op)
 }
 
-func request(ctx context.Context, client *agenthub.Client, agent string, task taskSpec) (any, error) {
+func request(ctx context.Context, client *agenthub.Client, agent string, task taskSpec, answers map[string]contentSpec) (any, error) {
 	progress := []string{}
-	result, err := client.Request(ctx, task.input(), func(report agenthub.Progress) {
+	options := agenthub.RequestOptions{OnProgress: func(report agenthub.Progress) {
 		progress = append(progress, report.Message)
 		write(object{"event": agent + ": " + report.Message})
-	})
+	}}
+	if answers != nil {
+		options.OnQuestion = func(_ context.Context, question agenthub.Question) (any, error) {
+			write(object{"event": agent + ": " + question.Text()})
+			if answer, ok := answers[question.Text()]; ok {
+				return answer.value(), nil
+			}
+			return nil, &QuotaError{message: "no answer"}
+		}
+	}
+	result, err := client.RequestWithOptions(ctx, task.input(), options)
 	if failed := (*agenthub.TaskFailedError)(nil); errors.As(err, &failed) {
 		result = failed.Result
 	} else if err != nil {
 		return nil, err
 	}
-	var value any
-	if len(result.Payload) > 0 {
-		if err := result.Decode(&value); err != nil {
-			return nil, err
-		}
-	}
 	return object{
 		"outcome": result.Outcome.String(), "executor": result.Executor, "attempts": result.Attempts,
-		"error": result.Error, "value": value, "progress": progress,
+		"error": result.Error, "value": decoded(result), "progress": progress,
 	}, nil
+}
+
+// read reads a stream to its end or, if limit is not 0, until it has that many events.
+func read(ctx context.Context, stream *agenthub.Stream, agent string, limit int) (any, error) {
+	events := []object{}
+	for event, err := range stream.All(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		write(object{"event": fmt.Sprintf("%s: event %d", agent, event.Number)})
+		if events = append(events, eventSummaryOf(event)); len(events) == limit {
+			break
+		}
+	}
+	return object{"events": events, "text": stream.Text()}, nil
 }
 
 func handler(client *agenthub.Client) agenthub.Handler {
@@ -206,8 +274,22 @@ func handler(client *agenthub.Client) agenthub.Handler {
 		if err := task.Decode(&steps); err != nil {
 			return nil, err
 		}
-		for _, step := range steps {
+		for _, step := range applicable(steps, task) {
 			switch step.Do {
+			case "output":
+				if err := emitAll(ctx, task, step.Chunks); err != nil && !step.IgnoreError {
+					return nil, err
+				}
+			case "save":
+				if err := task.Save(ctx, step.State.value()); err != nil {
+					return nil, err
+				}
+			case "suspend":
+				if len(task.Inputs) <= *step.Inputs {
+					return nil, agenthub.Suspend(step.Question.value(), step.State.value())
+				}
+			case "returnContinuation":
+				return continuationOf(task), nil
 			case "progress":
 				task.Progress(50, step.Text, nil)
 			case "emit":
@@ -237,6 +319,28 @@ func handler(client *agenthub.Client) agenthub.Handler {
 		}
 		return nil, nil
 	}
+}
+
+// applicable replaces each "when" step with its steps if it matches the task, and drops it otherwise.
+func applicable(steps []step, task *agenthub.Task) (flat []step) {
+	matches := func(want *int, got int) bool { return want == nil || *want == got }
+	for _, step := range steps {
+		if step.Do != "when" {
+			flat = append(flat, step)
+		} else if matches(step.Attempt, task.Attempt) && matches(step.Inputs, len(task.Inputs)) {
+			flat = append(flat, applicable(step.Steps, task)...)
+		}
+	}
+	return flat
+}
+
+func emitAll(ctx context.Context, task *agenthub.Task, chunks []contentSpec) error {
+	for _, chunk := range chunks {
+		if err := task.Emit(ctx, chunk.value()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func requestAll(ctx context.Context, client *agenthub.Client, tasks []taskSpec) error {
@@ -279,6 +383,7 @@ func (spec *errorSpec) build() error {
 func (spec taskSpec) input() agenthub.TaskInput {
 	input := agenthub.TaskInput{
 		To: spec.Mailbox, ID: spec.ID, Payload: spec.Steps,
+		Retain:     spec.Retain,
 		KeepResult: spec.KeepResult, MaxRun: spec.MaxRunMs * time.Millisecond, MaxAttempts: spec.MaxAttempts,
 	}
 	if spec.BadValue != "" {
@@ -299,6 +404,85 @@ func summaryOf(info *agenthub.TaskInfo) object {
 		"id": info.ID, "state": info.State.String(), "executor": info.Executor,
 		"deadError": info.DeadError, "deadStack": info.DeadStack,
 	}
+}
+
+func eventSummaryOf(event agenthub.Event) object {
+	summary := object{"number": event.Number, "kind": event.Kind.String()}
+	switch event.Kind {
+	case agenthub.EventAttempt:
+		summary["attempt"] = event.Attempt
+	case agenthub.EventEnd:
+		summary["outcome"], summary["error"] = event.Result.Outcome.String(), event.Result.Error
+		summary["value"], summary["incomplete"] = decoded(event.Result), event.Incomplete
+	default:
+		summary["content"] = specOf(event.Content)
+	}
+	return summary
+}
+
+func recordSummaryOf(record *agenthub.TaskRecord) object {
+	result := record.Result
+	return object{
+		"id": record.Task.ID, "outcome": result.Outcome.String(), "executor": result.Executor,
+		"attempts": result.Attempts, "value": decoded(result),
+	}
+}
+
+func continuationOf(task *agenthub.Task) object {
+	var state contentSpec
+	if task.State != nil {
+		state = specOf(*task.State)
+	}
+	inputs := []contentSpec{}
+	for _, input := range task.Inputs {
+		inputs = append(inputs, specOf(input.Content))
+	}
+	return object{"state": state, "inputs": inputs}
+}
+
+// value returns nil for a spec that was omitted.
+func (spec contentSpec) value() any {
+	if digits, ok := spec["hex"].(string); ok {
+		return must(hex.DecodeString(digits))
+	}
+	if value, ok := spec["json"]; ok {
+		// A string would be sent as text.
+		return json.RawMessage(must(json.Marshal(value)))
+	}
+	return spec["text"]
+}
+
+func specOf(content agenthub.Content) contentSpec {
+	switch content.ContentType {
+	case "text/plain":
+		return contentSpec{"text": content.Text()}
+	case "application/json":
+		return contentSpec{"json": json.RawMessage(content.Payload)}
+	}
+	return contentSpec{"hex": hex.EncodeToString(content.Payload)}
+}
+
+func decoded(result *agenthub.Result) (value any) {
+	if len(result.Payload) > 0 {
+		if err := result.Decode(&value); err != nil {
+			panic(err)
+		}
+	}
+	return value
+}
+
+func statesOf(names []string) (found []agenthub.TaskState) {
+	for _, name := range names {
+		found = append(found, states[name])
+	}
+	return found
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
 func gate(name string) chan struct{} {

@@ -1,0 +1,171 @@
+package agenthub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "agenthub/agenthubv1"
+)
+
+// How long a reader waits for a response before it reconnects. A broker responds at least every five seconds.
+var silenceTimeout = 15 * time.Second
+
+var errSilence = &Error{Code: codes.Unavailable, Message: "no response from the broker in time"}
+
+// Stream reads the events of one task. It is not safe for concurrent use: give each reader its own.
+type Stream struct {
+	// Mailbox and ID name the task.
+	Mailbox, ID string
+
+	client *Client
+	cursor int
+	ended  bool
+	text   []byte
+	// The length of text at the last question, to which a new attempt truncates it.
+	textAtQuestion int
+}
+
+// Stream publishes a task that is retained in the history, and returns the stream of its events. The result arrives as
+// the last event, and not in the mailbox of the requester, which defaults to the agent of the client.
+//
+// The task continues when nobody reads the stream; use [Client.Cancel] to stop it. If the ID is in use, the stream is
+// that of the existing task.
+func (c *Client) Stream(ctx context.Context, input TaskInput) (*Stream, error) {
+	if input.To == "*" || input.Repeat != nil {
+		return nil, errors.New("agenthub: a broadcast or a schedule has no single stream")
+	}
+	if err := c.session.requireEvents(); err != nil {
+		return nil, err
+	}
+	input.Requester, input.Retain = cmp.Or(input.Requester, c.agent), true
+	task, err := input.message()
+	if err != nil {
+		return nil, err
+	}
+	task.NoReply = true
+	if receipt := c.publishWithRetry(ctx, ctx, []*pb.Task{task}, []bool{input.ID != ""})[0]; receipt.Err != nil {
+		return nil, receipt.Err
+	}
+	return c.Events(task.To, task.Id, 0), nil
+}
+
+// Events returns the stream of an existing task, which may have ended. after is the number of the last event that the
+// reader already has, or 0 to read from the start.
+func (c *Client) Events(mailbox, id string, after int) *Stream {
+	return &Stream{Mailbox: mailbox, ID: id, client: c, cursor: after}
+}
+
+// Cursor returns the number of the last event that was read, from which [Client.Events] can continue.
+func (s *Stream) Cursor() int { return s.cursor }
+
+// Text returns the text chunks that were read so far, joined, without those that a later attempt has superseded.
+func (s *Stream) Text() string { return string(s.text) }
+
+// All iterates over the events after the cursor, up to [EventEnd]. A task that has not succeeded is no error: see the
+// result in that event. After a lost connection, the iteration continues without gaps or duplicates.
+//
+// An error ends the iteration: ctx is done, the client is closed, or the broker refuses, as with the code NotFound for an
+// unknown task. Leaving the loop ends the call to the broker, and another loop continues at the cursor.
+func (s *Stream) All(ctx context.Context) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		if err := s.readAll(ctx, func(event Event) bool { return yield(event, nil) }); err != nil {
+			yield(Event{}, err)
+		}
+	}
+}
+
+func (s *Stream) readAll(ctx context.Context, yield func(Event) bool) error {
+	if s.cursor < 0 || int64(s.cursor) > math.MaxUint32 {
+		return fmt.Errorf("agenthub: %d is not the number of an event", s.cursor)
+	}
+	if err := cmp.Or(checkText("mailbox", s.Mailbox), checkText("id", s.ID), s.client.session.requireEvents()); err != nil {
+		return err
+	}
+	admitted := false
+	for failures := 0; !s.ended; failures++ {
+		err := s.read(ctx, yield, func() { admitted, failures = true, 0 })
+		// A new reader learns of limits.readers at once. One that reconnects waits for its turn.
+		if refusal := (*Error)(nil); errors.As(err, &refusal) && refusal.Code == codes.ResourceExhausted && !admitted {
+			return err
+		}
+		if err == nil {
+			break
+		}
+		if err := s.client.awaitRetry(ctx, err, failures); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read makes one call. It returns nil if the stream has ended, or yield has returned false.
+func (s *Stream) read(ctx context.Context, yield func(Event) bool, responded func()) error {
+	l, err := s.client.session.connected(ctx)
+	if err != nil {
+		return err
+	}
+	conn, err := l.readers.acquire()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer func() {
+		cancel(nil)
+		l.readers.release(conn, context.Cause(ctx) == errSilence)
+	}()
+	watchdog := time.AfterFunc(silenceTimeout, func() { cancel(errSilence) })
+	defer watchdog.Stop()
+	request := &pb.ReadEventsRequest{Mailbox: s.Mailbox, TaskId: s.ID, After: uint32(s.cursor)}
+	call, err := pb.NewBrokerClient(conn).ReadEvents(l.outgoing(ctx), request)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
+	}
+	for {
+		page, err := call.Recv()
+		// The time that the caller takes for the events is not silence.
+		watchdog.Stop()
+		if errors.Is(err, io.EOF) {
+			s.ended = true
+			return nil
+		}
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), error(statusError(err, call.Trailer())))
+		}
+		responded()
+		for i, message := range page.Events {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			event, known := s.advance(message, int(page.FirstNumber)+i)
+			if (known && !yield(event)) || s.ended {
+				return nil
+			}
+		}
+		watchdog.Reset(silenceTimeout)
+	}
+}
+
+// advance moves the cursor to an event, and applies the event to the text.
+func (s *Stream) advance(message *pb.StreamEvent, number int) (Event, bool) {
+	s.cursor = number
+	event, known := streamEventOf(message, number)
+	switch event.Kind {
+	case EventOutput:
+		s.text = append(s.text, message.GetOutput().GetText()...)
+	case EventAttempt:
+		s.text = s.text[:s.textAtQuestion]
+	case EventQuestion:
+		s.textAtQuestion = len(s.text)
+	case EventEnd:
+		s.ended = true
+	}
+	return event, known
+}

@@ -1,0 +1,30 @@
+package agenthub
+
+import pb "agenthub/agenthubv1"
+
+// Suspend returns the error with which a handler suspends its task until the question is answered. No worker holds the
+// task meanwhile, and no attempt is used. Then any worker gets the task again, with [Task.State] and [Task.Inputs].
+//
+// The question and the state have the types and the size limit of a chunk; see [Task.Emit]. A nil state keeps the state
+// that was saved before.
+func Suspend(question, state any) error { return &suspendError{question, state} }
+
+type suspendError struct{ question, state any }
+
+func (*suspendError) Error() string { return "the task is suspended until its question is answered" }
+
+// suspended returns the settlement of a suspension, or a permanent error if the broker would not accept it.
+func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
+	question, err := s.sendableContent("question", request.question)
+	if err != nil {
+		return nil, Permanent(err)
+	}
+	suspension := &pb.Suspension{Question: question}
+	// A handler may pass on Task.State, which is a nil pointer if nothing was saved.
+	if request.state != nil && !isNilPointer(request.state) {
+		if suspension.State, err = s.sendableContent("state", request.state); err != nil {
+			return nil, Permanent(err)
+		}
+	}
+	return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{Suspension: suspension}}}, nil
+}

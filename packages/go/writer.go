@@ -1,0 +1,106 @@
+package agenthub
+
+import (
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// An upper bound of the bytes that protobuf adds to an embedded message: its tag and its length.
+const fieldOverhead = 5
+
+// writer sends the next write of each lease in shared batches, and again until it is acknowledged. It is guarded by the
+// lock of the session.
+type writer struct {
+	session *session
+	// The outputs whose first write goes into the next batch.
+	scheduled []*output
+	// The outputs of each unacknowledged batch, in the order of its writes.
+	inFlight map[uint64][]*output
+}
+
+func (w *writer) schedule(o *output) {
+	w.scheduled = append(w.scheduled, o)
+	if l := w.session.link; l != nil {
+		l.signal()
+	}
+}
+
+// resend schedules the writes that an earlier connection has not acknowledged.
+func (w *writer) resend() {
+	for _, outputs := range w.inFlight {
+		w.scheduled = append(w.scheduled, outputs...)
+	}
+	clear(w.inFlight)
+}
+
+// flush queues the scheduled writes on a connection that the broker has welcomed.
+func (w *writer) flush(l *link) {
+	s := w.session
+	var batch *pb.WriteBatch
+	bytes := 0
+	for _, o := range w.scheduled {
+		if o.ctx.Err() != nil {
+			continue
+		}
+		next := o.writes[0]
+		size := proto.Size(next.message) + fieldOverhead
+		if refusal := w.check(size); refusal != nil {
+			o.refuse(refusal)
+			continue
+		}
+		if batch == nil || bytes+size > s.maxBatchBytes() || len(batch.Writes) >= int(s.limits.GetBatchTasks()) {
+			s.last++
+			batch, bytes = &pb.WriteBatch{Batch: s.last}, 0
+			l.send(&pb.ClientFrame{Write: []*pb.WriteBatch{batch}})
+		}
+		next.sent = true
+		bytes += size
+		batch.Writes = append(batch.Writes, next.message)
+		w.inFlight[batch.Batch] = append(w.inFlight[batch.Batch], o)
+	}
+	w.scheduled = nil
+}
+
+// check refuses a write that the broker would never answer. After a reconnect, this may be another broker than at Emit.
+func (w *writer) check(size int) *Error {
+	if w.session.level < eventsLevel {
+		return errBrokerTooOld()
+	}
+	return w.session.checkFrameSize(size + 4*fieldOverhead)
+}
+
+func (w *writer) acknowledged(ack *pb.WriteAck) {
+	outputs := w.inFlight[ack.Batch]
+	delete(w.inFlight, ack.Batch)
+	refusals := make(map[int]*Error, len(ack.Refused))
+	for _, each := range ack.Refused {
+		refusals[int(each.Index)] = refused(each)
+	}
+	for index, o := range outputs {
+		switch refusal := refusals[index]; {
+		case refusal == nil:
+			o.stored()
+		case refusal.Code == codes.Aborted && refusal.RetryAfter == 0:
+			w.session.abortLease(o.lease.id, refusal)
+		case refusal.temporary():
+			w.retryAfter(o, refusal.RetryAfter)
+		default:
+			o.refuse(refusal)
+		}
+	}
+}
+
+func (w *writer) retryAfter(o *output, after time.Duration) {
+	if after == 0 {
+		after = defaultRetryDelay
+	}
+	time.AfterFunc(after, func() {
+		w.session.mu.Lock()
+		defer w.session.mu.Unlock()
+		w.schedule(o)
+	})
+}
