@@ -15,12 +15,14 @@ import { elections } from './measure/elections.ts';
 import { eventbus } from './measure/eventbus.ts';
 import { fleet } from './measure/fleet.ts';
 import { growth } from './measure/growth.ts';
+import { history } from './measure/history.ts';
 import { latency } from './measure/latency.ts';
 import { memory } from './measure/memory.ts';
 import { moves } from './measure/moves.ts';
 import { native } from './measure/native.ts';
 import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
+import { streams } from './measure/streams.ts';
 import { workers } from './measure/workers.ts';
 import { safety } from './measure/safety.ts';
 import type { RunInfo, Report, Result } from './report.ts';
@@ -36,6 +38,8 @@ const MEASUREMENTS: Readonly<
   native: { title: 'Session throughput', run: native },
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
+  streams: { title: 'Output streams', run: streams },
+  history: { title: 'Overhead of the history, and search', run: history },
   safety: { title: 'Overhead of access control, TLS, tracing and metrics', run: safety },
   attacks: { title: 'Latency under attack', run: attacks },
   memory: { title: 'Memory usage', run: memory },
@@ -167,7 +171,7 @@ function writeIndex(out: string): void {
   const text = [
     '# Benchmarks',
     '<!-- Written by `make bench`; do not edit. -->',
-    'Each page gives its method, command and hardware. Servers and clients share the cores of one machine. Ratios compare runs on the same machine, so they vary less between machines than absolute figures do.',
+    'Each page gives its method, command and hardware. Servers and clients share the cores of one machine. Ratios compare runs on the same machine, so they vary less between machines than absolute figures do. Unless a page says otherwise, brokers keep their [history](../history.md), as by default.',
     ...stored.flatMap(({ name, title, date, versions, results }) => [
       `## [${title}](${name}.md)`,
       `${date} · ${versions}`,

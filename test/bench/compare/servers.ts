@@ -35,7 +35,7 @@ export interface AgentHubKind {
   readonly sync?: 'always' | '1s';
 }
 
-/** AgentHub, as `agenthub serve` runs it. */
+/** AgentHub, as `agenthub serve` runs it, but without a history, which the other systems don't keep either. */
 export function agentHub({ flags, batch, nats = 0, sync = '1s' }: AgentHubKind): Start {
   return async (dir) => {
     const below = await natsServers(dir, nats, sync);
@@ -50,6 +50,7 @@ export function agentHub({ flags, batch, nats = 0, sync = '1s' }: AgentHubKind):
       'grpc-port': `${grpc}`,
       'http-port': `${http}`,
       'data-dir': join(dir, 'agenthub'),
+      'history-enabled': 'false',
       ...(nats > 0 ? overNats : {}),
       ...flags,
     };

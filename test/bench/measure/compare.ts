@@ -141,7 +141,8 @@ const TEXT = `
 One process publishes tasks of ${PAYLOAD_BYTES} bytes to a queue and consumes them. It runs Node with \`${HEAP_OPTION}\`.
 Each system uses the Node client that its documentation recommends, in the mode that is documented as fast:
 
-- AgentHub: one task at a time (\`publish\`, \`work\`), and in batches of ${BATCH} (\`publishBatch\`, \`workBatch\`).
+- AgentHub: one task at a time (\`publish\`, \`work\`), and in batches of ${BATCH} (\`publishBatch\`, \`workBatch\`). The history is off, because
+  no other system keeps completed tasks here; [its overhead](history.md) is measured separately.
 - JetStream (\`nats\`): one message per task, published asynchronously, pulled and acknowledged individually.
 - RabbitMQ (\`amqplib\`): publisher confirms, a prefetch of 1,000, individual acknowledgements.
 - BullMQ: bulks of ${BATCH}, and a concurrency of 200.
