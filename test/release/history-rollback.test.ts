@@ -1,0 +1,25 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from '@jest/globals';
+import { HISTORY_FILE } from '../../src/history/sqlite/service.ts';
+import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
+import { CURRENT, RELEASES } from './versions.ts';
+
+test.each(RELEASES)(
+  'after a rollback, $name starts on a data folder with a history, and has its plain tasks',
+  async (release) => {
+    await using sandbox = new Sandbox();
+    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir);
+    const publisher = await CURRENT.connect(upgraded.grpc, 'publisher');
+    await publisher.publish({ to: 'planner', id: 'queued' });
+    await publisher.close();
+    await upgraded.stop('SIGTERM');
+    expect(existsSync(join(sandbox.dir, HISTORY_FILE))).toBe(true);
+
+    const rolledBack = await sandbox.serve(release.cli, '--data-dir', sandbox.dir);
+    const reader = await CURRENT.connect(rolledBack.grpc, 'reader');
+    const task = await reader.getTask({ mailbox: 'planner', id: 'queued' }).finally(() => reader.close());
+    expect(task?.state).toBe('queued');
+  },
+  TIMEOUT_MS,
+);
