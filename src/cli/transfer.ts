@@ -2,6 +2,7 @@ import type { Broker } from '../broker/broker.ts';
 import { PendingTransition } from '../broker/owner/uncommitted.ts';
 import { exportTask } from '../broker/ingress/import-export.ts';
 import type { Owner } from '../broker/owner/owner.ts';
+import type { ShardState } from '../core/shard/state.ts';
 import { Kind, NONE, State } from '../core/shard/task-table.ts';
 import type { Clock } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
@@ -98,7 +99,7 @@ export class Transfer {
     for (const order of orders) {
       const slot = state.at(order);
       if (slot === NONE || !free(slot)) continue;
-      const length = tasks.length[slot]! + Buffer.byteLength(state.deadLetters.get(slot)?.error ?? '');
+      const length = exportedBytes(state, slot);
       if (batch.length === BATCH || (batch.length > 0 && bytes + length > BATCH_BYTES)) {
         await this.send(owner, batch);
         batch = [];
@@ -131,4 +132,10 @@ export class Transfer {
       else this.imported.tasks++;
     }
   }
+}
+
+/** The approximate size of a task with its events, its saved state and its last error. */
+function exportedBytes({ tasks, streams, deadLetters }: ShardState, slot: number): number {
+  const error = deadLetters.get(slot)?.error ?? '';
+  return tasks.length[slot]! + (streams.get(slot)?.bytes ?? 0) + Buffer.byteLength(error);
 }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
 import { Caller } from '../../src/cli/caller.ts';
-import type { Hub } from '../../src/client/index.ts';
+import type { Handler, Hub } from '../../src/client/index.ts';
 import { connect, PermanentError } from '../../src/client/index.ts';
 import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
 import { systemClock } from '../../src/std/system.ts';
@@ -167,6 +167,42 @@ test('tasks, results and dead letters are imported unchanged from a folder to NA
     const kept = await reader.request({ to: 'clerk', id: 'answered', keepResult: true });
     expect(kept).toMatchObject({ executor: 'worker', payload: Buffer.from(bytes) });
   }
+}, 180_000);
+
+test('suspended tasks are imported with their events and state, even if those exceed the size of one call', async () => {
+  const old = await serve(inFolder('asking', 1));
+  const planner = await hubOf(old.grpc, 'planner', ACME);
+  const draft = 'x'.repeat(200_000);
+  const handler: Handler = async (_task, context) => {
+    if (context.inputs.length > 0) return [context.state?.text(), context.inputs[0]!.text()];
+    for (let part = 0; part < 10; part++) await context.emit(draft);
+    return context.suspend('Send it?', 'drafted');
+  };
+  await planner.work('writer', handler);
+  const ids = ['1', '2', '3', '4', '5'];
+  for (const id of ids) {
+    await planner.publish({ to: 'writer', id });
+    await until(async () => (await planner.getTask({ mailbox: 'writer', id }))?.state === 'suspended');
+  }
+  const before = await held(old);
+  await old.end('SIGTERM');
+
+  const next = await serve(inFolder('answering', 2));
+  expect(await move(inFolder('asking', 1), next)).toMatchObject({ tasks: ids.length, left: 0 });
+  expect(await held(next)).toEqual(before);
+  const resumed = await hubOf(next.grpc, 'planner', ACME);
+  await resumed.work('writer', handler);
+  await resumed.answer({ mailbox: 'writer', id: '5' }, 'yes', { question: 12 });
+  const stream = resumed.events({ mailbox: 'writer', id: '5' });
+  const events = await Array.fromAsync(stream);
+  expect(events.slice(-3).map(({ number, kind }) => `${number} ${kind}`)).toEqual([
+    '12 question',
+    '13 input',
+    '14 end',
+  ]);
+  expect(stream.text === draft.repeat(10)).toBe(true);
+  const end = events.at(-1);
+  expect(end?.kind === 'end' && end.result.json()).toEqual(['drafted', 'yes']);
 }, 180_000);
 
 test('a cluster with NATS memory storage can be imported, and a wrong stream prefix is refused', async () => {

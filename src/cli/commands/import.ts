@@ -46,7 +46,7 @@ export function addImport(program: Command, cli: Cli): void {
     .command('import')
     .summary('Move the tasks of a stopped broker to a running one')
     .description(
-      'Move unfinished tasks, waiting results and dead letters of a stopped broker to the broker given by --broker. The other options locate the log of the stopped broker, as for its `agenthub serve`. If the import is interrupted, run it again to resume.',
+      'Move unfinished tasks, waiting results and dead letters of a stopped broker to the broker given by --broker. Tasks keep their events, saved state and open question; the history of ended tasks is not moved. The other options locate the log of the stopped broker, as for its `agenthub serve`. If the import is interrupted, run it again to resume.',
     )
     .addHelpText(
       'after',
@@ -160,6 +160,8 @@ async function open(cli: Cli, command: Command, config: Config): Promise<BrokerP
       service,
       grpc: { ...defaults.grpc, host: '127.0.0.1', port: 0 },
       retention: UNLIMITED_RETENTION,
+      // The default limits would delete from a history that the stopped broker kept for longer.
+      history: { ...defaults.history, enabled: false },
     },
     createLogger({ log, service }, cli.terminal.stderr),
   );
