@@ -14,7 +14,7 @@ All commands have the form \`agenthub <noun> <verb>\`; in a checkout it is \`./a
 everything else to standard error.
 
 For programs, \`-o json\` prints one JSON document or, for commands that keep running (\`work\`, \`tail\`,
-\`top\`, \`task result --follow\`), a line of JSON for each event. Errors are then JSON, too:
+\`top\`, \`task follow\`, \`task result --follow\`), a line of JSON for each event. Errors are then JSON, too:
 \`{"error":{"code":"not_found","message":"…"}}\`.`;
 
 /** The options that all commands have are shown only once. */

@@ -1,5 +1,7 @@
 /** Human-readable formats. JSON output has the raw values. */
 
+import { shortDuration } from '../std/duration.ts';
+
 const SIZES = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
 /** `17 B`, `3.4 MiB`. */
@@ -42,6 +44,16 @@ export function percent(share: number): string {
 /** Unix milliseconds as ISO 8601. */
 export function time(ms: number): string {
   return new Date(ms).toISOString();
+}
+
+/** `2026-12-24T06:00:00.000Z (5m ago)`. */
+export function pastTime(ms: number, now: number): string {
+  return `${time(ms)} (${shortDuration(now - ms)} ago)`;
+}
+
+/** The start of a text, with an ellipsis if there is more. */
+export function clipped(text: string, maxChars: number): string {
+  return text.length > maxChars ? `${text.slice(0, maxChars)}…` : text;
 }
 
 function rounded(value: number, digits: number): string {

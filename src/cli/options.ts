@@ -1,5 +1,6 @@
 import type { Argument, Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
+import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { ConfigKey } from '../config/keys.ts';
 import { describeConfig } from '../config/keys.ts';
@@ -8,6 +9,10 @@ import { advice, count, duration, flag, size, UNBOUNDED } from '../config/kinds.
 import { requiredClaims } from '../config/required-claims.ts';
 
 const YEAR_MS = 365 * 86_400_000;
+const ISO_TIME = /^(\d{4}-\d\d-\d\d)(?:T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d)?)?$/;
+
+/** The events of a task have 32-bit numbers. */
+export const MAX_EVENT_NUMBER = 2 ** 32 - 1;
 
 /** Parses the value of an option like a value of the configuration. */
 export function parserOf<T>(kind: Kind<T>): (input: string) => T {
@@ -39,6 +44,30 @@ export function durationOption(flag: string, description: string, fallback?: str
   const value = fallback === undefined ? '<time, like 30s>' : '<duration>';
   const option = new Option(`${flag} ${value}`, description).argParser(parseDurationArg);
   return fallback === undefined ? option : option.default(parseDurationArg(fallback), fallback);
+}
+
+/** Parses a time to Unix milliseconds: ISO 8601, or a duration before now. */
+export function pastTimeParser(clock: Clock): (input: string) => number {
+  return (input) => {
+    const day = ISO_TIME.exec(input)?.[1];
+    const ms = Date.parse(input);
+    // Date.parse moves 30 February into March.
+    if (day !== undefined && ms >= 0 && new Date(day).toISOString().startsWith(day)) return ms;
+    // A bare number might mean seconds, or a Unix time.
+    const agoMs = /[a-z]/i.test(input) ? durationKind.parse(input) : undefined;
+    if (agoMs !== undefined) return Math.floor(clock.now() - agoMs);
+    throw new InvalidArgumentError(
+      'Use a duration of up to 365d before now, such as 2h, or ISO 8601, such as 2026-12-24T18:00Z.',
+    );
+  };
+}
+
+/** Splits a value of `--header`. */
+export function headerOf(text: string): [string, string] {
+  const at = text.indexOf('=');
+  if (at < 1)
+    throw new HubError('invalid', `--header must be name=value, not ${text}`, { field: '--header' });
+  return [text.slice(0, at), text.slice(at + 1)];
 }
 
 /** Restricts an option or an argument to `words`, which can be typed in any case. */

@@ -10,6 +10,9 @@ export interface Column<T> {
   readonly right?: boolean;
 }
 
+/** The named values of one item, for people. */
+export type Fields = Readonly<Record<string, string | number | undefined>>;
+
 /** A column of numbers. */
 export function numberColumn<T>(head: string, value: (item: T) => string | number): Column<T> {
   return { head, value, right: true };
@@ -35,7 +38,7 @@ export class Output {
   }
 
   /** Writes one line per field, or one JSON object. Empty fields are omitted. */
-  item(value: object, fields: Readonly<Record<string, string | number | undefined>>): void {
+  item(value: object, fields: Fields): void {
     if (this.json) return this.document(value);
     const rows = Object.entries(fields).filter(([, field]) => field !== undefined && field !== '');
     const width = Math.max(...rows.map(([name]) => name.length));

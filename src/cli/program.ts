@@ -7,6 +7,7 @@ import { addCluster } from './commands/cluster.ts';
 import { addConfig } from './commands/config.ts';
 import { addDead } from './commands/dead.ts';
 import { addImport } from './commands/import.ts';
+import { addIndexer } from './commands/indexer.ts';
 import { addMailboxes } from './commands/mailboxes.ts';
 import { addMcp } from './commands/mcp.ts';
 import { addPlacement } from './commands/placement.ts';
@@ -72,6 +73,7 @@ export function createProgram(cli: Cli): Command {
 
   program.commandsGroup('Run:');
   addServe(program, cli);
+  addIndexer(program, cli);
   addTop(program, cli);
   addBench(program, cli);
   addImport(program, cli);

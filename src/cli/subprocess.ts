@@ -1,10 +1,12 @@
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
 import { PermanentError, RetryLater } from '../client/failures.ts';
 import { printable } from '../std/terminal.ts';
+import { OutputSplitter } from './output-splitter.ts';
 import type { Terminal } from './terminal.ts';
 
 /** EX_DATAERR of sysexits.h: the input is wrong, so a retry would not help. */
@@ -21,6 +23,8 @@ const MIB = 1024 * 1024;
 /** No broker accepts a larger result (`limits.taskBytes`). */
 const MAX_OUTPUT_MIB = 6;
 
+type Emit = (chunk: string | Uint8Array) => Promise<void>;
+
 /** Running commands. None may outlive this process, because their tasks are then redelivered. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -31,6 +35,8 @@ process.on('exit', () => {
  * Runs a shell command with a task's payload as its standard input. Resolves with its standard output. After an abort, the
  * promise settles only when all processes of the command have exited or were killed, so the task keeps its slot.
  *
+ * @param emit gets the standard output as it comes. The command is blocked while a call is pending, and stopped if one
+ *   rejects; that error is then thrown.
  * @throws PermanentError if it exits with 65, RetryLater if it exits with 75, Error for anything else but 0.
  */
 export async function runCommand(
@@ -38,6 +44,7 @@ export async function runCommand(
   task: ReceivedTask,
   { signal, attempt }: Pick<TaskContext, 'signal' | 'attempt'>,
   { env, stderr }: Pick<Terminal, 'env' | 'stderr'>,
+  emit?: Emit,
 ): Promise<Buffer> {
   const taskEnv = {
     TASK_ID: task.id,
@@ -70,12 +77,11 @@ export async function runCommand(
   };
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();
-  const output: Buffer[] = [];
-  let bytes = 0;
-  child.stdout.on('data', (chunk: Buffer) => {
-    bytes += chunk.length;
-    if (bytes <= MAX_OUTPUT_MIB * MIB) output.push(chunk);
-    else if (killTimer === undefined) stop();
+  const output = readOutput(child.stdout, emit);
+  const outputEnded = output.catch(() => {
+    if (killTimer === undefined) stop();
+    // The command must not block on a full pipe, or get SIGPIPE, while it cleans up.
+    child.stdout.resume();
   });
   let errorTail = '';
   const decoder = new TextDecoder();
@@ -93,14 +99,11 @@ export async function runCommand(
       child.on('error', reject);
       child.on('close', (...end) => resolve(end));
     });
+    await outputEnded;
     // The shell exits on SIGTERM at once, while the programs that it has started may still be cleaning up.
     while (killTimer !== undefined && !isKilled && killGroup(child.pid, 0)) await sleep(EXIT_POLL_MS);
-    if (bytes > MAX_OUTPUT_MIB * MIB) {
-      throw new PermanentError(
-        `the command has printed more than ${MAX_OUTPUT_MIB} MiB; have it store the data elsewhere, and print a reference`,
-      );
-    }
-    if (code === 0) return Buffer.concat(output);
+    const printed = await output;
+    if (code === 0) return printed;
     const what = killedBy === null ? `exited with code ${code}` : `was killed by ${killedBy}`;
     const message = `the command ${what}${errorTail === '' ? '' : `: ${errorTail.trim().toWellFormed()}`}`;
     if (code === EX_TEMPFAIL) throw new RetryLater(RETRY_LATER_MS, message);
@@ -113,6 +116,25 @@ export async function runCommand(
     clearTimeout(killTimer);
     signal.removeEventListener('abort', stop);
   }
+}
+
+/** Reads the standard output of a command to its end, and emits it on the way. */
+async function readOutput(stdout: Readable, emit: Emit | undefined): Promise<Buffer> {
+  const reads: Buffer[] = [];
+  const splitter = new OutputSplitter();
+  let bytes = 0;
+  for await (const read of stdout.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+    bytes += read.length;
+    if (bytes > MAX_OUTPUT_MIB * MIB) {
+      throw new PermanentError(
+        `the command has printed more than ${MAX_OUTPUT_MIB} MiB; have it store the data elsewhere, and print a reference`,
+      );
+    }
+    reads.push(read);
+    if (emit) for (const chunk of splitter.push(read)) await emit(chunk);
+  }
+  if (emit) for (const chunk of splitter.end()) await emit(chunk);
+  return Buffer.concat(reads);
 }
 
 /** Sends a signal to a process group, and returns whether the group exists. Signal 0 only checks that. */

@@ -20,8 +20,8 @@ export async function getTask(
   request: MessageInitShape<typeof GetTaskRequestSchema>,
 ): Promise<{ readonly info: TaskInfo; readonly wait: TaskWait | undefined } | undefined> {
   try {
-    const { task, wait, result } = await broker.call(Broker.method.getTask, request);
-    return task && { info: new TaskInfo(task, result), wait };
+    const { task, wait, result, record } = await broker.call(Broker.method.getTask, request);
+    return task && { info: new TaskInfo(task, result, record), wait };
   } catch (error) {
     if (error instanceof HubError && error.code === 'not_found') return undefined;
     throw error;

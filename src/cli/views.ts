@@ -1,10 +1,11 @@
 import { isUtf8 } from 'node:buffer';
-import type { TaskInfo, TaskProgress, TaskResult } from '../client/index.ts';
+import type { OpenQuestion, StreamEvent, TaskInfo, TaskProgress, TaskResult } from '../client/index.ts';
 import { shortDuration } from '../std/duration.ts';
-import { time } from './format.ts';
+import { pastTime, time } from './format.ts';
+import type { Fields } from './output.ts';
 
-/** A task, a result or a progress report. */
-interface HasPayload {
+/** A task, a result, a progress report, or the content of an event. */
+export interface HasPayload {
   readonly payload: Uint8Array;
   readonly contentType: string;
 }
@@ -41,6 +42,7 @@ export function taskView(info: TaskInfo): object {
     ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
     ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
+    ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
     ...(info.sessionId === '' ? {} : { session: info.sessionId }),
     ...(info.executor === '' ? {} : { executor: info.executor }),
@@ -56,9 +58,9 @@ export function taskView(info: TaskInfo): object {
 }
 
 /** A task as human-readable fields. */
-export function taskFields(info: TaskInfo, now: number): Record<string, string | number | undefined> {
+export function taskFields(info: TaskInfo, now: number): Fields {
   const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
-  const ago = (ms: number): string => `${time(ms)} (${shortDuration(now - ms)} ago)`;
+  const ago = (ms: number): string => pastTime(ms, now);
   return {
     id: info.id,
     mailbox: info.mailbox,
@@ -78,6 +80,8 @@ export function taskFields(info: TaskInfo, now: number): Record<string, string |
       progress === undefined
         ? undefined
         : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
+    asked: info.question && ago(info.question.atMs),
+    question: info.question?.content && payloadText(info.question.content),
     'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
     error: info.deadError,
@@ -89,12 +93,40 @@ export function taskFields(info: TaskInfo, now: number): Record<string, string |
   };
 }
 
-function contentOf(message: HasPayload): string {
-  return `${message.contentType} ${message.payload.length} bytes\n${payloadText(message)}`.trimStart();
+/** A payload with its type and size. */
+export function contentOf(message: HasPayload, size = `${message.payload.length} bytes`): string {
+  return `${message.contentType} ${size}\n${payloadText(message)}`.trimStart();
+}
+
+function questionView({ number, atMs, content }: OpenQuestion): object {
+  return { number, at: time(atMs), ...(content && payloadView(content)) };
+}
+
+/** An event of a task's stream as JSON. */
+export function streamEventView(event: StreamEvent): object {
+  const { number, kind } = event;
+  switch (kind) {
+    case 'output':
+      return { number, kind, ...payloadView(event.content) };
+    case 'attempt':
+      return { number, kind, at: time(event.atMs), attempt: event.attempt, executor: event.executor };
+    case 'question':
+      return { number, kind, ...questionView(event) };
+    case 'input':
+      return {
+        number,
+        kind,
+        at: time(event.content.atMs),
+        id: event.content.id,
+        ...payloadView(event.content),
+      };
+    case 'end':
+      return { number, kind, incomplete: event.incomplete, result: resultView(event.result) };
+  }
 }
 
 /** A result as JSON. */
-export function resultView(result: TaskResult): object {
+export function resultView(result: TaskResult, payload = payloadView(result)): object {
   const { taskId, mailbox, type, requester, outcome, executor, error, attempts, headers } = result;
   return {
     id: taskId,
@@ -107,7 +139,7 @@ export function resultView(result: TaskResult): object {
     attempts,
     finishedAt: time(result.finishedAtMs),
     headers,
-    ...payloadView(result),
+    ...payload,
   };
 }
 
@@ -134,7 +166,8 @@ export function payloadText({ payload }: HasPayload): string {
   return isUtf8(bytes) ? bytes.toString() : `(${bytes.length} bytes of binary data)`;
 }
 
-function headerText(headers: Readonly<Record<string, string>>): string {
+/** Headers on one line. */
+export function headerText(headers: Readonly<Record<string, string>>): string {
   return Object.entries(headers)
     .map(([name, value]) => `${name}=${value}`)
     .join(' ');

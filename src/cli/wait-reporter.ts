@@ -7,6 +7,7 @@ import { colorsOf, printable } from '../std/terminal.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
 import { explainTask } from './commands/task-why.ts';
+import { payloadText } from './views.ts';
 
 /** Long enough that most tasks finish before the first poll. */
 const POLL_MS = 2_000;
@@ -47,10 +48,12 @@ export class WaitReporter implements Disposable {
     const { to: mailbox, id: taskId } = this.task;
     try {
       const { task, wait } = await this.hub.call(Broker.method.getTask, { taskId, mailbox, explain: true });
-      const cause = `${wait?.cause} ${task?.attempts}`;
+      const cause = `${wait?.cause} ${task?.attempts} ${task?.questionNumber}`;
       if (task && wait && cause !== this.lastCause && !this.closed) {
         this.lastCause = cause;
-        this.print(explainTask(new TaskInfo(task), wait, this.clock.now()));
+        const info = new TaskInfo(task);
+        if (info.question?.content) this.print(`Question: ${payloadText(info.question.content)}`);
+        this.print(explainTask(info, wait, this.clock.now()));
         const hint = await suggestMailbox(this.hub, mailbox);
         if (hint !== '') this.print(hint);
       }

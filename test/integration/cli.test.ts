@@ -35,7 +35,8 @@ interface Report {
 let serve: ServeProcess;
 
 beforeAll(async () => {
-  serve = await ServeProcess.start(join(dir, 'main'), SHORT_DELAYS);
+  // cli-streams.test.ts covers the commands on a broker with a history.
+  serve = await ServeProcess.start(join(dir, 'main'), [...SHORT_DELAYS, '--history-enabled', 'false']);
 });
 
 afterAll(async () => {
@@ -97,7 +98,7 @@ describe('task', () => {
     expect(stdout).toMatch(/headers +tenant=x trace=1=2/);
   });
 
-  test('task get shows only the id, mailbox, state and shard of a finished task', async () => {
+  test('task get shows only the id, mailbox, state and shard of a finished task without a history', async () => {
     await json('task', 'publish', 'type:plan', 'x', '--id', 'g2', '--priority', 'urgent');
     await json('task', 'cancel', 'g2');
     const get = ['task', 'get', 'g2', '--mailbox', 'type:plan'];

@@ -14,12 +14,14 @@ import { limited, paged } from '../paged.ts';
 /** A mailbox as JSON. */
 export type MailboxRow = ReturnType<typeof viewOf>;
 
-/** Columns of the table of mailboxes. */
-export const MAILBOX_COLUMNS: readonly Column<MailboxRow>[] = [
+const SUSPENDED = numberColumn<MailboxRow>('SUSPENDED', ({ suspended }) => count(suspended));
+
+const COLUMNS: readonly Column<MailboxRow>[] = [
   { head: 'MAILBOX', value: ({ mailbox }) => mailbox },
   numberColumn('QUEUED', ({ queued }) => count(queued)),
   numberColumn('DELAYED', ({ delayed }) => count(delayed)),
   numberColumn('RUNNING', ({ running }) => count(running)),
+  SUSPENDED,
   numberColumn('DEAD', ({ dead }) => count(dead)),
   numberColumn('SIZE', (row) => bytes(row.bytes)),
   numberColumn('WORKERS', ({ workers }) => count(workers)),
@@ -55,8 +57,13 @@ export function addMailboxes(program: Command, cli: Cli): void {
       const mailboxes = (await limited(cli, command, all)).map(viewOf);
       const which = prefix === undefined ? 'No mailbox' : `No mailbox whose id starts with ${prefix}`;
       const none = `${which} has tasks, workers or listeners.`;
-      cli.output(command).list(mailboxes, MAILBOX_COLUMNS, none);
+      cli.output(command).list(mailboxes, mailboxColumns(mailboxes), none);
     });
+}
+
+/** The columns of a table of mailboxes. Suspended tasks have a column only if there are any. */
+export function mailboxColumns(rows: readonly MailboxRow[]): Column<MailboxRow>[] {
+  return COLUMNS.filter((column) => column !== SUSPENDED || rows.some(({ suspended }) => suspended > 0));
 }
 
 /** The fullest mailboxes. */
@@ -66,7 +73,9 @@ export async function fullestMailboxes(cli: Cli, broker: Caller, limit: number):
   cli.warnMissingPools(missingPools);
   return mailboxes
     .map(viewOf)
-    .filter(({ queued, delayed, running, dead }) => queued + delayed + running + dead > 0);
+    .filter(
+      ({ queued, delayed, running, suspended, dead }) => queued + delayed + running + suspended + dead > 0,
+    );
 }
 
 /** The mailboxes with a prefix, in pages that suit the limit. */
@@ -92,6 +101,7 @@ function viewOf(view: MailboxView) {
     queued: held - Number(view.delayed) - dead,
     delayed: Number(view.delayed),
     running: Number(view.running),
+    suspended: Number(view.suspended),
     dead,
     bytes: Number(view.bytes),
     workers,

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { TaskEvent } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
-import { time } from '../format.ts';
+import { clipped, time } from '../format.ts';
 import { examples } from '../options.ts';
 import { note } from '../output.ts';
 import { aborted } from '../terminal.ts';
@@ -68,11 +68,7 @@ function lineOf({ atMs, state, id, mailbox, requester, executor, attempt, error,
     executor === '' || executor === mailbox ? '' : ` by ${executor}`,
     attempt === 1 ? '' : `, attempt ${attempt}`,
   ].join('');
-  const detail = error === '' && task !== undefined ? clipped(payloadText(task)) : error;
+  const detail = error === '' && task !== undefined ? clipped(payloadText(task), MAX_PAYLOAD_CHARS) : error;
   const what = `${time(atMs).slice(11, 23)} ${state.padEnd(9)} ${mailbox} ${id}${details}`;
   return (detail === '' ? what : `${what}: ${detail}`).replaceAll('\n', ' ');
-}
-
-function clipped(text: string): string {
-  return text.length > MAX_PAYLOAD_CHARS ? `${text.slice(0, MAX_PAYLOAD_CHARS)}…` : text;
 }

@@ -29,7 +29,7 @@ export function addTaskList(task: Command, cli: Cli): void {
           '--state <state...>',
           'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
         ),
-        ['queued', 'delayed', 'running', 'dead', 'succeeded', 'cancelled'],
+        ['queued', 'delayed', 'running', 'suspended', 'dead', 'succeeded', 'cancelled'],
       ),
     )
     .option('--type <type>', 'only tasks of this type')
@@ -40,6 +40,7 @@ export function addTaskList(task: Command, cli: Cli): void {
       examples(
         ['agenthub task list', 'the first 100'],
         ['agenthub task list --state running', 'running tasks, with their workers and durations'],
+        ['agenthub task list --state suspended', 'tasks that wait for input, with their questions'],
         ['agenthub task list planner --limit 10000 -o json', 'as JSON'],
         [
           'agenthub task list --state succeeded --requester job-9',

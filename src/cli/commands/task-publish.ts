@@ -13,7 +13,7 @@ import { suggestMailbox } from '../../client/mailbox-hints.ts';
 import { printable } from '../../std/terminal.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
-import { durationOption, examples, collectValues, integerParser, withChoices } from '../options.ts';
+import { durationOption, examples, headerOf, collectValues, integerParser, withChoices } from '../options.ts';
 import { Progress } from '../progress.ts';
 import type { Output } from '../output.ts';
 import { note, warn } from '../output.ts';
@@ -269,12 +269,6 @@ function taskOf(
     contextId: flags.context,
     headers: header && Object.fromEntries(header.map(headerOf)),
   };
-}
-
-function headerOf(text: string): [string, string] {
-  const at = text.indexOf('=');
-  if (at < 1) throw invalidFlag('--header', `must be name=value, not ${text}`);
-  return [text.slice(0, at), text.slice(at + 1)];
 }
 
 async function payloadOf(

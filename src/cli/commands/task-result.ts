@@ -1,7 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
 import { HubError } from '../../std/errors.ts';
-import type { Delivery } from '../../client/index.ts';
+import type { Delivery, Hub, TaskRef } from '../../client/index.ts';
 import { TaskResult } from '../../client/messages.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import { shortDuration } from '../../std/duration.ts';
@@ -12,6 +12,7 @@ import { durationOption, examples, integerParser } from '../options.ts';
 import { resultView, payloadText } from '../views.ts';
 
 interface Flags {
+  readonly mailbox?: string;
   readonly follow?: boolean;
   readonly limit?: number;
   readonly wait: number;
@@ -30,6 +31,10 @@ export function addTaskResult(task: Command, cli: Cli): void {
     )
     .argument('<requester>', 'agent that the results are for')
     .argument('[id]', 'consume only the result of this task')
+    .option(
+      '--mailbox <mailbox>',
+      'mailbox of that task: if its result does not arrive, print it from the history',
+    )
     .option('--follow', 'keep waiting for further results')
     .option('--limit <number>', 'maximum number of results', integerParser(1))
     .addOption(durationOption('--wait', 'stop after this long without a result', '1s'))
@@ -38,6 +43,7 @@ export function addTaskResult(task: Command, cli: Cli): void {
       examples(
         ['agenthub task result alice', 'all results for alice'],
         ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not arrive'],
+        ['agenthub task result alice order-17 --mailbox planner', 'even if the result was consumed before'],
         ['agenthub task result alice --follow -o json', 'a line of JSON for each result, until Ctrl-C'],
       ),
     )
@@ -51,8 +57,10 @@ async function consumeResults(
   command: Command,
   requester: string,
   id: string | undefined,
-  { follow = false, wait, limit = id === undefined ? Infinity : 1 }: Flags,
+  { mailbox, follow = false, wait, limit = id === undefined ? Infinity : 1 }: Flags,
 ): Promise<void> {
+  if (mailbox !== undefined && id === undefined)
+    throw new HubError('invalid', '--mailbox needs the id of a task', { field: '--mailbox' });
   const output = cli.output(command);
   using interruption = cli.terminal.untilInterrupted();
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();
@@ -87,12 +95,28 @@ async function consumeResults(
   timer.cancel();
   if (consumed > 0 || interruption.signal.aborted) return;
   if (id !== undefined) {
+    const stored = mailbox === undefined ? undefined : await storedResult(hub, { mailbox, id }, requester);
+    if (stored !== undefined) return output.event(resultView(stored), textOf(stored));
     throw new HubError(
       'not_found',
       `no result of task ${id} has arrived for ${requester} within ${shortDuration(wait)}`,
     );
   }
   if (!output.json) output.line(printable(`No results are waiting for ${requester}.`));
+}
+
+/** The result of an ended task, if it is kept or in the history. @throws HubError `not_found` if it is truncated. */
+async function storedResult(hub: Hub, task: TaskRef, requester: string): Promise<TaskResult | undefined> {
+  const info = await hub.getTask({ ...task, includeResult: true, includeHistory: true });
+  // The stored result of a dead letter has no payload, but its record has.
+  const result = info?.state === 'dead' ? info.record?.result : (info?.result ?? info?.record?.result);
+  if (result?.requester !== requester) return undefined;
+  const fullBytes = info?.record?.resultBytes ?? 0;
+  if (result.payload.length >= fullBytes) return result;
+  throw new HubError(
+    'not_found',
+    `the result of task ${task.id} is truncated in the history, to ${result.payload.length} of ${fullBytes} bytes; agenthub task get shows that part`,
+  );
 }
 
 function resultOf({ frame, start, end }: Delivery): TaskResult {

@@ -6,9 +6,11 @@ import { suggestMailbox } from '../../client/mailbox-hints.ts';
 import { shortDuration } from '../../std/duration.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { answerCommand } from '../answer-command.ts';
 import type { Cli } from '../cli.ts';
 import { count, time } from '../format.ts';
 import { examples } from '../options.ts';
+import type { Fields } from '../output.ts';
 import { getTask, noTask } from '../tasks.ts';
 import { taskFields, taskView } from '../views.ts';
 
@@ -53,14 +55,14 @@ function waitView(wait: TaskWait): object {
   };
 }
 
-function waitFields(info: TaskInfo, wait: TaskWait | undefined): Record<string, string | number | undefined> {
+function waitFields(info: TaskInfo, wait: TaskWait | undefined): Fields {
   if (wait === undefined) return {};
-  const held = wait.heldSinceMs > 0n;
+  const isQueued = wait.heldSinceMs === 0n && wait.cause !== WaitCause.INPUT;
   return {
     shard: `${info.shard} at ${wait.broker}`,
-    'tasks ahead': held ? undefined : aheadText(wait),
-    workers: held ? undefined : `${wait.workers}, of which ${wait.willing} accept its type`,
-    credit: held ? undefined : count(wait.credit),
+    'tasks ahead': isQueued ? aheadText(wait) : undefined,
+    workers: isQueued ? `${wait.workers}, of which ${wait.willing} accept its type` : undefined,
+    credit: isQueued ? count(wait.credit) : undefined,
     'last error': wait.error || undefined,
   };
 }
@@ -109,6 +111,8 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
         ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered`
         : held;
     }
+    case WaitCause.INPUT:
+      return `it waits for the answer to its question: ${answerCommand({ mailbox, id: info.id }, info.question!.number)}`;
     case WaitCause.LOG:
       return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
     case WaitCause.OWNER:

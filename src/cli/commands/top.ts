@@ -18,7 +18,7 @@ import { messageView } from '../views.ts';
 import type { BrokerRow } from './cluster-describe.ts';
 import { brokerColumns, brokerView } from './cluster-describe.ts';
 import type { MailboxRow } from './mailboxes.ts';
-import { fullestMailboxes, MAILBOX_COLUMNS } from './mailboxes.ts';
+import { fullestMailboxes, mailboxColumns } from './mailboxes.ts';
 import type { ShardRow } from './shards-ls.ts';
 import { SHARD_COLUMNS, shardView } from './shards-ls.ts';
 
@@ -225,7 +225,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapsho
     '',
     output.table(brokers, brokerColumns(now)),
     ...tableIfAny(output, noteworthy(shards), SHARD_COLUMNS),
-    ...tableIfAny(output, mailboxes, MAILBOX_COLUMNS),
+    ...tableIfAny(output, mailboxes, mailboxColumns(mailboxes)),
   ].join('\n');
 }
 

@@ -2,6 +2,7 @@ import { availableParallelism } from 'node:os';
 import type { Command } from 'commander';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { RetryLater } from '../../client/failures.ts';
+import { checkStreamsLevel } from '../../client/feature-level.ts';
 import { shortDuration } from '../../std/duration.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
@@ -12,6 +13,7 @@ import { runCommand } from '../subprocess.ts';
 
 interface Flags {
   readonly exec?: string;
+  readonly stream?: boolean;
   readonly concurrency?: number;
   readonly type?: readonly string[];
   readonly agent?: string;
@@ -27,10 +29,11 @@ export function addWork(program: Command, cli: Cli): void {
     .command('work')
     .summary('Process the tasks of a mailbox with a command, or interactively')
     .description(
-      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWithout --exec, the worker is interactive: each task is shown, and the line that you type is its result.',
+      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWith --stream, what the command prints is also the output stream of the task, which agenthub task follow shows as it comes: UTF-8 as text, anything else as bytes. The result is still the whole output. A task whose output exceeds limits.streamBytes fails permanently. Many programs buffer what they print to a pipe; run them with stdbuf -oL or python -u.\n\nWithout --exec, the worker is interactive: each task is shown, and the line that you type is its result.',
     )
     .argument('<mailbox>', 'an agent, or type:<capability> to share its tasks with other workers')
     .option('--exec <command>', 'command to run, with /bin/sh')
+    .option('--stream', 'emit the standard output of the command as it comes')
     .option(
       '--concurrency <number>',
       'commands that run concurrently (default: one per core)',
@@ -48,6 +51,7 @@ export function addWork(program: Command, cli: Cli): void {
           "agenthub work type:count --exec 'wc -w' --concurrency 8",
           'share the tasks of a capability with other workers',
         ],
+        ["agenthub work type:build --exec 'make 2>&1' --stream", 'let others follow the output'],
         ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
         ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
       ),
@@ -56,8 +60,10 @@ export function addWork(program: Command, cli: Cli): void {
 }
 
 async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): Promise<void> {
-  const { exec, type, agent, limit = Infinity } = flags;
+  const { exec, stream = false, type, agent, limit = Infinity } = flags;
   const { terminal, clock } = cli;
+  if (stream && exec === undefined)
+    throw new HubError('invalid', '--stream needs --exec <command>', { field: '--stream' });
   if (exec === undefined && terminal.stdin.isTTY !== true)
     throw new HubError('invalid', 'standard input is not a terminal, so --exec <command> is required', {
       field: '--exec',
@@ -70,6 +76,8 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   interruption.signal.addEventListener('abort', () => end());
   using interactive = exec === undefined ? new InteractiveWorker(terminal, end) : undefined;
   await using hub = await cli.connect(command, agent);
+  // Otherwise every task of the mailbox would fail permanently.
+  if (stream) checkStreamsLevel(hub.featureLevel, '--stream', '--stream');
   const running = new Set<Promise<unknown>>();
   let started = 0;
   let done = 0;
@@ -88,8 +96,11 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
         output.event({ ...state, outcome, ms: Math.round(ms), ...(error === '' ? {} : { error }) }, text);
         if (++done === limit) end();
       };
+      const emit = stream ? context.emit : undefined;
       const work =
-        exec === undefined ? interactive!.answer(task, context) : runCommand(exec, task, context, terminal);
+        exec === undefined
+          ? interactive!.answer(task, context)
+          : runCommand(exec, task, context, terminal, emit);
       running.add(work);
       try {
         const result = await work;

@@ -1,0 +1,13 @@
+import type { TaskRef } from '../client/index.ts';
+
+/** The shell command that answers a question, with a placeholder for the answer. */
+export function answerCommand({ mailbox, id }: TaskRef, question: number): string {
+  const operands = `${quoted(id)} <answer>`;
+  const options = `--mailbox ${quoted(mailbox)} --question ${question}`;
+  return `agenthub task answer ${id.startsWith('-') ? `${options} -- ${operands}` : `${operands} ${options}`}`;
+}
+
+/** Publishers choose ids, and the user pastes the command into a shell. */
+function quoted(word: string): string {
+  return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
