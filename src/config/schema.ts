@@ -134,11 +134,11 @@ export function configSchema(memoryBytes: number, cores = 1) {
       tls: section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
         certFile: optional(text, 'Certificate chain, PEM.'),
         keyFile: optional(text, 'Private key of the certificate, PEM.'),
-        clientCaFile: optional(text, 'CA certificates that verify gRPC clients (mutual TLS), PEM.'),
+        clientCaFile: optional(text, 'CA certificates that verify clients (mutual TLS), PEM.'),
         clientCertificates: key(
           oneOf('require', 'request'),
           'require',
-          'With `clientCaFile`: whether a client certificate is required or optional for gRPC. On the HTTP port it is always optional.',
+          'With `clientCaFile`: whether a client certificate is required or optional for gRPC and the HTTP API. For the other HTTP routes it is always optional.',
         ),
         reloadMs: key(
           duration(50, DAY),

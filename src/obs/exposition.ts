@@ -40,7 +40,6 @@ const LABELLED_COUNTERS = [
   'streamEvents',
   'historyRecords',
   'historySummaries',
-  'httpResponses',
 ] as const;
 const HISTOGRAMS = [
   'routing',
@@ -52,8 +51,8 @@ const HISTOGRAMS = [
   'searchSeconds',
 ] as const;
 const RATES = ['tasksPerSecond', 'resultsPerSecond', 'progressPerSecond', 'messagesPerSecond'] as const;
-/** Counters of any process that authenticates callers. */
-const AUTH_COUNTERS = ['audited', 'denied', 'tlsReloads', 'fileReloads'] as const;
+/** Counters of any process that serves a port. */
+const PORT_COUNTERS = ['audited', 'denied', 'tlsReloads', 'fileReloads', 'httpResponses'] as const;
 
 /** The response of `/metrics`. Values are copied to prom-client at each scrape, which keeps it off the hot path. */
 export class Exposition {
@@ -94,7 +93,7 @@ export class Exposition {
 
   #addCommon(metrics: Metrics): void {
     this.#add('workerRestarts', () => metrics.workerRestarts.value);
-    for (const name of AUTH_COUNTERS) this.#add(name, () => valuesOf(metrics[name]));
+    for (const name of PORT_COUNTERS) this.#add(name, () => valuesOf(metrics[name]));
   }
 
   #addBroker(metrics: Metrics): void {

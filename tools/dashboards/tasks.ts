@@ -91,6 +91,52 @@ export const tasks: Dashboard = {
       ],
     },
     {
+      title: 'Streams and history',
+      panels: [
+        timeSeries('Events by kind', 'ops', 'Chunks of output, attempts, questions and inputs.', {
+          expr: 'sum by (kind) (rate(agenthub_stream_events_total{$of}[$rate]))',
+          legend: '{{kind}}',
+        }),
+        timeSeries(
+          'Readers and suspended tasks',
+          'short',
+          'Open readers of task events, and tasks that wait for input.',
+          { expr: 'sum(agenthub_stream_readers{$of})', legend: 'readers' },
+          { expr: 'sum(agenthub_suspended_tasks{$of})', legend: 'suspended' },
+        ),
+        timeSeries(
+          'Events in memory',
+          'bytes',
+          'Both count against limits.shardStreamBytes. Pending records grow while the history is unavailable.',
+          { expr: 'sum(agenthub_stream_held_bytes{$of})', legend: 'live tasks' },
+          { expr: 'sum(agenthub_history_pending_bytes{$of})', legend: 'pending records' },
+        ),
+        timeSeries(
+          'History writes',
+          'ops',
+          'Failed records are retried. Skipped summaries are gaps in the search index.',
+          {
+            expr: 'sum by (result) (rate(agenthub_history_records_total{$of}[$rate]))',
+            legend: 'records {{result}}',
+          },
+          {
+            expr: 'sum by (result) (rate(agenthub_history_summaries_total{$of}[$rate]))',
+            legend: 'summaries {{result}}',
+          },
+        ),
+        timeSeries(
+          'Search latency',
+          's',
+          'Searches in the history.',
+          ...percentiles('agenthub_history_search_duration_seconds'),
+        ),
+        timeSeries('HTTP API responses', 'ops', 'By status code.', {
+          expr: 'sum by (status) (rate(agenthub_http_api_responses_total{$of}[$rate]))',
+          legend: '{{status}}',
+        }),
+      ],
+    },
+    {
       title: 'Failures',
       panels: [
         timeSeries(

@@ -93,7 +93,7 @@ export class EventWriter {
     }
     if (state) checkContent(state, 0, state.length, 'state', quota.limits.chunkBytes);
     this.checkSize(slot, state);
-    quota.checkRoom();
+    quota.checkRoom(slot);
     this.append(slot, writer, state);
   }
 
@@ -108,7 +108,7 @@ export class EventWriter {
     const writer = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
     this.add(EventKind.question, { case: 'question', value: { content: question, atMs: milliseconds(now) } });
     this.checkSize(slot, saved);
-    quota.checkNotFull();
+    quota.checkNotFull(slot);
     this.append(slot, writer, saved);
   }
 

@@ -20,6 +20,9 @@ export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
 
 /** Events may take 1/4 of a log's capacity, so that they never keep plain tasks out. */
 const LOG_SHARE = 4;
+/** A namespace that holds less than 1/16 of a full quota may exceed it by half, so that one tenant can't fail the others. */
+const SMALL_SHARE = 16;
+const OVERDRAFT = 1.5;
 /** How long a writer waits before it sends a refused write again, in milliseconds. */
 const RETRY_MS = 250;
 const LIMIT = 'limits.shardStreamBytes';
@@ -60,11 +63,11 @@ export class StreamQuota {
     return records.bytes > 0 && records.bytes >= this.bytes ? historyBehind() : undefined;
   }
 
-  /** @throws HubError `exhausted` if a write has to wait, or like {@link checkNotFull}. */
-  checkRoom(): void {
-    const { journal, deliveryBlocked } = this.options;
-    this.checkNotFull();
-    if (this.fill >= 1) throw historyBehind();
+  /** @throws HubError `exhausted` if a write to the task has to wait, or like {@link checkNotFull}. */
+  checkRoom(slot: number): void {
+    const { state, journal, deliveryBlocked } = this.options;
+    this.checkNotFull(slot);
+    if (state.streams.bytes < this.bytes && this.fill >= 1) throw historyBehind();
     if (journal.isBacklogged || deliveryBlocked())
       throw limitReached(LIMIT, 'the log is not keeping up with the output of tasks', RETRY_MS);
   }
@@ -73,9 +76,11 @@ export class StreamQuota {
    * @throws HubError `exhausted`, without a retry delay, if live tasks and dead letters alone use up the quota. Waiting
    * would deadlock, because no task could write its way to an end.
    */
-  checkNotFull(): void {
+  checkNotFull(slot: number): void {
     const { bytes } = this;
-    if (this.options.state.streams.bytes < bytes) return;
+    const { streams } = this.options.state;
+    if (streams.bytes < bytes) return;
+    if (streams.bytes < bytes * OVERDRAFT && streams.namespaceBytes(slot) < bytes / SMALL_SHARE) return;
     throw limitReached(
       LIMIT,
       `the tasks and dead letters of this shard hold ${bytes} bytes of events already; answer, cancel or purge some`,

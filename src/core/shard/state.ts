@@ -10,6 +10,7 @@ import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
 import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
 import { PendingRecords } from './pending-records.ts';
 import { TaskStreams } from './task-streams.ts';
+import { namespaceOf } from '../namespace.ts';
 
 /**
  * How a task ended, with the numbers of `agenthub.v1.Outcome`. In addition, `moved` means that the task has not ended,
@@ -82,7 +83,7 @@ export class ShardState {
   readonly tasks = new TaskTable();
   readonly mailboxes = new Mailboxes();
   readonly batches = new RetainedRecords();
-  readonly streams = new TaskStreams();
+  readonly streams = new TaskStreams((slot) => namespaceOf(this.mailboxes.name(this.tasks.mailbox[slot]!)));
   readonly records = new PendingRecords(this.batches);
   readonly types = new StringInterner();
   readonly sessions = new StringInterner();

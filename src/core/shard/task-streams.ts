@@ -19,9 +19,21 @@ export class TaskStreams {
   /** The size of all events and saved states, in bytes. */
   bytes = 0;
   private readonly bySlot = new Map<number, TaskStream>();
+  private readonly byNamespace = new Map<string, number>();
+  private readonly namespaceOf: (slot: number) => string;
+
+  /** @param namespaceOf returns the namespace of the task in a slot */
+  constructor(namespaceOf: (slot: number) => string) {
+    this.namespaceOf = namespaceOf;
+  }
 
   get(slot: number): TaskStream | undefined {
     return this.bySlot.size === 0 ? undefined : this.bySlot.get(slot);
+  }
+
+  /** The part of {@link bytes} that belongs to the namespace of the task in this slot. */
+  namespaceBytes(slot: number): number {
+    return this.byNamespace.get(this.namespaceOf(slot)) ?? 0;
   }
 
   /** Changes the stream of a task, which is created if necessary. */
@@ -30,14 +42,22 @@ export class TaskStreams {
     if (!stream) this.bySlot.set(slot, (stream = new TaskStream()));
     const before = stream.bytes;
     change(stream);
-    this.bytes += stream.bytes - before;
+    this.count(slot, stream.bytes - before);
   }
 
   delete(slot: number): void {
     const stream = this.get(slot);
     if (!stream) return;
-    this.bytes -= stream.bytes;
+    this.count(slot, -stream.bytes);
     this.bySlot.delete(slot);
+  }
+
+  private count(slot: number, added: number): void {
+    const namespace = this.namespaceOf(slot);
+    const bytes = (this.byNamespace.get(namespace) ?? 0) + added;
+    if (bytes > 0) this.byNamespace.set(namespace, bytes);
+    else this.byNamespace.delete(namespace);
+    this.bytes += added;
   }
 }
 

@@ -34,6 +34,8 @@ import {
   taskBytes,
   taskRecord,
 } from '../../../support/tasks.ts';
+import type { EndedTasks } from '../../../../src/broker/owner/ended-tasks.ts';
+import type { EventWriter } from '../../../../src/broker/owner/event-writer.ts';
 
 const NOW = 5000;
 const SHARDS = 2;
@@ -85,6 +87,8 @@ class TransitionsFixture {
     state: this.state,
     journal: this.journal,
     outbox: this.outbox,
+    events: {} as EventWriter,
+    endedTasks: { add() {} } as unknown as EndedTasks,
     uncommitted: this.uncommitted,
     leaseTable: this.leaseTable,
     poisonDetector: new PoisonDetector(1000),
@@ -199,7 +203,7 @@ describe('completion', () => {
     expect(fixture.uncommitted.transition[slot]).toBe(PendingTransition.ending);
     const records = fixture.written();
     expect(records.map((record) => operations(record).map((one) => one.split(' ')[0]))).toEqual([
-      ['finish', 'post'],
+      ['post', 'finish'],
     ]);
     const [{ posting, result }] = outboxResults(records) as [ReturnType<typeof outboxResults>[0]];
     expect(posting).toMatchObject({ mailbox: 'reply:asker', type: 'ocr' });
@@ -233,11 +237,11 @@ describe('completion', () => {
       return { said, result: outboxResults(records)[0]?.result };
     };
     expect(succeed(3_000_000)).toMatchObject({
-      said: ['finish', 'post', 'copy'],
+      said: ['post', 'finish', 'copy'],
       result: { outcome: Outcome.succeeded },
     });
     const { said, result } = succeed(6_000_000);
-    expect(said).toEqual(['deadLetter', 'post']);
+    expect(said).toEqual(['post', 'deadLetter']);
     expect(result).toMatchObject({
       outcome: Outcome.failed,
       error: expect.stringMatching(/^its result has 6000000 bytes, and at most 3145728 can be kept/),
@@ -355,7 +359,7 @@ describe('failed attempts', () => {
     fixture.state.tasks.attempts[slot] = 1;
     fixture.transitions.retry(slot, 'it broke', 0, NOW);
     const records = fixture.written();
-    expect(operations(records[0]!)[0]).toContain('attempts it broke');
+    expect(operations(records[0]!)[1]).toContain('attempts it broke');
     expect(records).toHaveLength(1);
     expect(outboxResults(records)[0]!.result).toMatchObject({
       outcome: Outcome.failed,
@@ -393,7 +397,7 @@ describe('failed attempts', () => {
     const slot = fixture.task({ maxAttempts: 9, requester: 'asker' });
     fixture.state.tasks.flags[slot] = fixture.state.tasks.flags[slot]! | Flag.once;
     fixture.transitions.retry(slot, 'it broke', 0, NOW);
-    expect(fixture.operationNames()).toEqual(['finish post']);
+    expect(fixture.operationNames()).toEqual(['post finish']);
   });
 
   test.each([

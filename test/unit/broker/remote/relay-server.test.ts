@@ -35,6 +35,7 @@ class FakeOwner {
     executor: () => '',
   };
   readonly transitions = { succeed: (slot: number) => this.done.add(slot) };
+  readonly events = { count: () => 0 };
   readonly throttling = { settled: () => {} };
 
   settled(durable: () => void): void {

@@ -43,6 +43,10 @@ TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welc
 TaskEvent.id TaskEvent.type
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
 Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
+Content.text Content.json Content.content_type Input.id AttemptStarted.executor ReadEventsRequest.task_id
+SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type SearchTasksRequest.context_id
+SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
+SearchTasksResponse.next_page_token
 `;
 
 describe('mapping of messages', () => {

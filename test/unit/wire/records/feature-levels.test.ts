@@ -23,6 +23,7 @@ import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OpsSink } from '../../../../src/wire/peer/ops.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { StateFeeder } from '../../../support/shard.ts';
+import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
 
 /**
  * The golden bytes of feature level 1. A broker that is rolled back must read what the newer one has written at that
@@ -85,8 +86,12 @@ const COPIED = {
   deadLetter: DEAD_LETTER,
 };
 
+type Level3Operation = 'events' | 'suspend' | 'resume' | 'retain' | 'copyRecord' | 'archived';
+
 /** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
-const LEVEL_1: Readonly<Record<Exclude<keyof OwnerOperations, 'repeat'>, readonly unknown[]>> = {
+const LEVEL_1: Readonly<
+  Record<Exclude<keyof OwnerOperations, 'repeat' | Level3Operation>, readonly unknown[]>
+> = {
   checkpoint: [Buffer.from('a checkpoint'), 0, 1],
   lease: [SESSION, FIRST, 9, 4, false],
   finish: [FIRST, 9, 4, 1],
@@ -222,6 +227,67 @@ describe('records of feature level 2', () => {
   });
 });
 
+describe('records of feature level 3', () => {
+  const writer = { session: SESSION, delivery: 2, epoch: 3, attempt: 1, writes: 4 };
+  const change = { events: Buffer.from('events'), writer, state: Buffer.from('state') };
+  const extensions = encodeExtensions({ ...change, isSuspended: true });
+  const added: Record<Level3Operation | 'copy', readonly unknown[]> = {
+    events: [FIRST, 9, 4, change],
+    suspend: [FIRST, 9, 4, 2],
+    resume: [FIRST, 9, 4],
+    retain: [FIRST, 9, 4, { mailbox: 'planner', id: 'id', startedAt: 1_800_000_000_000, result: BODY }],
+    copyRecord: [{ mailbox: 'planner', id: 'id', sequence: 7, bytes: BODY }],
+    archived: ['planner', 'id', 7],
+    copy: [{ ...COPIED, extensions }, ENTRY],
+  };
+  const golden: Record<string, string> = {
+    events:
+      '10070000000000010009000000040000002e00000001060000006576656e747302140000000403020108070605020003' +
+      '00000001000400000003050000007374617465',
+    suspend: '11070000000000010009000000040000000200',
+    resume: '1207000000000001000900000004000000',
+    retain:
+      '13070000000000010009000000040000000700706c616e6e657202006964000000c585317a42060000006120626f6479',
+    copyRecord: '140700706c616e6e657202006964070000000000060000006120626f6479',
+    archived: '150700706c616e6e657202006964070000000000',
+    copy:
+      '08080000000000000009000000030000000700706c616e6e65720400706c616e00008056febc78420203000000000000' +
+      '00000000000000000000000104030201080706058107006e6f206c75636b000000c585317a4233000000010600000065' +
+      '76656e7473021400000004030201080706050200030000000100040000000305000000737461746504000000003a0000' +
+      '000000000000030705010000000200000003000000040000000403020108070605000000a2941a7d42000080330da67b' +
+      '426120626f6479',
+  };
+
+  test.each(Object.entries(added))('%s has version 3, and matches its golden bytes', (operation, values) => {
+    const record = new OwnerRecordWriter();
+    (record[operation as Level3Operation] as (...values: readonly unknown[]) => void)(...values);
+    // An operation of an earlier level must not lower the version.
+    record.repeat(FIRST, 9, 4, 0, 0);
+    const written = record.finishRecord(1, { revision: 1, counter: 1 }, 0, false);
+    expect(written[1]).toBe(3);
+    expect(written.subarray(23, -33).toString('hex')).toBe(golden[operation]);
+    const read: unknown[] = [];
+    const to = { [operation]: (...got: unknown[]) => read.push(got), repeat() {} };
+    readOwner(written, new TextCache(), to as unknown as OwnerOperations);
+    expect(read).toEqual([values]);
+  });
+
+  test('a record with a migrated task that has extensions has version 3, even if a schedule follows', () => {
+    const tasks = new TasksRecordWriter();
+    tasks.put({
+      mailbox: 'planner',
+      type: '',
+      entry: movedEntry({ ...COPIED, ...HEAD, extensions }, HEAD.hash, ENTRY),
+    });
+    tasks.add('planner', '', { ...HEAD, kind: Kind.schedule }, BODY, 0, BODY.length);
+    expect(tasks.finish(1, 1)[1]).toBe(3);
+  });
+
+  test('an unknown extension stops the reader, which would otherwise lose it', () => {
+    expect(() => decodeExtensions(Buffer.of(99, 0, 0, 0, 0))).toThrow(/later version/);
+  });
+});
+
 /** The golden bytes of the relay protocol: gateway brokers send session operations, and owners deliveries. */
 const GATEWAY_BYTES =
   '0101000000040302010807060502000000080000006120636c69656e7402010000000200000007000000706c616e6e657203' +
@@ -250,7 +316,7 @@ const ATTACHMENT = {
   taskIds: ['id'],
   attachedAt: 1_800_000_000_000,
 };
-const GATEWAY: Readonly<Record<keyof GatewayVisitor, readonly unknown[]>> = {
+const GATEWAY: Readonly<Record<Exclude<keyof GatewayVisitor, 'write'>, readonly unknown[]>> = {
   session: [1, { id: SESSION, incarnation: 2, client: 'a client' }],
   attach: [1, ATTACHMENT],
   detach: [1, 2],

@@ -1,0 +1,83 @@
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { expect, test } from '@jest/globals';
+import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import { TaskRecordSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { encodeEvent } from '../../../../src/wire/native/stream-events.ts';
+import { readTaskRecord, withoutPayloads, writeTaskRecord } from '../../../../src/wire/native/task-record.ts';
+import { withId } from '../../../../src/wire/native/task-scan.ts';
+
+function written(maxBytes: number, headers: Record<string, string> = { model: 'small' }): Buffer {
+  const events = new ByteWriter();
+  encodeEvent(events, {
+    event: { case: 'output', value: { value: { case: 'text', value: 'secret chunk' } } },
+  });
+  const task = toBinary(
+    TaskSchema,
+    create(TaskSchema, { to: 'chat', headers, payload: Buffer.from('secret prompt') }),
+  );
+  const result = create(ResultSchema, { requester: 'ann', payload: Buffer.from('secret answer!') });
+  const source = {
+    events: events.written(),
+    eventCount: 1,
+    // A generated id follows all other fields.
+    task: withId(task, 0, task.length, 'id-1'),
+    result: toBinary(ResultSchema, result),
+    acceptedAt: 1000.5,
+    startedAt: 2000,
+    payloadBytes: 13,
+    resultBytes: 14,
+  };
+  const writer = new ByteWriter();
+  writeTaskRecord(writer, source, maxBytes, maxBytes);
+  return writer.take();
+}
+
+test.each([
+  [Infinity, 'secret prompt', 'secret answer!', true],
+  [14, 'secret prompt', 'secret answer!', true],
+  [13, 'secret prompt', 'secret answer', false],
+  [3, 'sec', 'sec', false],
+  [0, '', '', false],
+])(
+  'a record with at most %d bytes of each payload keeps all other fields',
+  (maxBytes, payload, result, isComplete) => {
+    const bytes = written(maxBytes);
+    const record = fromBinary(TaskRecordSchema, bytes);
+    expect(record).toMatchObject({
+      task: { id: 'id-1', to: 'chat', headers: { model: 'small' } },
+      acceptedAtMs: 1000n,
+      startedAtMs: 2000n,
+      payloadBytes: 13,
+      resultBytes: 14,
+      eventCount: 1,
+    });
+    expect([record.task!, record.result!].map((one) => Buffer.from(one.payload).toString())).toEqual([
+      payload,
+      result,
+    ]);
+    expect(readTaskRecord(bytes)).toMatchObject({
+      requester: 'ann',
+      eventCount: 1,
+      isResultComplete: isComplete,
+    });
+  },
+);
+
+test('a truncated record has a bounded size and keeps its id, however many headers the task has', () => {
+  const headers = Object.fromEntries(
+    Array.from({ length: 5000 }, (_, index) => [`header-${index}`, 'value']),
+  );
+  const bytes = written(100, headers);
+  expect(bytes.length).toBeLessThan(17 * 1024);
+  expect(fromBinary(TaskRecordSchema, bytes).task).toMatchObject({
+    id: 'id-1',
+    headers: { 'header-0': 'value' },
+  });
+});
+
+test('a record without payloads has neither input, output nor result, but keeps their sizes', () => {
+  const bytes = withoutPayloads(written(Infinity));
+  expect(bytes.includes('secret')).toBe(false);
+  expect(readTaskRecord(bytes)).toMatchObject({ eventCount: 1, payloadBytes: 13, isResultComplete: false });
+});
