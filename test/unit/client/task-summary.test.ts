@@ -10,3 +10,12 @@ test('a long error is truncated in a task list', () => {
   expect(why).toMatch(/^attempts: the model refused: the whole .*…$/);
   expect(why.length).toBeLessThan(250);
 });
+
+test.each([
+  [{ case: 'text', value: 'Sure?' }, 'waiting for input: Sure?'],
+  [{ case: 'data', value: new Uint8Array([255, 0]) }, 'waiting for input: 2 bytes'],
+  [undefined, 'waiting for input'],
+] as const)('a task list shows the question %j as "%s"', (value, reason) => {
+  const view = create(TaskViewSchema, { question: { content: value && { value } } });
+  expect(reasonOf(new TaskInfo(view))).toBe(reason);
+});
