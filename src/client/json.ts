@@ -43,9 +43,9 @@ function serialize(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch {
-    const { rawJSON } = JSON as JSON & { rawJSON: (text: string) => unknown };
+    const json = JSON as JSON & { rawJSON: (text: string) => unknown };
     return JSON.stringify(value, (_key, part: unknown) =>
-      typeof part === 'bigint' ? rawJSON(String(part)) : part,
+      typeof part === 'bigint' ? json.rawJSON(String(part)) : part,
     );
   }
 }
