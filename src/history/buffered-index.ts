@@ -46,8 +46,8 @@ export class BufferedIndex implements SearchIndex {
   private readonly batches: Batch[] = [];
   private readonly buffered = { count: 0, bytes: 0 };
   private gaps: Period[] = [];
-  /** Queries that wait until `last` is written, or for the next write if no batch was buffered. */
-  private waiters: { readonly last: Batch | undefined; readonly written: PromiseWithResolvers<void> }[] = [];
+  /** The queries that wait, each for an empty batch that marks its place in the buffer. */
+  private readonly waiters = new Map<Batch, PromiseWithResolvers<void>>();
   private writing: Promise<void> | undefined;
   private next: { readonly timer: Timer; readonly urgent: boolean } | undefined;
   /** The `clock.elapsed()` before which no write may start. */
@@ -101,7 +101,7 @@ export class BufferedIndex implements SearchIndex {
       do await this.write();
       while (this.batches.length > 0 && this.failure === undefined);
     }
-    for (const { written } of this.waiters.splice(0)) written.resolve();
+    for (const { resolve } of this.waiters.values()) resolve();
   }
 
   private get hasUnwritten(): boolean {
@@ -113,7 +113,9 @@ export class BufferedIndex implements SearchIndex {
     if (this.closed || !this.hasUnwritten) return Promise.resolve();
     if (this.failure !== undefined) return Promise.reject(this.failure);
     const written = Promise.withResolvers<void>();
-    this.waiters.push({ last: this.batches.at(-1), written });
+    const marker = { bytes: new Uint8Array(), count: 0, addedAtMs: this.options.clock.now() };
+    this.batches.push(marker);
+    this.waiters.set(marker, written);
     this.schedule();
     return written.promise;
   }
@@ -121,7 +123,7 @@ export class BufferedIndex implements SearchIndex {
   private schedule(): void {
     if (this.closed || this.writing !== undefined || !this.hasUnwritten) return;
     const { clock, lifetime } = this.options;
-    const urgent = this.waiters.length > 0 || reaches(this.buffered, MAX_TRANSACTION);
+    const urgent = this.waiters.size > 0 || reaches(this.buffered, MAX_TRANSACTION);
     if (this.next !== undefined && (this.next.urgent || !urgent)) return;
     this.next?.timer.cancel();
     const timer = clock.after(
@@ -147,7 +149,7 @@ export class BufferedIndex implements SearchIndex {
     const startedAt = clock.elapsed();
     try {
       const { cpuMs } = await database.append({
-        batches: batches.map(({ bytes }) => bytes),
+        batches: batches.filter(({ count }) => count > 0).map(({ bytes }) => bytes),
         gaps,
         unwrittenSinceMs: isLast ? undefined : (unwritten?.addedAtMs ?? clock.now()) - COMMIT_LAG_MS,
       });
@@ -161,12 +163,10 @@ export class BufferedIndex implements SearchIndex {
     this.buffered.count -= size.count;
     this.buffered.bytes -= size.bytes;
     if (this.gaps === gaps) this.gaps = [];
-    const written = new Set(batches);
-    this.waiters = this.waiters.filter((waiter) => {
-      const waits = waiter.last !== undefined && !written.has(waiter.last);
-      if (!waits) waiter.written.resolve();
-      return waits;
-    });
+    for (const batch of batches) {
+      this.waiters.get(batch)?.resolve();
+      this.waiters.delete(batch);
+    }
   }
 
   private failed(error: HubError): void {
@@ -175,7 +175,8 @@ export class BufferedIndex implements SearchIndex {
       logger.warn({ error: error.message }, "the search index can't be written; trying again");
     this.failure = error;
     this.pausedUntil = clock.elapsed() + RETRY_MS;
-    for (const { written } of this.waiters.splice(0)) written.reject(error);
+    for (const { reject } of this.waiters.values()) reject(error);
+    this.waiters.clear();
   }
 }
 
@@ -192,7 +193,7 @@ function nextTransaction(buffered: readonly Batch[]): { readonly batches: Batch[
   const batches: Batch[] = [];
   const size = { count: 0, bytes: 0 };
   for (const batch of buffered) {
-    if (reaches(size, MAX_TRANSACTION)) break;
+    if (batch.count > 0 && reaches(size, MAX_TRANSACTION)) break;
     batches.push(batch);
     size.count += batch.count;
     size.bytes += batch.bytes.length;

@@ -87,6 +87,18 @@ test('a lookup waits for all batches that were added before it, and for no later
   expect((await found)?.task?.id).toBe('2');
 });
 
+test('a search waits for a gap that was marked while an earlier write was running', async () => {
+  const { index, database, clock, advance } = setUp();
+  index.add(batch(1), 1);
+  clock.advance(200);
+  index.skip(1, 10, 20);
+  const gapsWhenSearched = index
+    .search('', create(SearchTasksRequestSchema))
+    .then(() => database.updates.flatMap(({ gaps }) => gaps));
+  for (const ms of [0, 200]) await advance(ms);
+  expect(await gapsWhenSearched).toEqual([{ sinceMs: 10, untilMs: 20 }]);
+});
+
 test('while writes fail, queries name the cause, and no buffered batch or gap is lost', async () => {
   const { index, database, advance } = setUp();
   const unavailable = { code: 'unavailable', message: 'the disk is full' };
