@@ -48,7 +48,7 @@ print(google.protobuf.__version__, grpc.__version__)
     const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
     const project = readFileSync('packages/python/pyproject.toml', 'utf8');
     expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
-    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_output.py')).toBe('');
+    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
   });
 
   test('has the license of the project', () => {

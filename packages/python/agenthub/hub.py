@@ -231,10 +231,10 @@ class Hub(Session):
         handler's task, unless it has `keep_result`.
         """
         message = single_task(mailbox, payload, fields)
-        # An id that counts as the caller's choice delays the ack until the owner of the mailbox knows the task.
         message.id, message.requester = message.id or uuid.uuid4().hex, message.requester or self._agent
         message.retain = message.no_reply = True
-        published = self._publisher.guard(self._publisher.publish(message, feature="task events"))
+        published = self._publisher.publish(message, id_is_generated=not fields.get("id"), feature="task events")
+        self._publisher.guard(published)
         if (aborted := current_abort.get()) and not message.keep_result:
             aborted.on_set(partial(self._cancel_when_published, mailbox, message.id, published))
         return Stream(self._readers, self._loop, mailbox, message.id, published=published)

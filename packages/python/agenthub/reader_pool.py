@@ -8,6 +8,7 @@ import asyncio
 import contextvars
 import os
 import threading
+from collections import Counter
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from dataclasses import dataclass
@@ -31,6 +32,8 @@ CONNECTED_POLL_S = 0.1
 # By process id, because a forked child lacks the thread. All hubs share the loop: old releases of `grpc.aio` log errors
 # if several loops use it.
 loops: dict[int, asyncio.AbstractEventLoop] = {}
+# The number of open connections of all hubs, by the id of the process that has opened them.
+open_connections: Counter[int] = Counter()
 
 
 @dataclass(eq=False)
@@ -120,6 +123,8 @@ class ReaderPool:
             if self._is_current(connection) and connection.calls < CALLS_PER_CONNECTION:
                 return connection
         self._close_idle()
+        check_not_forked()
+        open_connections[os.getpid()] += 1
         self._connections.append(Connection(route, route.dial_async()))
         return self._connections[-1]
 
@@ -140,7 +145,16 @@ class ReaderPool:
 
     def _close(self, connection: Connection) -> None:
         self._connections.remove(connection)
+        open_connections[os.getpid()] -= 1
         self.submit(connection.channel.close())
+
+
+def check_not_forked() -> None:
+    """While an inherited channel exists, `grpc.aio` does not restart its polling thread, and new calls would hang."""
+    if any(count and process != os.getpid() for process, count in open_connections.items()):
+        raise RuntimeError(
+            "task events can't be read in a fork of a process whose open Hub has read some: use the start method spawn"
+        )
 
 
 def background_loop() -> asyncio.AbstractEventLoop:

@@ -1,4 +1,5 @@
 import asyncio
+import os
 import queue
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
@@ -7,7 +8,7 @@ import grpc
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import Hub, HubError
+from agenthub import Hub, HubError, reader_pool
 
 
 def spell(task, job):
@@ -78,6 +79,13 @@ def test_closing_the_hub_ends_a_loop_that_waits_with_an_error(address, mailbox):
             until(lambda: open_calls(hub))
         with pytest.raises(RuntimeError, match="the session has ended"):
             reading.result(TIMEOUT_S)
+
+
+def test_a_process_that_has_inherited_a_reader_connection_gets_an_error_instead_of_hanging(hub, mailbox, monkeypatch):
+    # After a real fork, old releases of gRPC don't even connect the session.
+    monkeypatch.setitem(reader_pool.open_connections, os.getppid(), 1)
+    with pytest.raises(RuntimeError, match="task events can't be read in a fork"):
+        list(hub.events(mailbox, "a"))
 
 
 def test_cancelling_a_task_cancels_the_sub_task_that_its_handler_streams(hub, mailbox):
