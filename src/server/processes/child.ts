@@ -5,14 +5,18 @@ import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { BrokerProcess } from '../server.ts';
 import { startBroker } from '../server.ts';
 import type { OpsTarget } from '../../api/admin/ops-target.ts';
+import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
-import { systemRandom } from '../../std/system.ts';
+import { systemClock, systemRandom } from '../../std/system.ts';
 import type { ForwardingListener } from '../../transport/http/api/forwarding.ts';
 import { listenForForwarded } from '../../transport/http/api/forwarding.ts';
 import type { ChildResponses, FromChild, ChildMethod, Start, ToChild } from './messages.ts';
 import { serializeError } from './messages.ts';
 import { baseName, childConfig } from './child-config.ts';
+
+/** How long open HTTP responses may take to end, in milliseconds. */
+const HTTP_CLOSE_MS = 1000;
 
 const threshold: LogThreshold = { level: 'info' };
 let logger: Logger | undefined;
@@ -85,7 +89,7 @@ async function stop(): Promise<void> {
   if (stopping) return;
   stopping = true;
   await broker?.stop();
-  httpApi?.close();
+  await Promise.race([httpApi?.close(), sleep(systemClock, HTTP_CLOSE_MS)]);
   logger?.info({ broker: broker?.broker.id }, 'the worker has stopped');
   process.exit(0);
 }

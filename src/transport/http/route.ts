@@ -17,8 +17,8 @@ export interface Mount {
   readonly timeoutMs: number;
   /** Responds to a request. `logger` names the request. */
   serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void;
-  /** Ends the responses that would otherwise stay open. */
-  close(): void;
+  /** Ends the responses that would otherwise stay open, and resolves when they have closed. */
+  close(): Promise<void>;
 }
 
 /** A request, as a handler sees it. */

@@ -103,7 +103,7 @@ export class HttpServer {
   /** Accepts no more requests, gives pending responses a second, and closes every connection. */
   close(): Promise<void> {
     this.#closing = true;
-    this.#parts.mount?.close();
+    void this.#parts.mount?.close().then(() => this.#server.closeIdleConnections());
     const late = this.#parts.clock.after(CLOSE_MS, () => this.#server.closeAllConnections());
     return new Promise((resolve) => {
       this.#server.close(() => {

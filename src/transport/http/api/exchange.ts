@@ -17,22 +17,26 @@ export type ExchangeHandler = (exchange: Exchange) => Promise<void>;
 
 /** Creates the signals of a server's exchanges. */
 export class ExchangeSignals {
-  readonly #open = new Set<AbortController>();
+  readonly #open = new Map<ServerResponse, AbortController>();
 
   /** Returns a signal that is aborted when the response closes, or by {@link abortAll}. */
   open(response: ServerResponse): AbortSignal {
     const controller = new AbortController();
-    this.#open.add(controller);
+    this.#open.set(response, controller);
     response.once('close', () => {
-      this.#open.delete(controller);
+      this.#open.delete(response);
       controller.abort(CLOSED);
     });
     return controller.signal;
   }
 
-  /** Tells all handlers to end their responses. */
-  abortAll(): void {
-    for (const controller of this.#open) controller.abort(CLOSED);
+  /** Tells all handlers to end their responses, and resolves when those have closed. */
+  async abortAll(): Promise<void> {
+    const closed = [...this.#open.keys()].map(
+      (response) => new Promise((resolve) => response.once('close', resolve)),
+    );
+    for (const controller of this.#open.values()) controller.abort(CLOSED);
+    await Promise.all(closed);
   }
 }
 

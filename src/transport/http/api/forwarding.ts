@@ -22,8 +22,8 @@ export interface ForwardingTarget {
 /** A listener for forwarded exchanges. */
 export interface ForwardingListener {
   readonly target: ForwardingTarget;
-  /** Accepts no more connections, and tells all handlers to end their responses. */
-  close(): void;
+  /** Accepts no more connections, and resolves when all handlers have ended their responses. */
+  close(): Promise<void>;
 }
 
 /** The fields of an exchange that its request does not have. */
@@ -105,7 +105,7 @@ export async function listenForForwarded(
     target: { port: (server.address() as AddressInfo).port, secret },
     close: () => {
       server.close();
-      signals.abortAll();
+      return signals.abortAll();
     },
   };
 }

@@ -39,8 +39,8 @@ export class ApiGate implements Mount {
     this.#admit(request, response).catch((error: unknown) => sendProblem(response, error, logger));
   }
 
-  close(): void {
-    this.#signals.abortAll();
+  close(): Promise<void> {
+    return this.#signals.abortAll();
   }
 
   async #admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
