@@ -12,6 +12,7 @@ import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts
 import { pathOf } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
+import { textContent } from '../support/event-text.ts';
 import { Client as McpClient, InMemoryTransport } from '@modelcontextprotocol/client';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
@@ -33,7 +34,7 @@ import { systemClock } from '../../src/std/system.ts';
  * - `overQuota`: like `tenant`, in a namespace whose limits are all 0.
  *
  * Outcomes: 401 unauthenticated, 403 permission denied, 429 quota exhausted. `ok` is a success, or an error that does
- * not depend on the caller.
+ * not depend on the caller. In the paths of the HTTP API, the mailbox is `mine`.
  */
 const TABLE = `
                                                         none  wrong  expired  other  allowed  admin  tenant  tenantAdmin  foreign  overQuota
@@ -43,6 +44,9 @@ const TABLE = `
 /agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Admin/ListMailboxes                        401   401    401      403    ok       ok     ok      ok           403      ok
@@ -81,6 +85,20 @@ PUT /log-level                                          401   401    401      40
 GET /drain                                              401   401    401      403    ok       ok     403     403          403      403
 POST /drain                                             401   401    401      403    ok       ok     403     403          403      403
 DELETE /drain                                           401   401    401      403    ok       ok     403     403          403      403
+POST /v1/mailboxes/{mailbox}/tasks                      401   401    401      403    ok       ok     ok      ok           403      429
+GET /v1/mailboxes/{mailbox}/tasks/{id}                  401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/tokens          401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/tasks (of mine)                                 401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes                                       401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/agents                                          401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/cluster                                         401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok
+DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/openapi.json                                    ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
 MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429
 MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429
 MCP ask_agent (to mine)                                 401   401    401      403    ok       ok     ok      ok           403      429
@@ -194,8 +212,12 @@ describe('the access table', () => {
         return allow.map((method) => `${method} ${path}`);
       }),
     );
+    const document = JSON.parse((await httpCall('GET', '/v1/openapi.json', ADMIN)).body);
+    const operations = Object.entries<object>(document.paths).flatMap(([path, methods]) =>
+      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
+    );
     const known = rows.map((row) => row.of).filter((of) => /^[A-Z]+ \//.test(of));
-    expect(routes.flat().sort()).toEqual([...known].sort());
+    expect([...routes.flat(), ...operations, 'GET /v1/openapi.json'].sort()).toEqual([...known].sort());
   });
 
   test('has a row for every MCP tool', async () => {
@@ -228,7 +250,7 @@ test.each(rows)('$of', async ({ of, expected }) => {
   );
 });
 
-test('with a private port, only the health checks are also served on the public port', async () => {
+test('with a private port, the public port serves no operational route except the health checks', async () => {
   const split = new TestBroker({ http: { privatePort: 0 } });
   await split.start();
   try {
@@ -251,7 +273,7 @@ test('with a private port, only the health checks are also served on the public 
 const task = { to: 'mine', requester: 'mine' };
 const message = { taskId: 'seed', taskType: 'a', requesterAgentId: 'mine', responderAgentId: 'mine' };
 
-/** How each RPC and MCP tool is called. */
+/** How each RPC and MCP tool is called, and each route that needs parameters. */
 const CALLS: Readonly<Record<string, Call>> = {
   [pathOf(Broker.method.connect)]: async (token) => {
     const { authorization, ...more } = headers(token);
@@ -278,6 +300,15 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Broker.method.cancelTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.listTasks, { mailbox: 'mine' }),
   ...unary(Broker.method.watchTasks, { mailbox: 'mine' }),
+  [pathOf(Broker.method.readEvents)]: async (token) => {
+    const request = { taskId: 'any', mailbox: 'mine' };
+    const { code } = await hub.subscribe(Broker.method.readEvents, request, { metadata: headers(token) })
+      .status;
+    return outcomeOf(code);
+  },
+  ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
+  ...unary(Broker.method.searchTasks, { requester: 'mine' }),
+  'GET /v1/tasks': http('GET /v1/tasks?requester=mine'),
   ...unary(Broker.method.locate, { mailbox: 'mine' }),
   ...unary(Broker.method.describeCluster, {}),
   ...unary(Admin.method.listMailboxes, {}),
@@ -414,9 +445,12 @@ function standard(path: string): Readonly<Record<string, Call>> {
 function http(of: string): Call {
   return async (token) => {
     const [method = '', path = ''] = of.split(' ');
-    const { status } = await httpCall(method, path, token);
-    if (status === 401) return '401';
-    return status === 403 ? '403' : 'ok';
+    const { status } = await httpCall(
+      method,
+      path.replace('{mailbox}', 'mine').replace('{id}', 'any'),
+      token,
+    );
+    return (['401', '403', '429'] as const).find((outcome) => outcome === String(status)) ?? 'ok';
   };
 }
 

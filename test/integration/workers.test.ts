@@ -11,6 +11,7 @@ import { Admin, connect } from '../../src/client/index.ts';
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { readCapacity } from '../../src/wire/documents/capacity.ts';
 import { AgentGroup } from '../support/agent-group.ts';
+import { eventsIn, HttpClient } from '../support/http-api.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/ledger.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
@@ -153,6 +154,27 @@ describe('two broker processes in one pod', () => {
       );
       expect(results.map(({ payload }) => payload.toString())).toEqual(
         mailboxes.map((mailbox) => `${mailbox}: a trip`),
+      );
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    'every process serves the HTTP API, and knows whether the caller is local',
+    async () => {
+      const http = new HttpClient(Number(pod.http.split(':')[1]));
+      const worker = await open(pod.grpc, 'streamer');
+      await worker.work('chat', async function* () {
+        yield 'Hello';
+      });
+      const answered = new Set<string>();
+      for (let turn = 0; turn < 2; turn++) answered.add((await http.get('/v1/cluster')).json.broker);
+      expect(answered.size).toBe(2);
+      const { text } = await http.post('/v1/mailboxes/chat/tasks', 'Hi', { accept: 'text/event-stream' });
+      expect(eventsIn(text).map(({ event }) => event)).toEqual(['attempt', 'output', 'end']);
+      expect((await http.get('/v1/cluster', { localAddress: '127.0.0.2' })).status).toBe(401);
+      expect(await body(pod, '/metrics')).toMatch(
+        /^agenthub_http_api_responses_total\{.*status="401".*\} 1$/m,
       );
     },
     TIMEOUT_MS,

@@ -19,6 +19,7 @@ export const taskPath = mailboxPath.extend({ id: text.describe('The id of the ta
 export const commonHeaders = z.object({
   'agenthub-namespace': z
     .string()
+    .regex(/^[a-z0-9._-]{0,63}$/)
     .optional()
     .describe("The namespace to work in. Default: the caller's own."),
 });
@@ -66,7 +67,9 @@ export function eventNumber(min: number) {
 /** An optional duration such as `30s`, as milliseconds. */
 export function milliseconds(minMs: number, maxMs: number, description: string) {
   const kind = duration(minMs, maxMs);
-  return text
+  return z
+    .string()
+    .regex(/^(\d+|(\d+(\.\d+)?(ms|s|m|h|d))+)$/, advice(kind))
     .transform((value, check) => {
       const ms = kind.parse(value);
       if (ms === undefined) check.addIssue(advice(kind));

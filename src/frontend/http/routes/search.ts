@@ -54,7 +54,9 @@ const route = createRoute({
   operationId: 'searchTasks',
   tags: ['tasks'],
   summary: 'Search the ended tasks that the caller may read, newest first',
-  description: 'A task must match all filters. Payloads and results are truncated to 16 KiB.',
+  description:
+    'A task must match all filters. Under a policy, name a mailbox or a requester that the caller may read. ' +
+    'Payloads and results are truncated to 16 KiB.',
   middleware: [authenticate] as const,
   request: {
     query: z.strictObject({

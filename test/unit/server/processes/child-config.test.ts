@@ -20,9 +20,10 @@ test('each child process is a broker with its own name', () => {
 });
 
 test('memory limits are divided among the children, and other limits apply to each', () => {
-  const { limits, grpc } = childConfig(config(), 1).config;
+  const { limits, grpc, http } = childConfig(config(), 1).config;
   expect(limits.memoryHighWaterBytes).toBe(GIB / 2);
   expect(grpc.maxBufferBytes).toBe(GIB / 4);
+  expect(http.apiMaxBufferBytes).toBe(config().http.apiMaxBufferBytes / 4);
   expect(limits.sessions).toBe(config().limits.sessions);
 });
 

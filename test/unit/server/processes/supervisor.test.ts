@@ -33,7 +33,8 @@ class FakeProcess {
   }
 
   serve(): void {
-    const ready: Ready = { kind: 'ready', broker: 'b', grpcPort: 1, durability: 'stored' };
+    const api = { port: made.indexOf(this), secret: '' };
+    const ready: Ready = { kind: 'ready', broker: 'b', grpcPort: 1, durability: 'stored', api };
     this.onMessage(ready);
   }
 
@@ -143,6 +144,16 @@ describe('a child that exits', () => {
     await expect(pending).rejects.toMatchObject({ code: 'unavailable' });
     await expect(supervisor.request(1, 'capacity')).rejects.toMatchObject({ code: 'unavailable' });
     expect(supervisor.anyReady()).toBe(2);
+  });
+
+  test('requests of the HTTP API go to the ready children in turn', async () => {
+    await start();
+    const ports = () => [supervisor.nextApi().port, supervisor.nextApi().port];
+    expect(ports()).toEqual([0, 1]);
+    made[0]!.ended('was killed by SIGKILL');
+    expect(ports()).toEqual([1, 1]);
+    made[1]!.ended('was killed by SIGKILL');
+    expect(ports).toThrow('no worker is ready');
   });
 
   test('a child that exits during a drain is restarted only when the drain is cancelled', async () => {

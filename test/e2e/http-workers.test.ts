@@ -1,0 +1,45 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from '@jest/globals';
+import { Authority, MountedSecret } from '../support/authority.ts';
+import { eventsIn, HttpClient, replyOf } from '../support/http-api.ts';
+import { freePort, NatsServer } from '../support/nats-server.ts';
+import { ServeProcess } from '../support/serve.ts';
+
+const POLICY = `rules: [{ who: ['cert:ann'], be: [ann], publish: [planner], admin: [describeCluster] }]`;
+const TASKS = '/v1/mailboxes/planner/tasks';
+
+test('with --workers, the HTTP API names callers by their certificates, and keeps administration private', async () => {
+  await using open = new AsyncDisposableStack();
+  const nats = open.adopt(await NatsServer.start(), (server) => server.remove());
+  const authority = open.adopt(new Authority(), (one) => one.remove());
+  const secret = open.adopt(new MountedSecret(authority.issue(), authority.cert), (one) => one.remove());
+  const dir = open.adopt(mkdtempSync(join(tmpdir(), 'agenthub-workers-')), (path) =>
+    rmSync(path, { recursive: true }),
+  );
+  writeFileSync(join(dir, 'policy.yaml'), POLICY);
+  const privatePort = await freePort();
+  const pod = await ServeProcess.start(dir, [
+    ...['--workers', '2', '--data-log', 'jetstream', '--nats-servers', nats.url, '--shards', '4'],
+    ...['--tls-cert-file', secret.certFile, '--tls-key-file', secret.keyFile],
+    ...['--tls-client-ca-file', secret.clientCaFile, '--auth-certificates', 'cn'],
+    ...['--auth-policy-file', join(dir, 'policy.yaml'), '--http-private-port', `${privatePort}`],
+  ]);
+  open.defer(async () => void (await pod.end('SIGKILL')));
+  const port = Number(pod.http.split(':')[1]);
+  const as = (name: string, at = port) =>
+    new HttpClient(at, { ca: authority.cert, ...authority.issue(name) });
+  const [ann, bob, nobody] = [as('ann'), as('bob'), new HttpClient(port, { ca: authority.cert })];
+
+  const task = await ann.publish('planner');
+  expect((await ann.get(task)).json).toMatchObject({ state: 'queued', requester: 'ann' });
+  expect([(await bob.post(TASKS)).status, (await nobody.post(TASKS)).status]).toEqual([403, 401]);
+  expect((await nobody.get('/healthz')).status).toBe(200);
+  expect((await ann.get('/v1/cluster')).status).toBe(404);
+  expect((await as('ann', privatePort).get('/v1/cluster')).status).toBe(200);
+
+  const stream = await ann.open(`${task}/events`);
+  const [reply, { code }] = await Promise.all([replyOf(stream), pod.end('SIGTERM')]);
+  expect([reply.status, eventsIn(reply.text), code]).toEqual([200, [], 0]);
+});

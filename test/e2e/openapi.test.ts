@@ -1,0 +1,39 @@
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { expect, test } from '@jest/globals';
+import { connect } from '../../src/client/index.ts';
+import { silent } from '../../src/std/logger.ts';
+import { brokers } from '../support/broker.ts';
+import { HttpClient } from '../support/http-api.ts';
+
+const SCHEMATHESIS = join(import.meta.dirname, '../../.tools/schemathesis/bin/schemathesis');
+const CONFIG = join(import.meta.dirname, 'schemathesis.toml');
+const TOKEN = 'token-of-the-admin';
+
+const own = brokers();
+
+test('schemathesis finds no response that contradicts the OpenAPI document', async () => {
+  const broker = await own.start({ auth: { adminTokens: TOKEN } });
+  const { httpPort, grpcPort } = broker.embedded;
+  await using hub = await connect({ address: `127.0.0.1:${grpcPort}`, logger: silent });
+  await hub.work('type:chat', async ({ id }, { emit, inputs, suspend }) => {
+    await emit('Hello');
+    if (id === 'asking' && inputs.length === 0) suspend('Which one?');
+    if (id === 'failed') throw new Error('no');
+    return { done: true };
+  });
+  // The configuration names these tasks, so that requests also reach responses other than 404.
+  for (const id of ['ended', 'asking', 'failed'])
+    await new HttpClient(httpPort).post('/v1/mailboxes/type:chat/tasks?wait=1m&maxAttempts=1', '', {
+      'idempotency-key': id,
+    });
+
+  const url = `http://127.0.0.1:${httpPort}/v1/openapi.json`;
+  const args = ['--config-file', CONFIG, 'run', url, '--header', `Authorization: Bearer ${TOKEN}`];
+  const report = await new Promise<string>((resolve) =>
+    execFile(SCHEMATHESIS, args, { cwd: broker.dir }, (error, stdout, stderr) =>
+      resolve(error ? `${error.message}\n${stdout}${stderr}` : 'passed'),
+    ),
+  );
+  expect(report).toBe('passed');
+});
