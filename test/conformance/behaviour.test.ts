@@ -1,10 +1,19 @@
 import { shardOf } from '../../src/core/mailbox-name.ts';
+import type { Settings } from '../support/broker.ts';
 import { TestBroker } from '../support/broker.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';
 import type { Deployment } from './behaviour.ts';
 import { describeBehaviour, SETTINGS } from './behaviour.ts';
+import { testLargestSizes } from './behaviour-sizes.ts';
+
+describeBehaviour('one broker', () => oneBroker(SETTINGS));
+describeBehaviour('one broker on NATS', () => oneBrokerOnNats(SETTINGS));
+describeBehaviour('three brokers', () => threeBrokers(SETTINGS));
+
+testLargestSizes('one broker', () => oneBroker({ data: { log: 'file' } }));
+testLargestSizes('three brokers', () => threeBrokers({ shards: 6 }));
 
 /** Generates numbered names, skipping those that `accepts` rejects. */
 function naming(accepts: (name: string) => boolean): Deployment['name'] {
@@ -17,8 +26,8 @@ function naming(accepts: (name: string) => boolean): Deployment['name'] {
   };
 }
 
-describeBehaviour('one broker', async () => {
-  const broker = new TestBroker(SETTINGS);
+async function oneBroker(settings: Settings): Promise<Deployment> {
+  const broker = new TestBroker(settings);
   await broker.start();
   return {
     brokers: [broker],
@@ -27,11 +36,11 @@ describeBehaviour('one broker', async () => {
     name: naming(() => true),
     remove: () => broker.remove(),
   };
-});
+}
 
-describeBehaviour('one broker on NATS', async () => {
+async function oneBrokerOnNats(settings: Settings): Promise<Deployment> {
   const server = await NatsServer.start();
-  const cluster = new TestCluster(server, SETTINGS);
+  const cluster = new TestCluster(server, settings);
   const broker = await cluster.add();
   return {
     brokers: [broker],
@@ -43,11 +52,11 @@ describeBehaviour('one broker on NATS', async () => {
       await server.remove();
     },
   };
-});
+}
 
-describeBehaviour('three brokers', async () => {
+async function threeBrokers(settings: Settings): Promise<Deployment> {
   const server = await NatsServer.start();
-  const cluster = new TestCluster(server, SETTINGS);
+  const cluster = new TestCluster(server, settings);
   const [near, far, owner] = [await cluster.add(), await cluster.add(), await cluster.add()];
   await until(() => cluster.served.join() === '2,2,2');
   const shards = new Set(owner.broker.owners.map(({ shard }) => shard));
@@ -62,4 +71,4 @@ describeBehaviour('three brokers', async () => {
       await server.remove();
     },
   };
-});
+}

@@ -26,6 +26,7 @@ import { until } from '../support/inbox.ts';
 import type { EventBusTask } from '../support/program.ts';
 import { Program } from '../support/program.ts';
 import { startProxy } from '../support/proxy.ts';
+import { describeStreams, STREAM_LIMITS } from './behaviour-streams.ts';
 
 type TaskInit = MessageInitShape<typeof TaskSchema>;
 
@@ -46,7 +47,7 @@ export const SETTINGS: Settings = {
   shards: 6,
   session: { heartbeatMs: '500ms', timeoutMs: '60s', graceMs: '60s' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '1m', throttles: 'type:throttled-*=1' },
-  limits: { mailboxDepth: 1000, taskBytes: '64KiB' },
+  limits: { mailboxDepth: 1000, taskBytes: '64KiB', ...STREAM_LIMITS },
 };
 
 /** Tests the guarantees that clients get from every kind of deployment. */
@@ -1018,6 +1019,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect([again.task?.id, again.attempt]).toEqual(['b', 1]);
       });
     });
+
+    describeStreams(d);
 
     describe('the event bus', () => {
       const here = (): Program => new Program(d().near, d().brokers);

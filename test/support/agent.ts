@@ -16,9 +16,13 @@ import type {
   Heartbeat,
   HelloSchema,
   PublishAck,
+  ReleasedSchema,
   ServerFrame,
   SettleAck,
+  SuspensionSchema,
   Welcome,
+  WriteAck,
+  WriteSchema,
 } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -38,6 +42,7 @@ export class Agent {
   readonly aborts = new Inbox<Abort>();
   readonly publishAcks = new Inbox<PublishAck>();
   readonly settleAcks = new Inbox<SettleAck>();
+  readonly writeAcks = new Inbox<WriteAck>();
   readonly progresses = new Inbox<Progress>();
   readonly cancelAnswers = new Inbox<CancelAnswer>();
   readonly heartbeats = new Inbox<Heartbeat>();
@@ -151,6 +156,17 @@ export class Agent {
     this.settle(lease, { case: 'released', value: {} });
   }
 
+  suspend(lease: Uint8Array, suspension: MessageInitShape<typeof SuspensionSchema>): void {
+    this.settle(lease, { case: 'released', value: { suspension } });
+  }
+
+  /** Sends one batch of writes, and waits for its ack. */
+  write(...writes: MessageInitShape<typeof WriteSchema>[]): Promise<WriteAck> {
+    const batch = BigInt(++this.batch);
+    this.send({ write: [{ batch, writes }] });
+    return this.writeAcks.next((ack) => ack.batch === batch);
+  }
+
   /** Ends the client's side of the stream. */
   hangUp(): void {
     this.call.end();
@@ -167,7 +183,7 @@ export class Agent {
     verdict:
       | { case: 'completed'; value: MessageInitShape<typeof CompletedSchema> }
       | { case: 'failed'; value: MessageInitShape<typeof FailedSchema> }
-      | { case: 'released'; value: object },
+      | { case: 'released'; value: MessageInitShape<typeof ReleasedSchema> },
   ): void {
     this.send({ settle: [{ batch: BigInt(++this.batch), settlements: [{ lease, verdict }] }] });
   }
@@ -180,6 +196,7 @@ export class Agent {
     }
     for (const ack of frame.publishAck) this.publishAcks.push(ack);
     for (const ack of frame.settleAck) this.settleAcks.push(ack);
+    for (const ack of frame.writeAck) this.writeAcks.push(ack);
     for (const abort of frame.abort) this.aborts.push(abort);
     for (const delivery of frame.delivery) this.deliveries.push(delivery);
     for (const progress of frame.progress) this.progresses.push(progress);
@@ -197,6 +214,7 @@ export class Agent {
       this.aborts,
       this.publishAcks,
       this.settleAcks,
+      this.writeAcks,
       this.progresses,
       this.cancelAnswers,
       this.heartbeats,
