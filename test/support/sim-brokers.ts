@@ -38,8 +38,11 @@ export class SimBrokers {
   /** The maximum size of a task, in bytes. */
   readonly taskBytes: number;
   readonly namespaces: Namespaces;
+  /** The feature level of the brokers. */
+  readonly level: number;
 
-  constructor(shards: number, { taskBytes = 64 * 1024, namespaces = Namespaces.none } = {}) {
+  constructor(shards: number, { taskBytes = 64 * 1024, namespaces = Namespaces.none, level = 1 } = {}) {
+    this.level = level;
     this.taskBytes = taskBytes;
     this.namespaces = namespaces;
     this.log = new MemoryLog({ clock: this.clock, shards });
@@ -81,13 +84,13 @@ export class SimBroker {
   /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
 
-  constructor({ clock, random, bus, store, log, taskBytes, namespaces }: SimBrokers, id: string) {
+  constructor({ clock, random, bus, store, log, taskBytes, namespaces, level }: SimBrokers, id: string) {
     const parts = { bus: bus.end(id, clock), clock, random, logger: silent, self: id };
     this.broker = new Broker({
       cluster: new Membership({
         ...parts,
         store: store.end(clock),
-        member: { id, address: id, version: '1.0.0', level: 1 },
+        member: { id, address: id, version: '1.0.0', level },
         shards: log.shards,
         loadReport: () => ({
           ...this.broker.capacity.loadReport(),

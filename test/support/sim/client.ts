@@ -6,15 +6,17 @@ import { encodeFrame } from '../../../src/wire/native/client-frame.ts';
 import type {
   GoAway,
   PublishAck,
+  Refusal,
   ServerFrame,
   SettleAck,
   Welcome,
 } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { leaseHashOf } from '../../../src/wire/native/lease.ts';
+import { textContent } from '../event-text.ts';
 import type { SeededRandom } from '../random.ts';
 import type { ClientEnd, SimConnection } from './connection.ts';
-import type { Delivered, Event, ClientOp, SimSettlement } from './frames.ts';
+import type { Delivered, Event, ClientOp, SimSettlement, SimWrite } from './frames.ts';
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
 import type { Ledger, TaskHistory } from './ledger.ts';
 import { InvariantViolation } from './ledger.ts';
@@ -105,8 +107,8 @@ export class SimClient implements ClientEnd {
   readonly held = new Map<string, Job>();
   /** The address that it was redirected to; '' means any. */
   address = '';
-  private readonly behavior: ClientBehavior;
-  private readonly world: ClientEnvironment;
+  protected readonly behavior: ClientBehavior;
+  protected readonly world: ClientEnvironment;
   private readonly attachments = new Map<number, ClientAttachment>();
   private readonly publishes = new Map<
     number,
@@ -114,6 +116,10 @@ export class SimClient implements ClientEnd {
   >();
   private readonly settles = new Map<number, Batch & { readonly items: readonly SimSettlement[] }>();
   private readonly cancels = new Map<number, Batch>();
+  private readonly writes = new Map<
+    number,
+    Batch & { readonly answered: (refusal: Refusal | undefined) => void }
+  >();
   private connection: SimConnection | undefined;
   private welcomed = false;
   private session = '';
@@ -150,18 +156,20 @@ export class SimClient implements ClientEnd {
   /** Whether it is dead, or is connected and idle with nothing unacknowledged. */
   get isIdle(): boolean {
     if (this.dead) return true;
-    const open =
-      this.publishes.size + this.settles.size + this.cancels.size + this.open.length + this.held.size;
-    return this.welcomed && open === 0 && this.parts.length === 0;
+    const open = [this.publishes, this.settles, this.cancels, this.writes, this.held].some(
+      ({ size }) => size > 0,
+    );
+    return this.welcomed && !open && this.open.length === 0 && this.parts.length === 0;
   }
 
   /** A summary of its unacknowledged state, for error messages. */
   get waiting(): string {
-    const { publishes, settles, cancels, open, parts, welcomed } = this;
+    const { publishes, settles, cancels, writes, open, parts, welcomed } = this;
     return JSON.stringify({
       publishes: publishes.size,
       settles: settles.size,
       cancels: cancels.size,
+      writes: writes.size,
       open: open.length,
       parts: parts.length,
       welcomed,
@@ -260,7 +268,7 @@ export class SimClient implements ClientEnd {
   /** Resends all unacknowledged batches. */
   private resend(): void {
     this.resendLater = false;
-    for (const batches of [this.settles, this.publishes, this.cancels]) {
+    for (const batches of [this.writes, this.settles, this.publishes, this.cancels]) {
       for (const { part, op } of batches.values()) this.send(part, op);
     }
   }
@@ -308,6 +316,11 @@ export class SimClient implements ClientEnd {
     if (frame.welcome) this.welcome(frame.welcome);
     for (const { lease } of frame.abort) this.aborted(leaseText(lease));
     for (const { call } of frame.cancel) this.cancels.delete(Number(call));
+    for (const { batch, refused } of frame.writeAck) {
+      const write = this.writes.get(Number(batch));
+      this.writes.delete(Number(batch));
+      write?.answered(refused[0]);
+    }
     for (const { attachment, refusal } of frame.attached) {
       if (refusal && refusal.retryAfterMs === 0) this.attachments.delete(attachment);
     }
@@ -383,8 +396,12 @@ export class SimClient implements ClientEnd {
     });
   }
 
-  private settled({ batch }: SettleAck): void {
+  private settled({ batch, refused }: SettleAck): void {
+    const items = this.settles.get(Number(batch))?.items ?? [];
     this.settles.delete(Number(batch));
+    items.forEach(({ accepted }, index) => {
+      if (!refused.some((refusal) => refusal.index === index)) accepted?.();
+    });
   }
 
   protected aborted(lease: string): void {
@@ -449,16 +466,33 @@ export class SimClient implements ClientEnd {
     if (!faultsStopped && random.chance(0.03)) this.open.push(this.open.at(-1)!);
   }
 
+  /** Sends a write, and again on each new connection until the broker answers. */
+  protected write(write: SimWrite, answered: (refusal: Refusal | undefined) => void): void {
+    const batch = ++this.numbers;
+    const { lease, number, chunks, state } = write;
+    const fields = {
+      lease: leaseBytes(lease),
+      number,
+      chunks: chunks.map(textContent),
+      state: state === undefined ? undefined : textContent(state),
+    };
+    const part = encodeFrame({ write: [{ batch: BigInt(batch), writes: [fields] }] });
+    const op: ClientOp = { kind: 'write', batch, write };
+    this.writes.set(batch, { part, op, answered });
+    this.send(part, op);
+  }
+
   protected settle(
     lease: string,
     verdict: SimSettlement['verdict'],
     text: string,
     retryAfterMs: number,
+    more: Pick<SimSettlement, 'suspension' | 'accepted'> = {},
   ): void {
     this.held.get(lease)?.timer?.cancel();
     this.held.delete(lease);
     this.unchanged = false;
-    this.open.push({ lease, verdict, text, retryAfterMs });
+    this.open.push({ lease, verdict, text, retryAfterMs, ...more });
     this.flushSoon();
   }
 
@@ -468,12 +502,13 @@ export class SimClient implements ClientEnd {
     this.open = [];
     const writer = settlements;
     writer.open(batch);
-    for (const { lease, verdict, text, retryAfterMs } of items) {
+    for (const { lease, verdict, text, retryAfterMs, suspension } of items) {
       const bytes = leaseBytes(lease);
       if (verdict === 'completed') {
         const answer = { payload: Buffer.from(text), contentType: '', headers: undefined };
         writer.completed(bytes, 0, text === '' ? undefined : answer);
-      } else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs);
+      } else if (suspension) writer.suspended(bytes, 0, suspension);
+      else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs);
       else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs);
     }
     const part = writer.take();

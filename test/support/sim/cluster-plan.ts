@@ -108,6 +108,14 @@ function drawThrottles(random: SeededRandom): Throttles {
   ]);
 }
 
+/** Like {@link drawCluster}, with frequent faults, above all those that move or replay tasks while they stream. */
+export function drawStreaming(random: SeededRandom): ClusterPlan {
+  const plan = drawCluster(random);
+  const weights = { ...plan.weights };
+  for (const fault of ['crash', 'move', 'rules', 'admin'] as const) weights[fault] += random.below(4);
+  return { ...plan, weights, faultMs: 100 + random.below(400), faultPhaseMs: 2000 + random.below(3000) };
+}
+
 /** Like {@link drawCluster}, for a cluster whose logs are small and fill up. */
 export function drawFullLogs(random: SeededRandom): ClusterPlan {
   return {

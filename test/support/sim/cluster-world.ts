@@ -1,3 +1,4 @@
+import type { Broker } from '../../../src/broker/broker.ts';
 import type { Audience } from '../../../src/broker/owner/broadcasts.ts';
 import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
@@ -24,10 +25,10 @@ import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { SimBus } from '../sim-bus.ts';
 import { SimStore } from '../sim-store.ts';
-import type { GeneratedTask, ClientEnvironment } from './client.ts';
+import type { ClientBehavior, GeneratedTask } from './client.ts';
 import { SimClient } from './client.ts';
 import type { ClusterPlan, Fault } from './cluster-plan.ts';
-import { drawCluster, drawFullLogs, FAULTS, MANY_IDS } from './cluster-plan.ts';
+import { drawCluster, drawFullLogs, drawStreaming, FAULTS, MANY_IDS } from './cluster-plan.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
 import type { Grant } from './grants.ts';
 import { watchGrants } from './grants.ts';
@@ -36,6 +37,9 @@ import { InvariantViolation, Ledger } from './ledger.ts';
 import { Node } from './node.ts';
 import { ReplicatedLog } from './replicated-log.ts';
 import { Shadows } from './shadows.ts';
+import type { StreamEnvironment } from './stream-traffic.ts';
+import { StreamTraffic } from './stream-traffic.ts';
+import { StreamingClient } from './streaming-client.ts';
 import { CAPABILITIES, MAILBOXES, REPLIES, Traffic } from './traffic.ts';
 import type { WorldOptions } from './world.ts';
 
@@ -92,7 +96,7 @@ interface Ownership {
 }
 
 /** A deterministic simulation of a cluster: brokers, their shared log and documents, clients and faults. */
-export class ClusterWorld implements ClientEnvironment {
+export class ClusterWorld implements StreamEnvironment {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
@@ -105,6 +109,7 @@ export class ClusterWorld implements ClientEnvironment {
   private readonly log: ReplicatedLog;
   private readonly shadows: Shadows;
   private readonly traffic: Traffic;
+  private readonly streamTraffic: StreamTraffic | undefined;
   private readonly hosts: Host[] = [];
   private readonly clients: SimClient[] = [];
   private connections: SimConnection[] = [];
@@ -133,7 +138,8 @@ export class ClusterWorld implements ClientEnvironment {
     this.random = new SeededRandom(seed);
     const { random } = this;
     const fullLogs = options.fullLogs ?? false;
-    this.plan = { ...(fullLogs ? drawFullLogs(random) : drawCluster(random)), ...options.plan };
+    const draw = fullLogs ? drawFullLogs : options.streams ? drawStreaming : drawCluster;
+    this.plan = { ...draw(random), ...options.plan };
     const { plan } = this;
     this.clock = new VirtualClock({ random: () => random.float() });
     const { clock } = this;
@@ -174,16 +180,12 @@ export class ClusterWorld implements ClientEnvironment {
     // Use a separate generator, so that the other draws of the seed stay the same.
     const repeats = new SeededRandom(~seed).chance(0.3);
     this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: SLOWDOWN, fullLogs, repeats });
+    if (options.streams) this.streamTraffic = new StreamTraffic(this, this.traffic, SLOWDOWN);
     this.trace(() => JSON.stringify(plan));
     for (let index = 0; index < plan.brokers; index++) this.addHost();
     for (let index = 0; index < plan.clients; index++) {
-      this.clients.push(
-        new SimClient(
-          `client ${index}`,
-          { ...this.traffic.drawBehavior(), checksDuplicates: this.plan.checksDuplicates },
-          this,
-        ),
-      );
+      const { checksDuplicates } = plan;
+      this.addClient(`client ${index}`, { ...this.traffic.drawBehavior(), checksDuplicates });
     }
   }
 
@@ -197,6 +199,7 @@ export class ClusterWorld implements ClientEnvironment {
     this.heal();
     this.checkOutcomes();
     this.checkCompaction();
+    this.checkStreams();
   }
 
   // Fault injection
@@ -319,6 +322,7 @@ export class ClusterWorld implements ClientEnvironment {
       store,
       log,
       affinity: plan.affinity,
+      history: (processClock) => this.streamTraffic?.store.open(processClock),
       logDelayMs: () => random.float() * (random.chance(0.02) ? 10 * plan.logMs : plan.logMs),
       logLoss: () => !this.faultsStopped && plan.logLoss > 0 && random.chance(plan.logLoss),
       applied: (node, shard, sequence) => this.applied(node, shard, sequence),
@@ -332,6 +336,7 @@ export class ClusterWorld implements ClientEnvironment {
           mailboxDepth: 10_000,
           mailboxBytes: 1024 * 1024,
           memoryHighWaterBytes: Infinity,
+          ...this.streamTraffic?.limits,
         },
         delivery: {
           maxAttempts: MAX_ATTEMPTS,
@@ -667,7 +672,7 @@ export class ClusterWorld implements ClientEnvironment {
         // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
           if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
+        } else if (owner.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }
@@ -856,6 +861,13 @@ export class ClusterWorld implements ClientEnvironment {
     return this.movedAt < since;
   }
 
+  private addClient(name: string, behavior: ClientBehavior): void {
+    const streams = this.streamTraffic?.streams;
+    this.clients.push(
+      streams ? new StreamingClient(name, behavior, this, streams) : new SimClient(name, behavior, this),
+    );
+  }
+
   // The environment of clients
 
   dial(client: SimClient): SimConnection | undefined {
@@ -880,6 +892,11 @@ export class ClusterWorld implements ClientEnvironment {
     this.connections = this.connections.filter((one) => one.open);
     this.connections.push(connection);
     return connection;
+  }
+
+  someBroker(): Broker | undefined {
+    const node = this.someNode();
+    return node?.serves && !node.processClock.paused ? node.broker : undefined;
   }
 
   generateTask(): GeneratedTask {
@@ -960,6 +977,7 @@ export class ClusterWorld implements ClientEnvironment {
   private heal(): void {
     this.trace(() => '*** faults stop');
     this.faultsStopped = true;
+    this.streamTraffic?.heal();
     this.endOutage();
     this.endNoise();
     this.late = false;
@@ -977,7 +995,7 @@ export class ClusterWorld implements ClientEnvironment {
     const subscriptions = all.map((mailbox) => ({ mailbox, window: 8, types: [], listener: false }));
     const resultBytes = this.options.fullLogs ? 2000 : 0;
     const idle = { actMs: Infinity, workMs: 5, fails: 0, rejects: 0, releases: 0, stalls: 0, resultBytes };
-    this.clients.push(new SimClient('last one', { subscriptions, ...idle }, this));
+    this.addClient('last one', { subscriptions, ...idle });
     for (const client of this.clients) {
       if (!client.alive) continue;
       client.finish();
@@ -1062,6 +1080,7 @@ export class ClusterWorld implements ClientEnvironment {
     // Forwarded messages count as received once they are in the log.
     if (state.sequence !== this.log.extent(shard).last)
       yield `${id} has yet to apply the log of shard ${shard}`;
+    if (state.records.bytes > 0) yield `shard ${shard} has task records to store`;
     if (state.outbox.size > 0) yield `shard ${shard} has ${state.outbox.size} outbox messages`;
     for (const slot of state.tasks.slots()) {
       if (state.tasks.state[slot] === State.dead) continue;
@@ -1093,10 +1112,18 @@ export class ClusterWorld implements ClientEnvironment {
     const short = (): boolean =>
       [...this.serving()].every(([, { shard, state }]) => {
         const known = 17 * state.dedup.size + 100 * state.pendingReplies.size;
-        const live = state.bytes + known + plan.garbageBytes + plan.checkpointBytes;
+        const live = state.liveBytes + known + plan.garbageBytes + plan.checkpointBytes;
         return this.log.extent(shard).bytes < 4 * live + 8192;
       });
     this.until('the logs are short', short, COMPACTION_MS);
+  }
+
+  /** Checks the events of every streaming task. */
+  private checkStreams(): void {
+    const { streamTraffic } = this;
+    if (!streamTraffic) return;
+    streamTraffic.close();
+    this.until('all streams are read', () => streamTraffic.isChecked);
   }
 
   // Helpers
@@ -1113,7 +1140,7 @@ export class ClusterWorld implements ClientEnvironment {
     return logger;
   }
 
-  private trace(line: () => string): void {
+  trace(line: () => string): void {
     this.options.trace?.(`${(this.clock.now() - 1_000_000_000_000).toFixed(3).padStart(9)} ${line()}`);
   }
 }

@@ -2,6 +2,7 @@ import { fromBinary } from '@bufbuild/protobuf';
 import type { PublishAck, ServerFrame, SettleAck } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import type { Suspension } from '../../../src/wire/native/client-batch.ts';
 import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
 import type { DeliveryScan, ServerFrameVisitor } from '../../../src/wire/native/server-frame.ts';
 import { ServerFrameReader } from '../../../src/wire/native/server-frame.ts';
@@ -11,10 +12,21 @@ import { TaskReader } from '../../../src/wire/native/task.ts';
 /** How a holder settles a lease. */
 export interface SimSettlement {
   readonly lease: string;
-  readonly verdict: 'completed' | 'failed' | 'rejected' | 'released';
+  readonly verdict: 'completed' | 'failed' | 'rejected' | 'released' | 'suspended';
   /** The result, or the error. */
   readonly text: string;
   readonly retryAfterMs: number;
+  readonly suspension?: Suspension;
+  /** Called when the client learns that the broker has accepted the settlement. */
+  readonly accepted?: () => void;
+}
+
+/** Output or a state that a holder writes. */
+export interface SimWrite {
+  readonly lease: string;
+  readonly number: number;
+  readonly chunks: readonly string[];
+  readonly state: string | undefined;
 }
 
 /** The meaning of a part of a client's frame, for the ledger. */
@@ -38,6 +50,7 @@ export type ClientOp =
   | { readonly kind: 'window'; readonly attachment: number; readonly window: number }
   | { readonly kind: 'publish'; readonly batch: number; readonly nonces: readonly string[] }
   | { readonly kind: 'settle'; readonly batch: number; readonly items: readonly SimSettlement[] }
+  | { readonly kind: 'write'; readonly batch: number; readonly write: SimWrite }
   | { readonly kind: 'extend'; readonly lease: string }
   | { readonly kind: 'cancel'; readonly call: number; readonly to: string; readonly id: string }
   | { readonly kind: 'inFlight'; readonly leases: readonly string[] }

@@ -968,6 +968,7 @@ export class Ledger implements Observer {
       case TaskState.QUEUED:
       case TaskState.DELAYED:
       case TaskState.RUNNING:
+      case TaskState.SUSPENDED:
         return !completed && !cancelled;
       case TaskState.DEAD:
         return !completed && !cancelled && this.mayBeDeadLettered(history);
@@ -1217,6 +1218,8 @@ function describe(op: ClientOp): string {
       return `publish ${op.batch} [${op.nonces.join(' ')}]`;
     case 'settle':
       return `settle ${op.batch} [${op.items.map(({ lease, verdict }) => `${verdict} ${leaseName(lease)}`).join(', ')}]`;
+    case 'write':
+      return `write ${op.batch} ${leaseName(op.write.lease)} #${op.write.number} [${op.write.chunks.join()}] ${op.write.state ?? ''}`;
     case 'cancel':
       return `cancel ${op.call} ${op.to} ${op.id}`;
     case 'inFlight':
@@ -1247,6 +1250,8 @@ function describeEvent(event: Event): string {
       for (const { lease, reason } of frame.abort)
         parts.push(`abort ${leaseName(leaseText(lease))}: ${reason}`);
       for (const { call, outcome } of frame.cancel) parts.push(`cancel ${call}: ${outcome}`);
+      for (const { batch, refused } of frame.writeAck)
+        parts.push(`written ${batch}${refused.map(({ code }) => ` -${code}`).join('')}`);
       if (frame.heartbeat) parts.push(`heartbeat ${frame.heartbeat.inFlight}`);
       if (frame.listInFlight) parts.push('list');
       if (frame.goAway) parts.push('go away');

@@ -35,6 +35,7 @@ export interface NodeOptions {
   readonly store: SimStore;
   readonly log: ReplicatedLog;
   readonly broker: ProcessOptions['broker'];
+  readonly history: ProcessOptions['history'];
   readonly session: SessionSettings;
   readonly affinity: AffinityMode;
   /** The delay of messages to and from the log, in milliseconds, and whether the next one is lost. */
@@ -91,6 +92,7 @@ export class Node {
       cluster: this.cluster,
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
+      history: options.history?.(processClock.steady),
       log: this.log,
       clock: processClock,
       random,

@@ -5,6 +5,7 @@ import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
+import type { History } from '../../../src/history/history.ts';
 import type { Log } from '../../../src/log/log.ts';
 import { UNRESTRICTED_CALLER, createAcceptor } from '../api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
@@ -28,6 +29,8 @@ export interface ProcessOptions {
     'cluster' | 'links' | 'log' | 'clock' | 'random' | 'logger' | 'metrics' | 'memory' | 'failed'
   >;
   readonly session: SessionSettings;
+  /** Opens the history. Default: there is none. */
+  readonly history?: (processClock: Clock) => History | undefined;
   /** Opens the log, or creates it. */
   readonly open: (
     processClock: ProcessClock,
@@ -118,6 +121,7 @@ export class Process {
         },
         clock,
       ),
+      history: this.options.history?.(clock),
       log,
       clock,
       random,

@@ -1,5 +1,6 @@
-import type { ClusterPlan, Fault } from './cluster-plan.ts';
+import type { Fault } from './cluster-plan.ts';
 import { FAULTS } from './cluster-plan.ts';
+import type { ClusterWorldOptions } from './cluster-world.ts';
 
 /** Runs one seed. `trace` gets a line for every event. @throws InvariantViolation */
 export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
@@ -50,6 +51,21 @@ export const SIMULATIONS = {
     chunk: 50,
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
+  streams: {
+    title: 'one broker with faults, whose tasks stream and ask questions',
+    defaultSeeds: 100,
+    chunk: 100,
+    load: async () => {
+      const { World } = await import('./world.ts');
+      return (seed, trace) => new World(seed, { streams: true, ...(trace && { trace }) }).run();
+    },
+  },
+  'cluster-streams': {
+    title: 'a cluster with faults, whose tasks stream and ask questions',
+    defaultSeeds: 100,
+    chunk: 100,
+    load: () => clusters({ streams: true }),
+  },
   throttles: {
     title: 'a throttled broker whose workers are slow to stop after an abort',
     defaultSeeds: 100,
@@ -90,7 +106,7 @@ const LOSSES = Object.fromEntries(FAULTS.map((fault) => [fault, fault === 'lost 
   number
 >;
 
-async function clusters(options: { fullLogs?: boolean; plan?: Partial<ClusterPlan> }): Promise<RunSeed> {
+async function clusters(options: ClusterWorldOptions): Promise<RunSeed> {
   const { ClusterWorld } = await import('./cluster-world.ts');
   return (seed, trace) => new ClusterWorld(seed, { ...options, ...(trace && { trace }) }).run();
 }

@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib';
 import type { ShardState } from '../../../src/core/shard/state.ts';
+import type { TaskStream } from '../../../src/core/shard/task-streams.ts';
 import { NONE, State } from '../../../src/core/shard/task-table.ts';
 
 /**
@@ -39,14 +40,20 @@ export function snapshot(state: ShardState): string[] {
         crc32(entry),
         dedup.slot(tasks.entry[slot]!) === slot,
         deadLetter ? `${deadLetter.reason} ${deadLetter.at} ${deadLetter.error}` : '',
+        describeStream(state.streams.get(slot)),
       ].join(' '),
     );
     held.set(mailbox, '');
   }
   for (const name of held.keys()) {
     const id = mailboxes.find(name);
-    lines.push(`mailbox ${name} ${mailboxes.queued[id]} ${mailboxes.leased[id]} ${mailboxes.bytes[id]}`);
+    lines.push(
+      `mailbox ${name} ${mailboxes.queued[id]} ${mailboxes.leased[id]} ${mailboxes.suspended[id]} ${mailboxes.bytes[id]}`,
+    );
   }
+  for (const { mailbox, id, sequence, bytes } of state.records.values())
+    lines.push(`record ${mailbox} ${id} ${sequence} ${bytes.length} ${crc32(bytes)}`);
+  lines.push(`streams ${state.streams.bytes} records ${state.records.bytes}`);
   for (let shard = 0; shard < outbox.shards; shard++) {
     for (const { number, mailbox, type, entry, sequence } of outbox.pending(shard)) {
       lines.push(`parcel ${shard} ${number} ${mailbox} ${type} ${crc32(entry)} ${sequence}`);
@@ -67,6 +74,15 @@ export function snapshot(state: ShardState): string[] {
   lines.push(`epoch ${state.epoch.revision}.${state.epoch.counter}`);
   lines.push(`sequence ${state.sequence} owner ${state.ownerSequence} checkpoint ${state.checkpointFloor}`);
   return lines.sort();
+}
+
+/** The events, the saved state and the last writer of a task; empty if it has none. */
+export function describeStream(stream: TaskStream | undefined): string {
+  if (!stream) return '';
+  const { count, lastKind, inputs, state, writer } = stream;
+  const by =
+    writer && [writer.session, writer.delivery, writer.epoch, writer.attempt, writer.writes].join('/');
+  return `events ${count} ${lastKind} ${crc32(stream.slice())} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by}`;
 }
 
 /** The first lines in which two snapshots differ; `undefined` if they are equal. */

@@ -32,6 +32,8 @@ export interface TrafficOptions {
 export class Traffic {
   private readonly options: TrafficOptions;
   private tasks = 0;
+  /** The ids of streaming tasks. A second publish after a change of the rules could create a second stream. */
+  private readonly publishedOnce = new Set<string>();
 
   constructor(options: TrafficOptions) {
     this.options = options;
@@ -48,7 +50,13 @@ export class Traffic {
     const payload = `${nonce} ${'.'.repeat(padding)}`;
     const known = random.chance(0.1) ? this.pick() : undefined;
     // The runs of a task that repeats are published by brokers alone.
-    if (known && !known.copy && !known.fields.repeat && !known.id.includes('@'))
+    if (
+      known &&
+      !known.copy &&
+      !known.fields.repeat &&
+      !known.id.includes('@') &&
+      !this.publishedOnce.has(known.id)
+    )
       return { fields: { ...known.fields, payload }, nonce };
     const isBroadcast = random.chance(0.04);
     const named = isBroadcast || random.chance(0.95);
@@ -77,6 +85,18 @@ export class Traffic {
     const delayMs = fields.notBeforeMs % 2 === 1 ? Math.ceil((fields.notBeforeMs - now) / 2) : 0;
     const ttlMs = fields.deadlineMs % 2 === 1 ? Math.ceil((fields.deadlineMs - now) / 2) : 0;
     return { fields: { ...fields, delayMs, ttlMs }, nonce };
+  }
+
+  /** A new task with an id for one mailbox, which is never published again. */
+  generateStreamingTask(): GeneratedTask {
+    const { random } = this.options;
+    const { fields, nonce } = this.generateTask();
+    const id = `ts${this.tasks}`;
+    this.publishedOnce.add(id);
+    const retain = random.chance(0.5);
+    // Placement rules move only the tasks of capabilities.
+    const to = random.chance(0.5) ? `type:${this.one(CAPABILITIES)}` : this.one(MAILBOXES);
+    return { fields: { ...fields, id, to, retain, repeat: undefined }, nonce };
   }
 
   /** A recent task, to ask about it. */

@@ -18,7 +18,7 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { SimStorage } from '../sim-storage.ts';
-import type { GeneratedTask, ClientEnvironment } from './client.ts';
+import type { ClientBehavior, GeneratedTask } from './client.ts';
 import { SimClient } from './client.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
 import { watchGrants } from './grants.ts';
@@ -31,6 +31,9 @@ import type { ProcessOptions } from './process.ts';
 import { Process } from './process.ts';
 import type { Tap } from './shadows.ts';
 import { Shadows } from './shadows.ts';
+import type { StreamEnvironment } from './stream-traffic.ts';
+import { StreamTraffic } from './stream-traffic.ts';
+import { StreamingClient } from './streaming-client.ts';
 import { MAILBOXES, REPLIES, Traffic } from './traffic.ts';
 
 const MAX_ATTEMPTS = 3;
@@ -50,12 +53,14 @@ const MAX_CALLS_PER_INSTANT = 50_000;
 export interface WorldOptions {
   /** Gets a line for everything that happens. */
   readonly trace?: (line: string) => void;
+  /** Whether some tasks stream their output and ask questions. */
+  readonly streams?: boolean;
   /** Called after each step, with all owners that serve. */
   readonly stepped?: (owners: readonly Owner[]) => void;
 }
 
 /** A deterministic simulation of one broker with its disk, its clients and faults. */
-export class World implements ClientEnvironment, Tap {
+export class World implements StreamEnvironment, Tap {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
@@ -70,6 +75,7 @@ export class World implements ClientEnvironment, Tap {
   private connections: SimConnection[] = [];
   private process: Process | undefined;
   private readonly traffic: Traffic;
+  private readonly streamTraffic: StreamTraffic | undefined;
   private records = 0;
   /** Number of callbacks at the current instant. */
   private calls = 0;
@@ -98,10 +104,11 @@ export class World implements ClientEnvironment, Tap {
       trace: (line) => this.trace(line),
     });
     this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: 1 });
+    if (options.streams) this.streamTraffic = new StreamTraffic(this, this.traffic, 1);
     this.trace(() => JSON.stringify(plan));
     this.boot();
     for (let index = 0; index < plan.clients; index++) {
-      this.clients.push(new SimClient(`client ${index}`, this.traffic.drawBehavior(), this));
+      this.addClient(`client ${index}`, this.traffic.drawBehavior());
     }
   }
 
@@ -117,6 +124,7 @@ export class World implements ClientEnvironment, Tap {
     this.heal();
     this.checkOutcomes();
     this.checkCompaction();
+    this.checkStreams();
   }
 
   // Fault injection
@@ -183,6 +191,7 @@ export class World implements ClientEnvironment, Tap {
       random,
       logger: this.logger,
       tap: this,
+      history: (processClock) => this.streamTraffic?.store.open(processClock),
       broker: {
         limits: {
           taskBytes: 64 * 1024,
@@ -191,6 +200,7 @@ export class World implements ClientEnvironment, Tap {
           mailboxDepth: plan.mailboxDepth,
           mailboxBytes: 1024 * 1024,
           memoryHighWaterBytes: 1,
+          ...this.streamTraffic?.limits,
         },
         delivery: {
           maxAttempts: MAX_ATTEMPTS,
@@ -322,7 +332,7 @@ export class World implements ClientEnvironment, Tap {
         if (!history) continue;
         if (random.chance(0.3)) {
           if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.transitions.redrive(slot)) this.ledger.redriving(history);
+        } else if (owner.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }
@@ -368,6 +378,13 @@ export class World implements ClientEnvironment, Tap {
     return this.process?.broker?.owners ?? [];
   }
 
+  private addClient(name: string, behavior: ClientBehavior): void {
+    const streams = this.streamTraffic?.streams;
+    this.clients.push(
+      streams ? new StreamingClient(name, behavior, this, streams) : new SimClient(name, behavior, this),
+    );
+  }
+
   // The environment of clients
 
   dial(client: SimClient): SimConnection | undefined {
@@ -391,6 +408,10 @@ export class World implements ClientEnvironment, Tap {
     this.connections = this.connections.filter((one) => one.open);
     this.connections.push(connection);
     return connection;
+  }
+
+  someBroker(): Broker | undefined {
+    return this.process?.ready ? this.process.broker : undefined;
   }
 
   generateTask(): GeneratedTask {
@@ -462,11 +483,12 @@ export class World implements ClientEnvironment, Tap {
   private heal(): void {
     this.trace(() => '*** faults stop');
     this.faultsStopped = true;
+    this.streamTraffic?.heal();
     this.until('the broker serves', () => this.process?.ready === true);
     const all = [...MAILBOXES, ...REPLIES];
     const subscriptions = all.map((mailbox) => ({ mailbox, window: 8, types: [], listener: false }));
     const idle = { actMs: Infinity, workMs: 5, fails: 0, rejects: 0, releases: 0, stalls: 0 };
-    this.clients.push(new SimClient('last one', { subscriptions, ...idle }, this));
+    this.addClient('last one', { subscriptions, ...idle });
     for (const client of this.clients) {
       if (!client.alive) continue;
       client.finish();
@@ -482,7 +504,7 @@ export class World implements ClientEnvironment, Tap {
   private hasConverged(): boolean {
     if (!this.process?.ready || !this.clients.every((client) => client.isIdle)) return false;
     return this.owners.every(({ state, journal }) => {
-      if (!journal.idle || state.outbox.size > 0) return false;
+      if (!journal.idle || state.outbox.size > 0 || state.records.bytes > 0) return false;
       for (const slot of state.tasks.slots()) if (state.tasks.state[slot] !== State.dead) return false;
       return true;
     });
@@ -509,6 +531,7 @@ export class World implements ClientEnvironment, Tap {
     for (const owner of this.owners) {
       const { state, shard, journal } = owner;
       if (!journal.idle) why.push(`shard ${shard} has something to write`);
+      if (state.records.bytes > 0) why.push(`shard ${shard} has task records to store`);
       if (state.outbox.size > 0) why.push(`shard ${shard} has ${state.outbox.size} outbox messages`);
       for (const slot of state.tasks.slots()) {
         if (state.tasks.state[slot] === State.dead) continue;
@@ -550,13 +573,21 @@ export class World implements ClientEnvironment, Tap {
     );
     this.until('the log is short', () =>
       this.owners.every(({ shard, state }) => {
-        const live = state.bytes + 17 * state.dedup.size + plan.garbageBytes + plan.checkpointBytes;
+        const live = state.liveBytes + 17 * state.dedup.size + plan.garbageBytes + plan.checkpointBytes;
         return this.process!.log!.extent(shard).bytes < 4 * live + 4096;
       }),
     );
     this.killProcess(false);
     this.bootLater();
     this.until('the broker serves again', () => this.hasConverged());
+  }
+
+  /** Checks the events of every streaming task. */
+  private checkStreams(): void {
+    const { streamTraffic } = this;
+    if (!streamTraffic) return;
+    streamTraffic.close();
+    this.until('all streams are read', () => streamTraffic.isChecked);
   }
 
   // Helpers
@@ -573,7 +604,7 @@ export class World implements ClientEnvironment, Tap {
     return logger;
   }
 
-  private trace(line: () => string): void {
+  trace(line: () => string): void {
     this.options.trace?.(`${(this.clock.now() - 1_000_000_000_000).toFixed(3).padStart(9)} ${line()}`);
   }
 }

@@ -1,0 +1,163 @@
+/** Property tests: whatever state a task is in, every path that serializes the task restores that state. */
+import { crc32 } from 'node:zlib';
+import { expect, test } from '@jest/globals';
+import { BatchAck } from '../../src/broker/ingress/batch-ack.ts';
+import { exportTask, TaskImporter } from '../../src/broker/ingress/import-export.ts';
+import type { CompactionPolicy } from '../../src/broker/owner/compactor.ts';
+import { Compactor } from '../../src/broker/owner/compactor.ts';
+import { Replayer } from '../../src/broker/owner/replay.ts';
+import { NO_LISTENER } from '../../src/broker/owner/state-machine.ts';
+import { fieldsOf, recipientOf } from '../../src/broker/owner/task-fields.ts';
+import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
+import { ShardState } from '../../src/core/shard/state.ts';
+import { Flag, Kind, State } from '../../src/core/shard/task-table.ts';
+import { idKey } from '../../src/std/hash/id-hash.ts';
+import { TextCache } from '../../src/wire/codec/text-cache.ts';
+import { entryBody } from '../../src/wire/records/entry.ts';
+import { EAGER } from '../support/maintenance-fixture.ts';
+import { RandomTasks } from '../support/sim/random-tasks.ts';
+
+const SEEDS = Array.from({ length: 6 }, (_, index) => index + 1);
+
+test('the random tasks cover every state, with and without events, saved states and inputs', () => {
+  const views = SEEDS.flatMap((seed) => Object.values(viewsOf(new RandomTasks(seed).states)));
+  const kinds = views.map(
+    ({ state, stream }) => `${state} ${stream?.saved !== undefined} ${!!stream?.inputs.length}`,
+  );
+  expect(new Set(kinds).size).toBe(4 * 2 * 2);
+  expect(views.some(({ stream }) => stream === undefined)).toBe(true);
+});
+
+test.each(SEEDS)('every task and pending record survives copy-forward (seed %i)', (seed) => {
+  const tasks = new RandomTasks(seed);
+  const before = { views: viewsOf(tasks.states), records: recordsOf(tasks.states) };
+  const { last } = tasks.extent;
+  tasks.addGarbage();
+  compactUntil(tasks, EAGER, () => tasks.extent.first > last);
+  const restored = [replay(tasks)];
+  expect({ views: viewsOf(restored), records: recordsOf(restored) }).toEqual(before);
+});
+
+test.each(SEEDS)('every task and pending record survives a checkpoint and a truncation (seed %i)', (seed) => {
+  const tasks = new RandomTasks(seed);
+  const before = { views: viewsOf(tasks.states), records: recordsOf(tasks.states) };
+  const { first } = tasks.extent;
+  compactUntil(tasks, { ...EAGER, garbageBytes: Infinity }, () => tasks.extent.first > first);
+  const restored = [replay(tasks)];
+  expect({ views: viewsOf(restored), records: recordsOf(restored) }).toEqual(before);
+});
+
+test.each(SEEDS)('every task survives a migration to another shard (seed %i)', (seed) => {
+  const tasks = new RandomTasks(seed);
+  const { broker, owner, cluster } = tasks;
+  const before = viewsOf(tasks.states);
+  const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 4 }];
+  broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
+  cluster.clock.advance(1000);
+  expect(Object.keys(viewsOf([owner.state])).length).toBeLessThan(Object.keys(before).length);
+  expect(viewsOf(tasks.states)).toEqual(before);
+});
+
+test.each(SEEDS)('every task survives export and import, except for its lease (seed %i)', (seed) => {
+  const source = new RandomTasks(seed);
+  const target = new RandomTasks(seed, 0);
+  const { ingress, shardMap, log } = target.broker;
+  const importer = new TaskImporter(idKey(log.generation), shardMap);
+  const { state } = source.owner;
+  for (const slot of taskSlots(state)) {
+    const entry = importer.convert(exportTask(state, slot, source.broker.log.generation));
+    ingress.import(entry, 0, new BatchAck(1, () => {}));
+  }
+  target.cluster.clock.advance(100);
+  expect(viewsOf(target.states, withoutLease)).toEqual(viewsOf(source.states, withoutLease));
+});
+
+type View = ReturnType<typeof viewOf>;
+
+/** The state of a task. Reads the tables directly, so that it does not depend on the serialization under test. */
+function viewOf(state: ShardState, slot: number) {
+  const { tasks, batches, deadLetters, streams, sessions } = state;
+  const stream = streams.get(slot);
+  return {
+    body: crc32(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!)),
+    state: tasks.state[slot]!,
+    holder: tasks.state[slot] === State.leased ? sessions.text(tasks.session[slot]!) : '',
+    priority: tasks.priority[slot],
+    flags: tasks.flags[slot]!,
+    recipient: recipientOf(state, slot),
+    attempts: tasks.attempts[slot],
+    deliveries: tasks.deliveries[slot],
+    times: [tasks.accepted[slot]!, tasks.notBefore[slot]!, tasks.deadline[slot]!],
+    deadLetter: deadLetters.get(slot),
+    stream: stream && {
+      events: Buffer.from(stream.slice()).toString('latin1'),
+      count: stream.count,
+      lastKind: stream.lastKind,
+      inputs: [...stream.inputs],
+      saved: stream.state && Buffer.from(stream.state).toString('latin1'),
+      writer: stream.writer,
+    },
+  };
+}
+
+/** An export has no leases, its times are whole milliseconds, and its recipient replaces the flag `shared`. */
+function withoutLease({ state, times, deadLetter, stream, ...view }: View): View {
+  return {
+    ...view,
+    state: state === State.leased ? State.queued : state,
+    holder: '',
+    flags: view.flags & ~Flag.shared,
+    deliveries: 0,
+    times: times.map(Math.floor),
+    deadLetter: deadLetter && { ...deadLetter, at: Math.floor(deadLetter.at) },
+    stream: stream && { ...stream, writer: stream.writer && { ...stream.writer, delivery: 0 } },
+  };
+}
+
+/** The views of all tasks and dead letters, by id. */
+function viewsOf(states: readonly ShardState[], map = (view: View) => view): Record<string, View> {
+  return Object.fromEntries(
+    states.flatMap((state) =>
+      taskSlots(state).map((slot) => [fieldsOf(state, slot).id, map(viewOf(state, slot))]),
+    ),
+  );
+}
+
+function taskSlots({ tasks }: ShardState): number[] {
+  return [...tasks.slots()].filter((slot) => tasks.kind[slot] === Kind.task);
+}
+
+/** The pending records of ended tasks, by id. */
+function recordsOf(states: readonly ShardState[]): Record<string, string> {
+  const records = states.flatMap((state) => [...state.records.values()]);
+  return Object.fromEntries(records.map(({ id, sequence, bytes }) => [id, `${sequence} ${crc32(bytes)}`]));
+}
+
+function compactUntil(
+  { owner, cluster }: RandomTasks,
+  policy: Partial<CompactionPolicy>,
+  done: () => boolean,
+): void {
+  const compactor = new Compactor(owner, cluster.log, cluster.clock, policy);
+  for (let round = 0; round < 200 && !done(); round++) {
+    compactor.run();
+    cluster.clock.advance(20);
+  }
+  expect(done()).toBe(true);
+}
+
+/** The state of the tasks' shard, from what is left of its log. */
+function replay({ owner, cluster: { log, clock } }: RandomTasks): ShardState {
+  const state = new ShardState(log.shards);
+  const replayer = new Replayer(state, new TextCache(64), idKey(log.generation));
+  const reading = log.read(owner.shard, log.extent(owner.shard).first, {
+    onRecord: (sequence, subject, bytes) => replayer.apply(sequence, subject, bytes),
+    caughtUp: () => replayer.goLive(NO_LISTENER),
+    failed: (error) => {
+      throw error;
+    },
+  });
+  clock.advance(10);
+  reading.stop();
+  return state;
+}
