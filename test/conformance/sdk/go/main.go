@@ -167,15 +167,13 @@ func run(ctx context.Context, c call) (any, error) {
 	case "getQuestion":
 		info, err := client.GetTask(ctx, args.Mailbox, args.ID, nil)
 		if err != nil || info.Question == nil {
-			return nil, err
+			return nil, unlessNotFound(err)
 		}
 		return object{"number": info.Question.Number, "content": specOf(info.Question.Content)}, nil
 	case "getRecord":
 		info, err := client.GetTask(ctx, args.Mailbox, args.ID, &agenthub.GetTaskOptions{IncludeHistory: true})
-		if status.Code(err) == codes.NotFound {
-			return nil, nil
-		} else if err != nil || info.Record == nil {
-			return nil, err
+		if err != nil || info.Record == nil {
+			return nil, unlessNotFound(err)
 		}
 		return recordSummaryOf(info.Record), nil
 	case "search":
@@ -192,10 +190,8 @@ func run(ctx context.Context, c call) (any, error) {
 		return client.Cancel(ctx, args.Mailbox, args.ID)
 	case "getTask":
 		info, err := client.GetTask(ctx, args.Mailbox, args.ID, nil)
-		if status.Code(err) == codes.NotFound {
-			return nil, nil
-		} else if err != nil {
-			return nil, err
+		if err != nil {
+			return nil, unlessNotFound(err)
 		}
 		return summaryOf(info), nil
 	case "listTasks":
@@ -476,6 +472,13 @@ func statesOf(names []string) (found []agenthub.TaskState) {
 		found = append(found, states[name])
 	}
 	return found
+}
+
+func unlessNotFound(err error) error {
+	if status.Code(err) == codes.NotFound {
+		return nil
+	}
+	return err
 }
 
 func must[T any](value T, err error) T {
