@@ -10,6 +10,8 @@ const MAIN = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
 export interface BrokerProcess {
   /** The address that clients connect to. */
   readonly address: string;
+  /** The base URL of its HTTP API. */
+  readonly url: string;
   readonly durability: string;
   /** Rejects with the broker's error output if it ends before it is stopped. */
   readonly died: Promise<never>;
@@ -18,9 +20,9 @@ export interface BrokerProcess {
 }
 
 /** Starts a durable broker on free ports. Rejects with its error output if it can't start. */
-export async function startBroker(dataDir: string): Promise<BrokerProcess> {
+export async function startBroker(dataDir: string, flags: readonly string[] = []): Promise<BrokerProcess> {
   const args = [MAIN, 'serve', '-o', 'json', '--data-dir', dataDir, '--port', '0', '--http-port', '0'];
-  const child = spawn(process.execPath, [...args, '--log-level', 'warn'], {
+  const child = spawn(process.execPath, [...args, '--log-level', 'warn', ...flags], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   const errorOutput = collect(child);
@@ -34,9 +36,13 @@ export async function startBroker(dataDir: string): Promise<BrokerProcess> {
     createInterface(child.stdout)[Symbol.asyncIterator]().next(),
     died,
   ]);
-  const { grpc, durability } = JSON.parse(String(line)) as { grpc: string; durability: string };
+  const { grpc, http, durability } = JSON.parse(String(line)) as Record<
+    'grpc' | 'http' | 'durability',
+    string
+  >;
   return {
     address: grpc,
+    url: `http://${http}`,
     durability,
     died,
     async stop() {
