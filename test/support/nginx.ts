@@ -7,7 +7,7 @@ import { freePort } from './nats-server.ts';
 
 /** A running nginx. */
 export interface Nginx {
-  /** `host:port` of its plaintext HTTP/2 listener. */
+  /** `host:port` of its plaintext listener. */
   readonly address: string;
   /** The error log so far, at level `info`. */
   readonly log: string;
@@ -21,11 +21,22 @@ export interface Nginx {
  *
  * @param directives added to the `server` block, such as `client_max_body_size 0;`
  */
-export async function startNginx(upstream: string, directives = ''): Promise<Nginx> {
+export function startNginx(upstream: string, directives = ''): Promise<Nginx> {
+  return start(
+    (address) => `listen ${address} http2; ${directives} location / { grpc_pass grpc://${upstream}; }`,
+  );
+}
+
+/** Like {@link startNginx}, for HTTP/1.1. `directives` is the `server` block without `listen`. */
+export function startHttpNginx(directives: string): Promise<Nginx> {
+  return start((address) => `listen ${address}; ${directives}`);
+}
+
+async function start(serverBlock: (address: string) => string): Promise<Nginx> {
   const binary = findNginx();
   const address = `127.0.0.1:${await freePort()}`;
   const dir = mkdtempSync(join(tmpdir(), 'agenthub-nginx-'));
-  writeFileSync(join(dir, 'nginx.conf'), configuration(address, upstream, directives));
+  writeFileSync(join(dir, 'nginx.conf'), configuration(serverBlock(address)));
   const child = spawn(binary, ['-p', dir, '-c', 'nginx.conf', '-e', 'stderr'], {
     stdio: ['ignore', 'ignore', 'pipe'],
   });
@@ -59,7 +70,7 @@ function findNginx(): string {
   return binary;
 }
 
-function configuration(address: string, upstream: string, directives: string): string {
+function configuration(serverBlock: string): string {
   const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
     (name) => `${name}_temp_path ${name};`,
   );
@@ -73,9 +84,7 @@ function configuration(address: string, upstream: string, directives: string): s
       access_log off;
       ${tempPaths.join(' ')}
       server {
-        listen ${address} http2;
-        ${directives}
-        location / { grpc_pass grpc://${upstream}; }
+        ${serverBlock}
       }
     }`;
 }
