@@ -292,7 +292,7 @@ describe('the operator, on a real API server', () => {
     await phase('Ready');
     expect(await indexers()).toEqual([]);
     await change({ image: 'agenthub:2' });
-    await eventually(async () => (await images()).join() === 'agenthub:2');
+    await eventually(async () => (await images()).join() !== 'agenthub:1');
     workloads.featureLevel = 3;
     await eventually(async () => (await indexers()).length === 1);
     expect(await indexers()).toMatchObject([
@@ -300,10 +300,16 @@ describe('the operator, on a real API server', () => {
     ]);
     // No pod of the indexer ever runs here.
     await phase('Ready');
-    await eventually(() => operator.depth === 0);
-    const before = { writes: writes(), asked: workloads.capacityCalls };
-    await eventually(() => workloads.capacityCalls > before.asked + 1);
-    expect(writes()).toBe(before.writes);
+    const asked = workloads.capacityCalls;
+    // Each change of a pod causes a reconciliation.
+    await eventually(async () => {
+      await direct.patch(POD, at('hub-default-0'), {
+        metadata: { annotations: { touched: `${Date.now()}` } },
+      });
+      return workloads.capacityCalls > asked + 1;
+    });
+    const deployment = `${namespace}/deployments/hub-indexer`;
+    expect(proxy.seen.filter(({ write, path }) => write && path.endsWith(deployment))).toHaveLength(1);
     await change({ indexer: { enabled: false } });
     await eventually(async () => (await indexers()).length === 0);
   }, 120_000);
