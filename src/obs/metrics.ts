@@ -87,7 +87,10 @@ export class Metrics {
   readonly dead = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Results and dead letters removed by retention, by configuration key. */
   readonly discarded = preallocated(
-    ['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
+    [
+      ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
+      'limits.shardStreamBytes',
+    ],
     () => new Counter(),
   );
   /** Audited actions, by kind. */

@@ -54,6 +54,7 @@ export class MaintenanceFixture {
         metrics: this.metrics,
         forward: (_destination, _source, _messages, done) => this.forwarding.push(() => done(undefined)),
         isAway: () => false,
+        streamLimits: { chunkBytes: 1000, streamBytes: 1000, shardStreamBytes: 1000, inputsPerTask: 1 },
       }),
     );
     owner.follow(() => owner.begin(0, () => owner.deliver()));

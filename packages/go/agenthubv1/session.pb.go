@@ -1090,7 +1090,7 @@ type Released struct {
 	// Milliseconds before the task may be delivered again, for example because a model or a site is busy.
 	AfterMs uint32 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
 	// Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
-	// suspension, it fails the attempt with an error that names the cause. Needs `Welcome.level` 3.
+	// suspension, it fails the task with an error that names the cause. Needs `Welcome.level` 3.
 	Suspension    *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -10,7 +10,8 @@ import { outputBytes } from '../../wire/native/result.ts';
 import type { SessionLeases } from './leases.ts';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import { STREAMS_VERSION, streamsUnsupported } from '../../wire/records/entry.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { featureRefusal } from '../../broker/feature-gate.ts';
 
 /**
  * How much larger than its result a settlement may be, in bytes. A settlement must fit into a link frame, because its
@@ -53,8 +54,10 @@ export class SessionSettlements {
         const start = settlements.start(index);
         const end = settlements.end(index);
         scan.read(bytes, start, end);
-        if (scan.suspension && broker.cluster.level < STREAMS_VERSION) {
-          this.failInstead(bytes.subarray(scan.leaseStart, scan.leaseEnd), index, ack);
+        const unsupported = scan.suspension && featureRefusal(broker.cluster.level, STREAMS_VERSION);
+        if (unsupported) {
+          if (unsupported.retryAfterMs !== undefined) throw unsupported;
+          this.failInstead(bytes.subarray(scan.leaseStart, scan.leaseEnd), unsupported.message, index, ack);
           continue;
         }
         const owner = this.settle(bytes, start, end, now);
@@ -83,10 +86,10 @@ export class SessionSettlements {
   }
 
   /** Fails the attempt in place of a suspension, which an older owner would take for a release and redeliver at once. */
-  private failInstead(lease: Uint8Array, index: number, ack: BatchAck): void {
+  private failInstead(lease: Uint8Array, error: string, index: number, ack: BatchAck): void {
     const verdict = {
       case: 'failed',
-      value: { error: streamsUnsupported().message, retryable: true },
+      value: { error, retryable: true },
     } as const;
     const bytes = toBinary(SettlementSchema, create(SettlementSchema, { lease, verdict }));
     const ranges = new Ranges();

@@ -8,8 +8,9 @@ import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { WriteScan } from '../../wire/native/write-scan.ts';
-import { STREAMS_VERSION, streamsUnsupported } from '../../wire/records/entry.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { SessionLeases } from './leases.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
 
 /** How much larger than its contents a write may be, in bytes. */
 const MAX_OVERHEAD_BYTES = 1024;
@@ -35,7 +36,7 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
   for (let index = 0; index < writes.count; index++) {
     const [start, end] = [writes.start(index), writes.end(index)];
     try {
-      if (broker.cluster.level < STREAMS_VERSION) throw streamsUnsupported();
+      requireFeature(broker.cluster.level, STREAMS_VERSION);
       // The write must fit into a link frame, because its owner may be on another broker.
       if (end - start > streamBytes + MAX_OVERHEAD_BYTES)
         throw limitReached('limits.streamBytes', `the write has more than ${streamBytes} bytes`);

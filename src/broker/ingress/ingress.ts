@@ -10,13 +10,7 @@ import { idKey } from '../../std/hash/id-hash.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { MAX_DATE_MS, rehashed, TaskScan, withId, taskHash } from '../../wire/native/task-scan.ts';
-import {
-  SCHEDULE_VERSION,
-  sessionWords,
-  STREAMS_VERSION,
-  streamsUnsupported,
-  versionOf,
-} from '../../wire/records/entry.ts';
+import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
 import type { DuplicateReports } from './batch-ack.ts';
@@ -25,6 +19,7 @@ import type { ImportedEntry } from './import-export.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/stream-quota.ts';
+import { featureRefusal, requireFeature } from '../feature-gate.ts';
 
 /** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */
 const NAMESPACE_BYTES = 256;
@@ -164,12 +159,12 @@ export class Ingress {
     const { capacity, shardMap, taskBytes, level } = this.options;
     const { mailbox, entry } = imported;
     const version = versionOf(entry);
-    if (version > level())
-      return this.refusals.refuse(
-        ack,
-        index,
-        version === SCHEDULE_VERSION ? schedulesUnsupported() : streamsUnsupported(),
-      );
+    const unsupported = featureRefusal(
+      level(),
+      version,
+      version === SCHEDULE_VERSION ? 'task.repeat' : 'extensions',
+    );
+    if (unsupported) return this.refusals.refuse(ack, index, unsupported);
     if (
       entry.length >
       (version === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes) + IMPORT_EXTRA_BYTES
@@ -235,14 +230,14 @@ export class Ingress {
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
-    if (scan.retain && this.options.level() < STREAMS_VERSION) throw streamsUnsupported('task.retain');
+    if (scan.retain) requireFeature(this.options.level(), STREAMS_VERSION, 'task.retain');
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
   }
 
   /** Validates the current task as a schedule, and returns its first due time. */
   private firstDueTime(): number {
     const { clock, level } = this.options;
-    if (level() < SCHEDULE_VERSION) throw schedulesUnsupported();
+    requireFeature(level(), SCHEDULE_VERSION, 'task.repeat');
     if (++this.schedules > MAX_SCHEDULES) {
       const message = `a batch has at most ${MAX_SCHEDULES} repeating tasks; publish this one again`;
       throw limitReached('limits.batchTasks', message, 100);
@@ -355,13 +350,6 @@ export class Ingress {
 function checkNamespace(namespace: string, { mailbox, requester }: TaskScan): void {
   if (isIn(namespace, mailbox) && (requester === '' || isIn(namespace, requester))) return;
   throw new HubError('internal', 'the task names an agent of another namespace');
-}
-
-/** Older brokers of the cluster would deliver a schedule like any task. */
-function schedulesUnsupported(): HubError {
-  const message =
-    'task.repeat: some brokers of the cluster have an earlier version, which can not repeat tasks; update them first';
-  return new HubError('precondition', message, { field: 'task.repeat' });
 }
 
 function tooLarge(bytes: number, taskBytes: number): HubError {

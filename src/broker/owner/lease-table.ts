@@ -166,9 +166,16 @@ export class LeaseTable {
     if (isLost && tasks.deliveries[slot] === lease.delivery) this.resumed.add(slot);
     // Otherwise the broker may have crashed between the delivery and writing the lease.
     else if (!isQueued || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
+    else if (this.isSuperseded(slot, lease)) return false;
     if (isRequeuePending) this.reclaimedEarly.add(slot);
     this.reclaim(slot, sink, lease, now);
     return true;
+  }
+
+  /** Whether a later owner has given the same delivery number to another worker, which has written events. */
+  private isSuperseded(slot: number, { delivery, epoch }: LeaseId): boolean {
+    const writer = this.state.streams.get(slot)?.writer;
+    return writer?.delivery === delivery && writer.epoch > epoch;
   }
 
   /** Leases a queued task to the session that is still working on it. */

@@ -49,6 +49,7 @@ export class RetentionSweeper {
     }
     this.cursor = end === tasks.end ? 0 : end;
     if (overLimit.size > 0) this.trim(overLimit, now);
+    if (state.streams.bytes > 0) this.trimStreams(now);
   }
 
   /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
@@ -61,7 +62,7 @@ export class RetentionSweeper {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
       if (since + this.retention[maxAge] > now) return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
-      transitions.discard(slot, maxAge, now);
+      transitions.discard(slot, `retention.${maxAge}`, now);
     } else if (tasks.kind[slot] !== Kind.schedule) {
       const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
@@ -69,6 +70,22 @@ export class RetentionSweeper {
         transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
     return undefined;
+  }
+
+  /** Deletes the oldest dead letters with events if their events take too much of the quota, which would fail new tasks. */
+  private trimStreams(now: number): void {
+    const { state, quota, transitions } = this.owner;
+    const { streams, deadLetters } = state;
+    if (streams.bytes <= quota.deadLetterBytes) return;
+    const oldestFirst = [...deadLetters]
+      .filter(([slot]) => streams.get(slot))
+      .sort(([, a], [, b]) => a.at - b.at);
+    let excess = oldestFirst.reduce((sum, [slot]) => sum + streams.get(slot)!.bytes, -quota.deadLetterBytes);
+    for (const [slot] of oldestFirst) {
+      if (excess <= 0) break;
+      excess -= streams.get(slot)!.bytes;
+      transitions.discard(slot, 'limits.shardStreamBytes', now);
+    }
   }
 
   /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
@@ -89,7 +106,8 @@ export class RetentionSweeper {
       slots.sort((a, b) => endedAt(a) - endedAt(b) || tasks.order[a]! - tasks.order[b]!);
       const limit = overLimit.get(mailbox)!;
       const excess = slots.length - this.retention[limit];
-      for (const slot of slots.slice(0, Math.max(0, excess))) transitions.discard(slot, limit, now);
+      for (const slot of slots.slice(0, Math.max(0, excess)))
+        transitions.discard(slot, `retention.${limit}`, now);
     }
   }
 }

@@ -57,6 +57,11 @@ export class StreamQuota {
     return (streams.bytes + records.bytes) / this.bytes;
   }
 
+  /** How many bytes of events the dead letters of the shard may hold. */
+  get deadLetterBytes(): number {
+    return this.bytes / 2;
+  }
+
   /** The error for new retained tasks while the history is too far behind. */
   recordsFull(): HubError | undefined {
     const { records } = this.options.state;

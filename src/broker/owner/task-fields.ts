@@ -1,6 +1,6 @@
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
-import { Flag } from '../../core/shard/task-table.ts';
+import { Flag, State } from '../../core/shard/task-table.ts';
 import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { readTaskFields } from '../../wire/native/task-scan.ts';
 import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
@@ -9,6 +9,7 @@ import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { NO_BYTES } from '../../wire/native/delivery.ts';
 import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../wire/native/task-record.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from './stream-quota.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
 
 /** Decodes the fields of the task in this slot. */
 export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
@@ -17,7 +18,9 @@ export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFiel
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
 export function addresseeOf(state: ShardState, slot: number): string {
-  const name = state.mailboxes.name(state.tasks.mailbox[slot]!);
+  const { tasks, mailboxes } = state;
+  const held = mailboxes.name(tasks.mailbox[slot]!);
+  const name = tasks.state[slot] === State.dead ? sourceMailbox(held) : held;
   // Other brokers may learn of the split before this one.
   const part = name.includes('~') ? parsePartition(name) : undefined;
   return part && fieldsOf(state, slot).to === part.base ? part.base : name;

@@ -200,9 +200,9 @@ export class Transitions {
     return this.finishIfIdle(slot, Outcome.moved, now);
   }
 
-  /** Deletes a dead letter or a result, and counts it against this `retention` setting. */
-  discard(slot: number, setting: string, now: number): void {
-    if (this.purge(slot, now)) this.options.metrics.discarded.of(`retention.${setting}`).add();
+  /** Deletes a dead letter or a result, and counts it against the limit with this configuration key. */
+  discard(slot: number, limit: string, now: number): void {
+    if (this.purge(slot, now)) this.options.metrics.discarded.of(limit).add();
   }
 
   /**
@@ -218,6 +218,9 @@ export class Transitions {
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
+    // Stored late, the record of the failure could replace that of the next end.
+    const stale = state.records.get(addresseeOf(state, slot), fieldsOf(state, slot).id);
+    if (stale) journal.record.archived(stale.mailbox, stale.id, stale.sequence);
     journal.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     journal.touch();
     return true;

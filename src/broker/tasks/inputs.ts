@@ -18,6 +18,7 @@ import type { RecordReader } from './records.ts';
 import type { TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { taskNotFound } from './views.ts';
+import { waitForAllEnds } from '../owner/read-barrier.ts';
 
 /** Gives suspended tasks their input, whichever broker owns their mailbox. */
 export class Inputs {
@@ -57,7 +58,12 @@ export class Inputs {
     });
   }
 
-  private sendLocally(call: TaskCall<SendInputRequest>, done: Done<TaskResponse<SendInputResponse>>): void {
+  /** `isCurrent` says that the owner has read its log to the end since the call arrived. */
+  private sendLocally(
+    call: TaskCall<SendInputRequest>,
+    done: Done<TaskResponse<SendInputResponse>>,
+    isCurrent = false,
+  ): void {
     const found = call.find();
     if (!found || !('slot' in found))
       return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
@@ -66,8 +72,8 @@ export class Inputs {
     const respond = (value: SendInputResponse): void => done(undefined, { presence: Presence.here, value });
     const transition = owner.uncommitted.transition[slot];
     if (transition === PendingTransition.migrating) return done(undefined, { presence: Presence.moving });
-    // The task may be about to be suspended or resumed.
-    if (transition === PendingTransition.requeuing)
+    // The task may be about to be suspended or resumed, and a pending end may never be committed.
+    if (transition === PendingTransition.requeuing || transition === PendingTransition.ending)
       return journal.after(() => readBarrier.waitFor(journal.written, () => this.sendLocally(call, done)));
     const duplicate = duplicateIn(owner.state.streams.get(slot), call.argument.inputId);
     if (duplicate) return respond(duplicate);
@@ -75,7 +81,11 @@ export class Inputs {
       const number = this.resume(owner, slot, call.argument);
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
-      done(toHubError(error), undefined);
+      if (isCurrent) return done(toHubError(error), undefined);
+      // A refusal is final, and this owner may have been replaced by one that has suspended the task.
+      waitForAllEnds([owner], (logError) =>
+        logError ? done(logError, undefined) : this.sendLocally(call, done, true),
+      );
     }
   }
 

@@ -3,7 +3,7 @@ import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { STREAMS_VERSION, streamsUnsupported } from '../../wire/records/entry.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Owner } from '../owner/owner.ts';
 import { waitForAllEnds } from '../owner/read-barrier.ts';
 import type { Codec, RpcMethod } from '../rpc/method.ts';
@@ -11,9 +11,13 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 import type { MailboxLocator } from './cancel.ts';
 import type { Found } from './views.ts';
 import { checkTaskId, findInPartitions, isInOutbox, stillMoving } from './views.ts';
+import { requireFeature } from '../feature-gate.ts';
 
-/** What some shards know about a task. If several brokers respond, the highest value counts. */
-export const Presence = { unknown: 0, ended: 1, moving: 2, here: 3 } as const;
+/**
+ * What some shards know about a task. If several brokers respond, the highest value counts. `elsewhere` is `unknown` from
+ * a broker with placement rules, which the caller may not have received yet.
+ */
+export const Presence = { unknown: 0, elsewhere: 1, ended: 2, moving: 3, here: 4 } as const;
 
 /** The retry interval for a task that is being migrated, and how long to wait for it, in milliseconds. */
 const RETRY_MS = 50;
@@ -79,7 +83,7 @@ export class TaskRpc<Argument, Value> {
     try {
       checkQualified(mailbox, 'mailbox');
       checkTaskId(id);
-      if (this.router.options.cluster.level < STREAMS_VERSION) throw streamsUnsupported();
+      requireFeature(this.router.options.cluster.level, STREAMS_VERSION);
     } catch (error) {
       return done(toHubError(error), undefined);
     }
@@ -103,7 +107,7 @@ export class TaskRpc<Argument, Value> {
     const onResponses: Done<readonly TaskResponse<Value>[]> = (error, responses) => {
       if (error) return done(error, undefined);
       const best = responses.reduce((a, b) => (b.presence > a.presence ? b : a));
-      if (best.presence === Presence.unknown && isFirst) this.search(request, leftMs, false, done);
+      if (best.presence <= Presence.elsewhere && isFirst) this.search(request, leftMs, false, done);
       else if (best.presence !== Presence.moving) done(undefined, best);
       else if (leftMs <= 0) done(stillMoving(), undefined);
       else
@@ -122,8 +126,9 @@ export class TaskRpc<Argument, Value> {
     const call = { mailbox, id, argument, owners, find: () => findInPartitions(owners, partition, id) };
     const respond: Done<TaskResponse<Value>> = (error, response) => {
       if (error) return done(error, undefined);
-      const isMoving = response.presence === Presence.unknown && isInOutbox(owners, partition, id);
-      done(undefined, isMoving ? { presence: Presence.moving } : response);
+      if (response.presence !== Presence.unknown) done(undefined, response);
+      else if (isInOutbox(owners, partition, id)) done(undefined, { presence: Presence.moving });
+      else done(undefined, this.broker.shardMap.neverHadRules ? response : { presence: Presence.elsewhere });
     };
     handler(call, (error, response) => {
       if (error) return done(error, undefined);

@@ -228,7 +228,7 @@ export function resultOf(found: Found): Result | undefined {
   const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
   return create(ResultSchema, {
     taskId: id,
-    to: sourceMailbox(addresseeOf(state, found.slot)),
+    to: addresseeOf(state, found.slot),
     type,
     requester,
     contextId,

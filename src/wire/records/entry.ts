@@ -251,13 +251,6 @@ export function versionOf(entry: Uint8Array): number {
   return (isMoved ? entry[body] : entry[8]) === Kind.schedule ? SCHEDULE_VERSION : 1;
 }
 
-/** The error for task events while the cluster's feature level is below {@link STREAMS_VERSION}. */
-export function streamsUnsupported(field?: string): HubError {
-  const message =
-    'some brokers of the cluster have an earlier version, without output streams, suspension and retained tasks; update them first';
-  return new HubError('precondition', field === undefined ? message : `${field}: ${message}`, { field });
-}
-
 /** Whether this is a record of that kind, in a version that this code reads. */
 export function isReadable(bytes: Uint8Array, kind: number): boolean {
   return bytes[0] === kind && bytes[1]! >= 1 && bytes[1]! <= RECORD_VERSION;

@@ -40,13 +40,18 @@ class ArchiverFixture {
     return (this.owner = owner);
   }
 
-  end(id: string): void {
+  /** Returns the slot of the task. */
+  publish(id: string): number {
     const { clock, log, owner } = this;
     const task = taskBytes({ id, to: 'chat', payload: Buffer.from('secret'), retain: true });
     log.append(0, { subject: 'tasks', bytes: taskRecord(clock.now(), task), id: '' }, () => {});
     clock.advance(10);
-    owner.cancel((findTaskIn([owner], 'chat', id) as { slot: number }).slot, '', () => {});
-    clock.advance(10);
+    return (findTaskIn([owner], 'chat', id) as { slot: number }).slot;
+  }
+
+  end(id: string): void {
+    this.owner.cancel(this.publish(id), '', () => {});
+    this.clock.advance(10);
   }
 
   respond(error?: HubError): void {
@@ -72,6 +77,18 @@ test('a record stays in its shard until the store has it, also across a takeover
   expect(fixture.pending).toEqual(['a']);
   expect(fixture.puts.map(({ record }) => record)).toEqual([first!.record]);
   fixture.respond();
+  expect(fixture.pending).toEqual([]);
+});
+
+test('replaying a dead letter discards the pending record of its failure', () => {
+  const fixture = new ArchiverFixture();
+  const { owner, clock } = fixture;
+  const slot = fixture.publish('a');
+  owner.transitions.expire(slot, 'deadline', 'too late', clock.now());
+  clock.advance(10);
+  expect(fixture.pending).toEqual(['a']);
+  owner.transitions.redrive(slot, clock.now());
+  clock.advance(10);
   expect(fixture.pending).toEqual([]);
 });
 

@@ -98,4 +98,18 @@ describe('retention', () => {
     expect([...shard.tasks.keys()]).toEqual(['a', 'c']);
     expect(shard.discarded).toEqual({ 'retention.deadPerMailbox': 2 });
   });
+
+  test('the oldest dead letters with events are deleted when their events take half of the quota', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' }, { id: 'b' }, { id: 'live' });
+    for (const slot of shard.tasks.values())
+      shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
+    shard.deadLetter('b');
+    shard.maintain();
+    expect([...shard.tasks.keys()]).toEqual(['a', 'b', 'live']);
+    shard.deadLetter('a');
+    shard.maintain(2);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'live']);
+    expect(shard.discarded).toEqual({ 'limits.shardStreamBytes': 1 });
+  });
 });

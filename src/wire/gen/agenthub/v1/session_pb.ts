@@ -545,7 +545,7 @@ export type Released = Message<"agenthub.v1.Released"> & {
 
   /**
    * Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
-   * suspension, it fails the attempt with an error that names the cause. Needs `Welcome.level` 3.
+   * suspension, it fails the task with an error that names the cause. Needs `Welcome.level` 3.
    *
    * @generated from field: agenthub.v1.Suspension suspension = 2;
    */

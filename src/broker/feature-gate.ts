@@ -1,0 +1,26 @@
+import { HubError } from '../std/errors.ts';
+import { SCHEDULE_VERSION, STREAMS_VERSION } from '../wire/records/entry.ts';
+
+/** What brokers below each record version lack, for error messages. */
+const LACKING: Readonly<Record<number, string>> = {
+  [SCHEDULE_VERSION]: 'which can not repeat tasks',
+  [STREAMS_VERSION]: 'without output streams, suspension and retained tasks',
+};
+
+/**
+ * The error if the cluster's feature level does not allow records of this version. The level is 0 until the coordinator
+ * of a new cluster has stored it, and the error is temporary then.
+ */
+export function featureRefusal(level: number, version: number, field?: string): HubError | undefined {
+  if (level >= version || version === 1) return undefined;
+  if (level === 0)
+    return new HubError('unavailable', 'the cluster is still starting; try again', { retryAfterMs: 200 });
+  const message = `some brokers of the cluster have an earlier version, ${LACKING[version]!}; update them first`;
+  return new HubError('precondition', field === undefined ? message : `${field}: ${message}`, { field });
+}
+
+/** Throws the {@link featureRefusal}, if there is one. */
+export function requireFeature(level: number, version: number, field?: string): void {
+  const refusal = featureRefusal(level, version, field);
+  if (refusal) throw refusal;
+}
