@@ -1,0 +1,3 @@
+import { testStreamFaults } from '../chaos/streams.ts';
+
+testStreamFaults(100, 9);
