@@ -5,7 +5,9 @@ import { until } from '../support/inbox.ts';
 import { freePort } from '../support/nats-server.ts';
 import { convergenceProblems } from '../support/convergence.ts';
 import { poll } from './polling.ts';
+import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
+import { expectStreamsRefused, expectStreamsToWork } from './streams.ts';
 import type { Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
 
@@ -23,7 +25,10 @@ export interface UpgradeCase {
 /** Enough mailboxes that every broker owns some. */
 const MAILBOXES = Array.from({ length: 12 }, (_, index) => `mailbox-${index}`);
 
-/** Replaces the brokers of a release with this checkout's, one at a time under load, and checks that no task is lost. */
+/**
+ * Replaces the brokers of a release with this checkout's, one at a time under load. Checks that no task is lost, and
+ * that streams are refused until the last broker is replaced.
+ */
 export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCase): Promise<void> {
   await using sandbox = new Sandbox();
   const nats = await sandbox.nats(upgrade.replicas);
@@ -48,13 +53,27 @@ export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCas
     await poll(async () => (await owners(requester)).size === upgrade.brokers);
     await load.complete(upgrade.tasksPerStep);
   };
+  const replace = async (index: number): Promise<BrokerProcess> => {
+    expect(await released[index]!.stop(upgrade.signal)).toBe(upgrade.signal === 'SIGTERM' ? 0 : null);
+    const broker = await serve(CURRENT, ports[index]!);
+    await runStep();
+    return broker;
+  };
 
   await runStep();
-  for (const [index, broker] of released.entries()) {
-    expect(await broker.stop(upgrade.signal)).toBe(upgrade.signal === 'SIGTERM' ? 0 : null);
-    await serve(CURRENT, ports[index]!);
-    await runStep();
+  // This client stays connected, so it must get the new features without a reconnect.
+  await using streamer = await CURRENT.connect((await replace(0)).grpc, 'streamer');
+  for (let index = 1; index < upgrade.brokers; index++) {
+    await expectStreamsRefused(
+      streamer,
+      MAILBOXES.map((mailbox) => `${mailbox}-refused-${index}`),
+    );
+    await replace(index);
   }
+  await expectStreamsToWork(
+    streamer,
+    MAILBOXES.map((mailbox) => `${mailbox}-stream`),
+  );
 
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());
