@@ -136,9 +136,17 @@ function writeTruncated(
     left[budget] -= scanner.at - at;
     writer.bytes(message, at, scanner.at);
   }
-  const payload = fieldOf(message, payloadField).subarray(0, maxBytes);
+  const payload = truncated(fieldOf(message, payloadField), maxBytes);
   if (payload.length > 0) writeField(writer, payloadField, payload);
   writer.setLength(lengthAt);
+}
+
+/** At most `maxBytes` of a payload. If the payload is UTF-8, so is the result. */
+function truncated(payload: Uint8Array, maxBytes: number): Uint8Array {
+  const isInsideCharacter = (at: number): boolean => at < payload.length && (payload[at]! & 0xc0) === 0x80;
+  let end = maxBytes;
+  while (end > Math.max(0, maxBytes - 3) && isInsideCharacter(end)) end--;
+  return payload.subarray(0, end);
 }
 
 function writeNumber(writer: ByteWriter, field: number, value: number): void {

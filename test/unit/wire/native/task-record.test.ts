@@ -81,3 +81,15 @@ test('a record without payloads has neither input, output nor result, but keeps 
   expect(bytes.includes('secret')).toBe(false);
   expect(readTaskRecord(bytes)).toMatchObject({ eventCount: 1, payloadBytes: 13, isResultComplete: false });
 });
+
+test.each([
+  [1, 'a'],
+  [4, 'a'],
+  [5, 'a😀'],
+  [6, 'a😀'],
+])('a text that is truncated to %i bytes ends with a whole character', (maxBytes, expected) => {
+  const task = toBinary(TaskSchema, create(TaskSchema, { payload: Buffer.from('a😀é') }));
+  const writer = new ByteWriter();
+  writeTaskRecord(writer, { ...readTaskRecord(written(0)), task }, maxBytes, 0);
+  expect(Buffer.from(fromBinary(TaskRecordSchema, writer.take()).task!.payload).toString()).toBe(expected);
+});
