@@ -305,6 +305,8 @@ describe('search and administration', () => {
       'plum',
     ]);
     expect(await found('text=plum')).toEqual(['plum']);
+    for (const filter of ['type', 'requester', 'executor', 'idPrefix', 'mailbox'])
+      expect([filter, await found(`${filter}=other`)]).toEqual([filter, []]);
     expect(await found('state=failed')).toEqual([]);
     expect(await found('until=1970-01-01T00:00:00Z')).toEqual([]);
     const { nextPageToken } = await search('pageSize=2');
@@ -345,6 +347,13 @@ describe('search and administration', () => {
     const task = (await http.post('/v1/mailboxes/upper/tasks', '', headers)).headers.location!;
     expect((await http.get(task)).status).toBe(404);
     expect((await http.get(task, { headers })).json).toMatchObject({ mailbox: 'upper', state: 'queued' });
+  });
+
+  test('the OpenAPI document requires only the parameters in the path', async () => {
+    const { json } = await http.get('/v1/openapi.json');
+    const operations = Object.values<object>(json.paths).flatMap((methods) => Object.values(methods));
+    const required = operations.flatMap(({ parameters }) => parameters).filter((one) => one.required);
+    expect(new Set(required.map(({ name }) => name))).toEqual(new Set(['mailbox', 'id']));
   });
 
   test('the OpenAPI document describes parameters and events', async () => {

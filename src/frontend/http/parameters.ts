@@ -31,11 +31,8 @@ export const idempotencyKey = text
 
 /** The query parameters of a paged list. */
 export const paging = {
-  pageSize: integer(1, 1000).exactOptional().describe('Default: 100.'),
-  pageToken: z
-    .string()
-    .exactOptional()
-    .describe('`nextPageToken` of the previous page, with the same filters.'),
+  pageSize: integer(1, 1000).default(100),
+  pageToken: z.string().default('').describe('`nextPageToken` of the previous page, with the same filters.'),
 };
 
 /** `true` or `false`. */

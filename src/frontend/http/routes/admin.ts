@@ -46,7 +46,7 @@ export function addAdminRoutes(app: App): void {
   });
 }
 
-const prefix = z.string().exactOptional().describe('Only names that start with this.');
+const prefix = z.string().default('').describe('Only names that start with this.');
 
 const mailboxesRoute = createRoute({
   method: 'get',
@@ -58,7 +58,7 @@ const mailboxesRoute = createRoute({
   request: {
     query: z.strictObject({
       prefix,
-      fullestFirst: boolean.exactOptional().describe('Sort by number of tasks instead of by name.'),
+      fullestFirst: boolean.default(false).describe('Sort by number of tasks instead of by name.'),
       ...paging,
     }),
     headers: commonHeaders,

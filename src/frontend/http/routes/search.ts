@@ -1,5 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
+import type { SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { SearchTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
@@ -11,24 +12,7 @@ import { json, jsonResponse, nextPageOf, nextPageToken, PROBLEMS } from '../resp
 /** Adds the route that searches the history. */
 export function addSearchRoute(app: App): void {
   app.openapi(route, async (context) => {
-    const {
-      state = [],
-      since,
-      until,
-      context: contextId = '',
-      header = {},
-      ...same
-    } = context.req.valid('query');
-    const response = await context.var.client.searchTasks(
-      create(SearchTasksRequestSchema, {
-        ...same,
-        states: state.map((name) => STATES[name]),
-        sinceMs: boundOf(since),
-        untilMs: boundOf(until),
-        contextId,
-        headers: header,
-      }),
-    );
+    const response = await context.var.client.searchTasks(requestOf(context.req.valid('query')));
     return json(context, 200, {
       tasks: response.records.map(recordDocument),
       ...nextPageOf(response),
@@ -48,6 +32,21 @@ const STATES = {
   delivered: TaskState.DELIVERED,
 };
 
+const querySchema = z.strictObject({
+  mailbox: text.optional(),
+  type: text.optional(),
+  state: words(END_STATES).optional(),
+  since: timeSchema.optional().describe('The task ended at or after this time.'),
+  until: timeSchema.optional().describe('The task ended before this time.'),
+  requester: text.optional(),
+  executor: text.optional(),
+  context: text.optional().describe('The conversation.'),
+  header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
+  idPrefix: text.optional(),
+  text: text.optional().describe('Occurs in the error, or in the first 16 KiB of the payload or the result.'),
+  ...paging,
+});
+
 const route = createRoute({
   method: 'get',
   path: '/v1/tasks',
@@ -59,22 +58,7 @@ const route = createRoute({
     'Payloads and results are truncated to 16 KiB.',
   middleware: [authenticate] as const,
   request: {
-    query: z.strictObject({
-      mailbox: text.exactOptional(),
-      type: text.exactOptional(),
-      state: words(END_STATES).optional(),
-      since: timeSchema.optional().describe('The task ended at or after this time.'),
-      until: timeSchema.optional().describe('The task ended before this time.'),
-      requester: text.exactOptional(),
-      executor: text.exactOptional(),
-      context: text.optional().describe('The conversation.'),
-      header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
-      idPrefix: text.exactOptional(),
-      text: text
-        .exactOptional()
-        .describe('Occurs in the error, or in the first 16 KiB of the payload or the result.'),
-      ...paging,
-    }),
+    query: querySchema,
     headers: commonHeaders,
   },
   responses: {
@@ -91,6 +75,24 @@ const route = createRoute({
     ...PROBLEMS,
   },
 });
+
+function requestOf(query: z.output<typeof querySchema>): SearchTasksRequest {
+  return create(SearchTasksRequestSchema, {
+    mailbox: query.mailbox ?? '',
+    type: query.type ?? '',
+    states: query.state?.map((name) => STATES[name]) ?? [],
+    sinceMs: boundOf(query.since),
+    untilMs: boundOf(query.until),
+    requester: query.requester ?? '',
+    executor: query.executor ?? '',
+    contextId: query.context ?? '',
+    headers: query.header ?? {},
+    idPrefix: query.idPrefix ?? '',
+    text: query.text ?? '',
+    pageSize: query.pageSize,
+    pageToken: query.pageToken,
+  });
+}
 
 /** Unix milliseconds. In the request 0 means "no bound", so earlier times become 1. */
 function boundOf(time: string | undefined): bigint {
