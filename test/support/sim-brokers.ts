@@ -20,6 +20,7 @@ import { UNRESTRICTED_CALLER, createAcceptor } from './api.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 import { SimBus } from './sim-bus.ts';
+import type { SimStoreEnd } from './sim-store.ts';
 import { SimStore } from './sim-store.ts';
 
 type ClientFrameInit = MessageInitShape<typeof ClientFrameSchema>;
@@ -81,15 +82,18 @@ export class SimBrokers {
 export class SimBroker {
   readonly broker: Broker;
   readonly acceptor: SessionAcceptor;
+  /** Its connection to the cluster's documents. */
+  readonly store: SimStoreEnd;
   /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
 
   constructor({ clock, random, bus, store, log, taskBytes, namespaces, level }: SimBrokers, id: string) {
     const parts = { bus: bus.end(id, clock), clock, random, logger: silent, self: id };
+    this.store = store.end(clock);
     this.broker = new Broker({
       cluster: new Membership({
         ...parts,
-        store: store.end(clock),
+        store: this.store,
         member: { id, address: id, version: '1.0.0', level },
         shards: log.shards,
         loadReport: () => ({

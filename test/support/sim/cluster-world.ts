@@ -894,9 +894,8 @@ export class ClusterWorld implements StreamEnvironment {
     return connection;
   }
 
-  someBroker(): Broker | undefined {
-    const node = this.someNode();
-    return node?.serves && !node.processClock.paused ? node.broker : undefined;
+  get brokers(): Broker[] {
+    return this.nodes.filter((node) => node.serves && !node.processClock.paused).map(({ broker }) => broker);
   }
 
   generateTask(): GeneratedTask {
@@ -1123,7 +1122,7 @@ export class ClusterWorld implements StreamEnvironment {
     const { streamTraffic } = this;
     if (!streamTraffic) return;
     streamTraffic.close();
-    this.until('all streams are read', () => streamTraffic.isChecked);
+    this.until('all streams are read and all calls are answered', () => streamTraffic.isChecked);
   }
 
   // Helpers

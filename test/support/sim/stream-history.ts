@@ -45,6 +45,8 @@ export class StreamHistory {
   constructor(task: TaskHistory, mayExceedQuota: boolean) {
     this.task = task;
     this.mayExceedQuota = mayExceedQuota;
+    // A full shard deletes dead letters.
+    task.purgeRequested ||= mayExceedQuota;
   }
 
   /** Whether the task certainly has events, so that brokers must find it forever. */

@@ -19,8 +19,8 @@ const INPUT_TIMEOUT_MS = 1000;
 
 /** The simulation, as readers and answerers see it. */
 export interface StreamEnvironment extends ClientEnvironment {
-  /** A broker that accepts calls now, if any. */
-  someBroker(): Broker | undefined;
+  /** The brokers that accept calls now. */
+  readonly brokers: readonly Broker[];
   trace(line: () => string): void;
 }
 
@@ -36,6 +36,7 @@ export class StreamTraffic {
   private readonly slowdown: number;
   /** Streams whose last read has not finished. */
   private readonly unchecked = new Set<StreamHistory>();
+  private readonly unanswered = new Set<{ readonly broker: Broker }>();
   private closing = false;
 
   /** @param slowdown how many times slower everything is than in the single-broker simulation */
@@ -69,9 +70,10 @@ export class StreamTraffic {
     }
   }
 
-  /** Whether all checks of {@link close} have passed. */
+  /** Whether all checks of {@link close} have passed, and the running brokers have answered every call. */
   get isChecked(): boolean {
-    return this.unchecked.size === 0;
+    const { brokers } = this.world;
+    return this.unchecked.size === 0 && ![...this.unanswered].some(({ broker }) => brokers.includes(broker));
   }
 
   private publish(): void {
@@ -164,8 +166,8 @@ export class StreamTraffic {
 
   /** Calls a random broker. The response may get lost, and `done` then gets `unavailable`. */
   private call<T>(timeoutMs: number, run: (broker: Broker, done: Done<T>) => void, done: Done<T>): void {
-    const { clock, random, faultsStopped } = this.world;
-    const broker = this.world.someBroker();
+    const { clock, random, faultsStopped, brokers } = this.world;
+    const broker = brokers[random.below(brokers.length)];
     let finished = false;
     const finish: Done<T> = (...ended) => {
       if (finished) return;
@@ -177,7 +179,13 @@ export class StreamTraffic {
     const giveUp = (): void => finish(new HubError('unavailable', 'no response'), undefined);
     const isImpatient = !broker || (!faultsStopped && random.chance(0.3));
     const timer = clock.after(isImpatient ? random.float() * 30 * this.slowdown : timeoutMs, giveUp);
-    if (broker) run(broker, finish);
+    if (!broker) return;
+    const call = { broker };
+    this.unanswered.add(call);
+    run(broker, (...ended) => {
+      this.unanswered.delete(call);
+      finish(...ended);
+    });
   }
 
   /** Runs `action` about every `meanMs` until the faults stop. */

@@ -410,8 +410,8 @@ export class World implements StreamEnvironment, Tap {
     return connection;
   }
 
-  someBroker(): Broker | undefined {
-    return this.process?.ready ? this.process.broker : undefined;
+  get brokers(): Broker[] {
+    return this.process?.ready ? [this.process.broker!] : [];
   }
 
   generateTask(): GeneratedTask {
@@ -587,7 +587,7 @@ export class World implements StreamEnvironment, Tap {
     const { streamTraffic } = this;
     if (!streamTraffic) return;
     streamTraffic.close();
-    this.until('all streams are read', () => streamTraffic.isChecked);
+    this.until('all streams are read and all calls are answered', () => streamTraffic.isChecked);
   }
 
   // Helpers

@@ -1,0 +1,94 @@
+/** Interleavings that the seeded simulations of streams reach too rarely. */
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from '@jest/globals';
+import type { EventsRead } from '../../src/broker/tasks/events.ts';
+import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
+import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { eventText, textContent } from '../support/event-text.ts';
+import type { SimBroker } from '../support/sim-brokers.ts';
+import { SimBrokers } from '../support/sim-brokers.ts';
+
+const MAILBOX = 'type:chat';
+const ID = 'a';
+
+/** Attaches a new worker, which publishes the task unless it exists, and waits for the task's lease. */
+function deliver(cluster: SimBrokers, broker: SimBroker) {
+  const worker = broker.connect({ hello: {} });
+  worker.send({ attach: [{ attachment: 1, mailbox: MAILBOX, window: 1 }] });
+  worker.send({ publish: [{ batch: 1n, tasks: [{ id: ID, to: MAILBOX }] }] });
+  cluster.until(() => worker.deliveries.length > 0);
+  return { worker, lease: worker.deliveries[0]!.lease };
+}
+
+function suspend(cluster: SimBrokers, broker: SimBroker): void {
+  const { worker, lease } = deliver(cluster, broker);
+  const verdict = { case: 'released', value: { suspension: { question: textContent('why?') } } } as const;
+  worker.send({ settle: [{ batch: 2n, settlements: [{ lease, verdict }] }] });
+  cluster.until(() => worker.settleAcks.length > 0);
+  cluster.clock.advance(100);
+}
+
+test('an input is not refused because of a cancellation that a failover could still lose', () => {
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const [only] = cluster.start('b1');
+  suspend(cluster, only!);
+  const { broker } = only!;
+  const { state, transitions } = broker.servedHere(MAILBOX);
+  const [slot] = state.tasks.slots();
+  // The cancellation stays uncommitted until the log accepts appends again.
+  const held: (() => void)[] = [];
+  const append = cluster.log.append.bind(cluster.log);
+  cluster.log.append = (...args) => void held.push(() => append(...args));
+  transitions.cancel(slot!, '', cluster.clock.now());
+  const refusals: unknown[] = [];
+  const input = create(SendInputRequestSchema, { mailbox: MAILBOX, taskId: ID, content: textContent('so') });
+  broker.inputs.send(input, (error) => refusals.push(error?.code));
+  cluster.clock.advance(100);
+  expect(refusals).toEqual([]);
+
+  cluster.log.append = append;
+  for (const release of held) release();
+  cluster.clock.advance(100);
+  expect(refusals).toEqual(['precondition']);
+});
+
+test('a broker that has not received the first placement rules finds the events of a migrated task', () => {
+  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL });
+  cluster.start('b1', 'b2');
+  const owner = cluster.ownerOf(MAILBOX);
+  const stale = cluster.otherThan(owner);
+  suspend(cluster, owner);
+  stale.store.connect(false);
+  const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 8 }];
+  owner.broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
+  const { state } = owner.broker.servedHere(MAILBOX);
+  cluster.until(() => state.tasks.count === 0 && state.outbox.size === 0);
+  expect(stale.broker.shardMap.neverHadRules).toBe(true);
+
+  const reads: (EventsRead | undefined)[] = [];
+  stale.broker.events.read(MAILBOX, ID, 1, false, (_, read) => reads.push(read));
+  cluster.until(() => reads.length > 0);
+  expect(reads[0]?.page.events.map(eventText)).toEqual(['question why?']);
+});
+
+test('a worker can not reclaim a task that another worker has written to, although neither lease is in the log', () => {
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const [first] = ['b1', 'b2'].map((id) => {
+    const broker = cluster.start(id).at(-1)!;
+    const { worker, lease } = deliver(cluster, broker);
+    worker.send({ write: [{ batch: 2n, writes: [{ lease, number: 1, chunks: [textContent(id)] }] }] });
+    cluster.until(() => worker.received.some(({ writeAck }) => writeAck.length > 0));
+    expect(broker.broker.servedHere(MAILBOX).state.sessions.find(worker.welcome!.sessionId)).toBeLessThan(0);
+    broker.broker.stop();
+    broker.broker.cluster.stop(() => {});
+    return { sessionId: worker.welcome!.sessionId, lease };
+  });
+  const { sessionId, lease } = first!;
+  const resumed = cluster
+    .start('b3')
+    .at(-1)!
+    .connect({ hello: { sessionId, incarnation: 2, inFlight: [lease] } });
+  cluster.clock.advance(100);
+  expect(resumed.aborted).toHaveLength(1);
+});
