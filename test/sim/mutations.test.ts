@@ -105,7 +105,7 @@ const BUGS: Record<string, () => () => void> = {
       });
     }),
   'a kept result is written in another record than the end of its task': () =>
-    replace(OutboxWriter, 'keep', (self: Internals, original, args) => {
+    replace(OutboxWriter, 'keepResult', (self: Internals, original, args) => {
       const { journal } = self.options;
       const { record } = journal;
       record.copy = (task, entry) =>
