@@ -105,15 +105,18 @@ describe('records on NATS', () => {
     await expect(get(stores, 'a')).resolves.toBeUndefined();
   });
 
-  test('a record is dropped with a warning when other streams have filled the account', async () => {
+  test('a record is dropped with a warning, and its predecessor deleted, when other streams have filled the account', async () => {
     const server = await fixtures.server({ more: account('max_file: 10MiB') });
     const { logger, lines } = recordingLogger();
     const stores = await open(server, {}, logger);
+    await put(stores, 'other', 'kept');
+    await put(stores, 'a', 'predecessor');
     await (await streamsOf(server)).add({ name: 'filler' });
     const js = (await fixtures.client(server.url)).jetstream();
     for (let count = 0; count < 3; count++) await js.publish('filler', Buffer.alloc(3.3 * MIB));
     await put(stores, 'a', Buffer.alloc(MIB / 4));
     expect(lines).toEqual([expect.stringContaining('NATS is out of storage')]);
+    expect([await get(stores, 'a'), String(await get(stores, 'other'))]).toEqual([undefined, 'kept']);
   });
 
   test('a store is unavailable while NATS is down, and has its records afterwards', async () => {
@@ -216,6 +219,16 @@ describe('a NATS that refuses the history', () => {
     expect((await open(server, {}, logger)).records).toBeUndefined();
     expect(lines).toEqual([expect.stringContaining('t-records was not created by this version')]);
     expect((await streams.info('t-records')).config).toEqual(config);
+  });
+
+  test("streams that NATS can't change as configured stay in use, with a warning", async () => {
+    const server = await fixtures.server();
+    await open(server, {}, undefined, { storage: 'file' });
+    const { logger, lines } = recordingLogger();
+    const stores = await open(server, {}, logger, { storage: 'memory' });
+    await put(stores, 'a', 'stored');
+    expect(String(await get(stores, 'a'))).toBe('stored');
+    expect(lines).toContainEqual(expect.stringContaining('keep their former settings'));
   });
 
   test('a NATS that is down while the history opens does not turn the history off', async () => {

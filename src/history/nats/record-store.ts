@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import type { MsgRequest, StoredMsg } from 'nats';
 import { headers } from 'nats';
-import { API, apiCode } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { Done } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { messageOf } from '../../std/errors.ts';
@@ -75,7 +75,18 @@ export class NatsRecordStore implements RecordStore {
       }
     } catch (error) {
       if (!isOutOfStorage(error)) throw error;
+      await this.deleteEarlier(open, subject);
       this.warnOfDrop(`NATS is out of storage (${messageOf(error)})`);
+    }
+  }
+
+  /** Deletes the records of earlier tasks with this id, which readers would mistake for the dropped record. */
+  private async deleteEarlier({ jsm }: OpenStreams, subject: string): Promise<void> {
+    try {
+      await jsm.streams.purge(this.streams.names.recordsStream, { filter: subject });
+    } catch (error) {
+      // After a permanent refusal, such as a missing permission, the caller would try again forever.
+      if (fromNatsError(error, 'deleting a task record').code === 'unavailable') throw error;
     }
   }
 

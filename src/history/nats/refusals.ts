@@ -6,6 +6,7 @@ import type { HistoryNames } from './names.ts';
 const OUT_OF_STORAGE = new Set([10002, 10023, 10028, 10047, 10122]);
 const NO_PEERS = 10005;
 const TOO_MANY_STREAMS = 10027;
+const INVALID_SETTINGS = 10052;
 const SUBJECTS_IN_USE = 10065;
 
 /**
@@ -24,6 +25,8 @@ export function remedyFor(error: HubError, names: HistoryNames): string | undefi
   if (isOutOfStorage(cause)) return `give the NATS account and its servers storage for ${streams}`;
   if (apiCode(cause) === TOO_MANY_STREAMS) return `allow the NATS account two more streams, ${streams}`;
   if (apiCode(cause) === SUBJECTS_IN_USE) return `remove the subjects of ${streams} from other streams`;
+  if (apiCode(cause) === INVALID_SETTINGS)
+    return `let NATS accept the settings of ${streams}, or delete these streams`;
   if (/maximum .*connections/i.test(message)) return 'allow each broker one more connection to NATS';
   // Our own checks, of the format of the streams and the versions of the servers.
   return code === 'precondition' && cause === undefined ? message : undefined;
