@@ -41,9 +41,9 @@ const service = section(
       .int()
       .min(0)
       .max(65_535)
-      .default(8080)
+      .optional()
       .describe(
-        'Port of the HTTP API, without metrics and administration. 0, or the value of `port`: the Service has no HTTP port.',
+        'Port of the HTTP API, without metrics and administration. Default: 8080 for the type `ClusterIP`, otherwise 0. With 0, or the value of `port`, the Service has no HTTP port.',
       ),
     annotations: stringMap('Annotations of the Service, for cloud providers.'),
     labels: stringMap('Labels of the Service.'),

@@ -929,7 +929,6 @@ spec:
                   default:
                     type: ClusterIP
                     port: 50051
-                    httpPort: 8080
                     annotations: {}
                     labels: {}
                     advertise: true
@@ -952,8 +951,7 @@ spec:
                       maximum: 65535
                       format: int32
                     httpPort:
-                      default: 8080
-                      description: "Port of the HTTP API, without metrics and administration. 0, or the value of `port`: the Service has no HTTP port."
+                      description: "Port of the HTTP API, without metrics and administration. Default: 8080 for the type `ClusterIP`, otherwise 0. With 0, or the value of `port`, the Service has no HTTP port."
                       type: integer
                       minimum: 0
                       maximum: 65535

@@ -3,12 +3,16 @@ import { nameOf, selector } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
+const DEFAULT_HTTP_PORT = 8080;
+
 /** The Service for agents, which routes to any ready broker. It exposes neither metrics nor HTTP administration. */
 export function clientService({ cluster }: Context): Child {
   const { service, tls } = cluster.spec;
+  // An upgrade of the operator must not open a port to the outside of Kubernetes.
+  const { httpPort = service.type === 'ClusterIP' ? DEFAULT_HTTP_PORT : 0 } = service;
   // A cluster that is older than `httpPort` may use its default for gRPC.
-  const servesHttp = service.httpPort !== 0 && service.httpPort !== service.port;
-  const http = { name: 'http', port: service.httpPort, targetPort: 'api', protocol: 'TCP' };
+  const servesHttp = httpPort !== 0 && httpPort !== service.port;
+  const http = { name: 'http', port: httpPort, targetPort: 'api', protocol: 'TCP' };
   const identity = {
     apiVersion: 'v1',
     kind: 'Service',

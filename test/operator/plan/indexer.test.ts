@@ -200,12 +200,20 @@ describe('the HTTP API', () => {
     });
   });
 
-  test.each([{ httpPort: 0 }, { port: 8080 }])(
+  test.each([{ httpPort: 0 }, { port: 8080 }, { type: 'LoadBalancer' }, { type: 'NodePort' }])(
     'with spec.service %j the Service has only its gRPC port',
     (service) => {
       expect(specOf(planned({ service }), 'Service', 'hub').ports).toMatchObject([{ name: 'grpc' }]);
     },
   );
+
+  test('a load balancer has the HTTP port that the spec names', () => {
+    const made = planned({ service: { type: 'LoadBalancer', httpPort: 443 } });
+    expect(specOf(made, 'Service', 'hub').ports).toMatchObject([
+      { name: 'grpc' },
+      { name: 'http', port: 443 },
+    ]);
+  });
 
   test('spec.config.http sets CORS origins, but not the ports', () => {
     const http = { corsOrigins: 'https://app.example.org', port: 1, privatePort: 2 };
