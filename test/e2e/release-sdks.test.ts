@@ -19,6 +19,9 @@ cancelled
 aborted
 `;
 
+/** A new RPC adds a method to the generated client interface, which programs call but don't implement. */
+const ADDED_RPC = /^- \.\/agenthubv1\.\w+Client\.\w+: added$/;
+
 describe.each(RELEASES)('the Python SDK of $name', (release) => {
   const python = (version: Version): string => version.path('.tools/python/bin/python');
 
@@ -53,7 +56,8 @@ describe.each(RELEASES)('the Go SDK of $name', (release) => {
       return file;
     };
     const files = [await exportData(release), await exportData(CURRENT)];
-    expect(await sandbox.run(apidiff, '-m', '-incompatible', ...files)).toBe('');
+    const changes = (await sandbox.run(apidiff, '-m', '-incompatible', ...files)).split('\n');
+    expect(changes.filter((line) => line !== '' && !ADDED_RPC.test(line))).toEqual([]);
   });
 
   test.each(mixedVersions(release))(

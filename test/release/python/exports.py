@@ -34,4 +34,7 @@ def members(name: str, cls: type) -> Iterator[str]:
 
 for export in agenthub.__all__:
     value = getattr(agenthub, export)
-    print(export, *(members if inspect.isclass(value) else parameters)(export, value), sep="\n")
+    print(export)
+    # A type alias has neither members nor parameters.
+    if callable(value):
+        print(*(members if inspect.isclass(value) else parameters)(export, value), sep="\n")
