@@ -48,12 +48,12 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
 }
 
 /**
- * Waits until NATS has a stream per shard and the bucket, with one reader per shard, and one of the bucket per broker.
+ * Waits until NATS has a stream per shard, the bucket and the two streams of the history, with one reader per shard, and one of the bucket per broker.
  */
 async function waitForExpectedResources(): Promise<void> {
   await until(async () => {
     const streams = await streamsOf(jsm);
-    return streams.length === SHARDS + 1 && consumerCount(streams) === SHARDS + BROKERS;
+    return streams.length === SHARDS + 3 && consumerCount(streams) === SHARDS + BROKERS;
   });
 }
 
@@ -72,7 +72,11 @@ async function bytesWhenIdle(): Promise<number> {
 }
 
 test(`the number of streams and consumers stays constant while clients and brokers change and ${PASS / MIB} MiB pass through`, async () => {
-  const cluster = await start(server, BROKERS, { shards: SHARDS, stop: { deadlineMs: '2s' } });
+  const cluster = await start(server, BROKERS, {
+    shards: SHARDS,
+    history: { maxBytes: '4MiB' },
+    stop: { deadlineMs: '2s' },
+  });
   const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
   const serving = (): boolean => cluster.served.reduce((sum, count) => sum + count) === SHARDS;
   await until(serving);
