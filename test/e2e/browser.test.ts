@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { connect } from '../../src/client/index.ts';
 import type { Settings } from '../support/broker.ts';
 import { brokers } from '../support/broker.ts';
 import type { Site } from '../support/browser.ts';
@@ -87,4 +88,44 @@ test('on a broker with authentication, a page reads and cancels only the task of
   expect(await statusOf('POST', `${own.path}/cancel`, own.token)).toBe(200);
   await until(async () => (await received()).isClosed);
   expect(await received()).toMatchObject({ hasEnded: true });
+});
+
+test('a page of the broker itself, on loopback, publishes without credentials', async () => {
+  const base = `http://127.0.0.1:${(await start()).embedded.httpPort}`;
+  const page = await browser.open(`${base}/healthz`);
+  const status = await page.evaluate(
+    async () => (await fetch('/v1/mailboxes/own/tasks', { method: 'POST', body: 'text' })).status,
+  );
+  expect(status).toBe(202);
+});
+
+test('a browser that opens a task, its events or its result never runs an HTML payload', async () => {
+  const html = '<html><body><script>localStorage.ran = "yes"</script><b id="markup">bold</b></body></html>';
+  const { grpcPort, httpPort } = (await start()).embedded;
+  const base = `http://127.0.0.1:${httpPort}`;
+  await using hub = await connect({ address: `127.0.0.1:${grpcPort}` });
+  await hub.work('echo', async (task, context) => {
+    await context.emit(task.text());
+    return task.payload;
+  });
+  const request = { body: html, headers: { 'content-type': 'text/html' } };
+  const { path } = await publishWithToken(base, 'echo', request);
+  await (await fetch(`${base}${path}/events`)).text();
+  const page = await browser.open(`${base}/healthz`);
+  const submitForm = `
+    const form = Object.assign(document.createElement('form'), { method: 'POST', enctype: 'text/plain' });
+    form.action = '/v1/mailboxes/echo/tasks?wait=1m';
+    form.append(Object.assign(document.createElement('input'), { name: ${JSON.stringify(html)} }));
+    document.body.appendChild(form).submit();`;
+  for (const navigate of [
+    () => Promise.all([page.waitForURL(/wait=/), page.evaluate(submitForm)]),
+    () => page.goto(base + path),
+    () => page.goto(`${base}${path}/events`),
+  ]) {
+    await navigate();
+    expect(await page.locator('body').textContent()).toContain('<script>');
+    expect(await page.locator('#markup').count()).toBe(0);
+  }
+  await page.goto(`${base}/healthz`);
+  expect(await page.evaluate('localStorage.ran')).toBeUndefined();
 });

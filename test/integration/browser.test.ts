@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { connect } from '../../src/client/index.ts';
 import { TestBroker } from '../support/broker.ts';
 import type { Site } from '../support/browser.ts';
 import { openEventSource, sharedBrowser, startSite } from '../support/browser.ts';
@@ -27,8 +26,6 @@ afterAll(async () => {
   foreign.close();
   await broker.remove();
 });
-
-const connectHub = () => connect({ address: `127.0.0.1:${broker.embedded.grpcPort}` });
 
 test('an EventSource of a configured origin resumes after a cut connection with exactly the right text', async () => {
   const proxy = await startProxy(broker.embedded.httpPort);
@@ -76,40 +73,3 @@ test.each([
     expect(await (await fetch(base + path)).json()).toMatchObject({ state: 'queued' });
   },
 );
-
-test('a page of the broker itself, on loopback, publishes without credentials', async () => {
-  const page = await browser.open(`${base}/healthz`);
-  const status = await page.evaluate(
-    async () => (await fetch('/v1/mailboxes/own/tasks', { method: 'POST', body: 'text' })).status,
-  );
-  expect(status).toBe(202);
-});
-
-test('a browser that opens a task, its events or its result never runs an HTML payload', async () => {
-  const html = '<html><body><script>localStorage.ran = "yes"</script><b id="markup">bold</b></body></html>';
-  await using hub = await connectHub();
-  await hub.work('echo', async (task, context) => {
-    await context.emit(task.text());
-    return task.payload;
-  });
-  const request = { body: html, headers: { 'content-type': 'text/html' } };
-  const { path } = await publishWithToken(base, 'echo', request);
-  await (await fetch(`${base}${path}/events`)).text();
-  const page = await browser.open(`${base}/healthz`);
-  const submitForm = `
-    const form = Object.assign(document.createElement('form'), { method: 'POST', enctype: 'text/plain' });
-    form.action = '/v1/mailboxes/echo/tasks?wait=1m';
-    form.append(Object.assign(document.createElement('input'), { name: ${JSON.stringify(html)} }));
-    document.body.appendChild(form).submit();`;
-  for (const navigate of [
-    () => Promise.all([page.waitForURL(/wait=/), page.evaluate(submitForm)]),
-    () => page.goto(base + path),
-    () => page.goto(`${base}${path}/events`),
-  ]) {
-    await navigate();
-    expect(await page.locator('body').textContent()).toContain('<script>');
-    expect(await page.locator('#markup').count()).toBe(0);
-  }
-  await page.goto(`${base}/healthz`);
-  expect(await page.evaluate('localStorage.ran')).toBeUndefined();
-});
