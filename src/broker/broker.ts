@@ -294,8 +294,8 @@ export class Broker {
     this.duplicateCheck = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
     this.duplicateReporter = new DuplicateReporter(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
-    this.events = new EventReader(this.router, this, history);
     this.records = new RecordReader(this.router, this, history);
+    this.events = new EventReader(this.router, this, history, this.records);
     this.inputs = new Inputs(this.router, this, this.records, random);
   }
 

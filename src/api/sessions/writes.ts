@@ -44,7 +44,8 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
       const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
       const { shard } = leases.lease;
       const done = (error: HubError | undefined): void => (error ? ack.refuse(index, error) : ack.done(1));
-      const relay = (): void => broker.binder.settleRemotely(session, shard, bytes, start, end, done, true);
+      const relay = (): void =>
+        broker.binder.settleRemotely(session, shard, bytes, start, end, done, 'write');
       if (!owner) relay();
       else {
         applyWrite(owner, session.session, leases.lease, scan, bytes, now);

@@ -13,6 +13,8 @@ import { EventPage } from '../../wire/native/event-page.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
 
 /** How often an open reader's credentials and permissions are checked again, in milliseconds. */
 const REAUTHORIZE_MS = 1000;
@@ -21,6 +23,7 @@ const REAUTHORIZE_MS = 1000;
 export class TaskEvents {
   /** The number of open readers. */
   readers = 0;
+  private readonly byNamespace = new Map<string, number>();
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly maxReaders: number;
@@ -33,22 +36,14 @@ export class TaskEvents {
 
   /** See `Client.events`. */
   async *read(request: ReadEventsRequest, caller: Caller, signal: AbortSignal): AsyncGenerator<EventPage> {
-    const { broker, clock, maxReaders } = this;
+    const { broker, clock } = this;
     const { names } = caller;
     const { taskId } = request;
-    const mailbox = names.qualify(request.mailbox, 'mailbox');
-    if (this.readers >= maxReaders) {
-      broker.metrics.limits.of('limits.readers').add();
-      throw limitReached(
-        'limits.readers',
-        `this broker has ${maxReaders} readers of task events already`,
-        1000,
-      );
-    }
+    const mailbox = sourceMailbox(names.qualify(request.mailbox, 'mailbox'));
+    const leave = this.admit(names);
     let wake = (): void => {};
     const onAbort = (): void => wake();
     signal.addEventListener('abort', onAbort);
-    this.readers++;
     try {
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
       for (let { after } = request; !signal.aborted;) {
@@ -59,7 +54,8 @@ export class TaskEvents {
           );
         });
         if (isAborted(signal)) return;
-        if (read?.requester === undefined) read = (await this.readSummary(mailbox, taskId, after)) ?? read;
+        if (read?.requester === undefined || (!checked && read.storedEndMs !== undefined))
+          read = (await this.readSummary(mailbox, taskId, after, read?.storedEndMs)) ?? read;
         if (!read) return refuseUnknown(caller, { mailbox, taskId }, after);
         const { page } = read;
         const requester = read.requester ?? checked?.requester;
@@ -74,15 +70,45 @@ export class TaskEvents {
     } catch (error) {
       throw names.error(error);
     } finally {
-      this.readers--;
+      leave();
       signal.removeEventListener('abort', onAbort);
     }
   }
 
-  /** Reads the end of a task that is not retained from the search index, if that is available. */
-  private async readSummary(mailbox: string, id: string, after: number): Promise<EventsRead | undefined> {
+  /**
+   * Counts a reader, and returns the function that releases it. A tenant gets at most half of the limit.
+   *
+   * @throws HubError `exhausted`
+   */
+  private admit({ namespace, isDefault }: NamespaceMapper): () => void {
+    const { byNamespace, maxReaders } = this;
+    const own = byNamespace.get(namespace) ?? 0;
+    const isFull = this.readers >= maxReaders;
+    if (isFull || (!isDefault && own >= maxReaders / 2)) {
+      this.broker.metrics.limits.of('limits.readers').add();
+      const holder = isFull ? `this broker has ${maxReaders}` : `the namespace has ${own}`;
+      throw limitReached('limits.readers', `${holder} readers of task events already`, 1000);
+    }
+    this.readers++;
+    byNamespace.set(namespace, own + 1);
+    return () => {
+      this.readers--;
+      const left = byNamespace.get(namespace)! - 1;
+      if (left > 0) byNamespace.set(namespace, left);
+      else byNamespace.delete(namespace);
+    };
+  }
+
+  /** Reads the end of a task that is not retained from the search index, if that has one later than `sinceMs`. */
+  private async readSummary(
+    mailbox: string,
+    id: string,
+    after: number,
+    sinceMs = 0,
+  ): Promise<EventsRead | undefined> {
     const summary = await this.broker.history.index?.get(mailbox, id).catch(() => undefined);
-    return summary && readRecord(toBinary(TaskRecordSchema, summary), after);
+    const record = summary && readTaskRecord(toBinary(TaskRecordSchema, summary));
+    return record && record.finishedAt > sinceMs ? readRecord(record, after) : undefined;
   }
 }
 

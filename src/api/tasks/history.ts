@@ -1,4 +1,4 @@
-import { create, fromBinary } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { BROADCAST, replyMailbox } from '../../core/mailbox-name.ts';
@@ -9,13 +9,13 @@ import { HubError, invalid } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import type { RecordParts } from '../../wire/native/task-record.ts';
 import { endedState } from '../../wire/native/task-state.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { pageSize } from '../page.ts';
 import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
+import { decodeRecord } from '../../wire/native/task-record.ts';
 
 const SEARCHABLE: ReadonlySet<TaskState> = new Set([
   TaskState.SUCCEEDED,
@@ -53,7 +53,10 @@ export class TaskHistory {
     );
     const { task: view } = response;
     if (view && !ENDED.has(view.state)) return response;
-    const record = await this.find(mailbox, taskId);
+    const record = await this.find(mailbox, taskId).catch((error: unknown) => {
+      // What the shard knows is still useful while the history is unavailable.
+      if (!view) throw error;
+    });
     const result = record?.result;
     if (!result || !mayReadOutput(caller.currentPermissions(), mailbox, result.requester))
       return view ? response : lookUp();
@@ -87,8 +90,9 @@ export class TaskHistory {
     const isAllowed =
       (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) ||
       (mailbox !== '' && permissions.may({ verb: 'manage', resource: mailbox }));
-    if (!isAllowed)
-      caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
+    // Even an empty page would show whether results that the caller may not read contain the text.
+    const scope = mailbox === '' || request.text !== '' ? BROADCAST : mailbox;
+    if (!isAllowed) caller.require({ verb: 'read', resource: scope }, 'mailbox');
     if (!states.every((state) => SEARCHABLE.has(state)))
       throw invalid(
         'states',
@@ -118,11 +122,10 @@ export class TaskHistory {
     const [stored, summary] = await Promise.all([
       cluster.level < STREAMS_VERSION
         ? undefined
-        : promised<Uint8Array | undefined>((done) => records.get({ mailbox, id }, done)),
+        : promised<RecordParts | undefined>((done) => records.get({ mailbox, id }, done)),
       history.index?.get(mailbox, id).catch(() => undefined),
     ]);
     if (!stored) return summary;
-    const record = fromBinary(TaskRecordSchema, stored.subarray(readTaskRecord(stored).events.length));
-    return (summary?.result?.finishedAtMs ?? 0n) > (record.result?.finishedAtMs ?? 0n) ? summary : record;
+    return Number(summary?.result?.finishedAtMs ?? 0) > stored.finishedAt ? summary : decodeRecord(stored);
   }
 }

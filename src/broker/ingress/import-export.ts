@@ -29,7 +29,7 @@ import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { originOf } from '../owner/task-fields.ts';
-import { decodeExtensions, encodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
+import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
 
@@ -181,17 +181,16 @@ function entryOf(
   return movedEntry(moved, hash, encodeEntry(head, body));
 }
 
-/** Validates the extensions of a task. Its writer loses its delivery number, like the task. */
+/** Validates the extensions of a task. */
 function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Array | undefined {
   if (bytes.length === 0) return undefined;
   try {
-    const extensions = decodeExtensions(bytes);
-    const { events, writer, state, isSuspended } = extensions;
+    const { events, state, isSuspended } = decodeExtensions(bytes);
     const last = checkEvents(events ?? new Uint8Array(0));
     if (isSuspended && (last !== 'question' || deadReason !== ''))
       throw new RangeError('the task has no open question');
     if (state) checkContent(state, 0, state.length, 'state', Infinity);
-    return encodeExtensions({ ...extensions, writer: writer && { ...writer, delivery: 0 } });
+    return bytes;
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
   }

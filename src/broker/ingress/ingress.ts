@@ -165,11 +165,9 @@ export class Ingress {
       version === SCHEDULE_VERSION ? 'task.repeat' : 'extensions',
     );
     if (unsupported) return this.refusals.refuse(ack, index, unsupported);
-    if (
-      entry.length >
-      (version === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes) + IMPORT_EXTRA_BYTES
-    )
-      return this.refusals.refuse(ack, index, tooLarge(entry.length, taskBytes));
+    const maxBytes = version === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
+    if (entry.length > maxBytes + IMPORT_EXTRA_BYTES)
+      return this.refusals.refuse(ack, index, tooLarge(entry.length, maxBytes));
     const shard = shardMap.shardOf(mailbox);
     const full =
       capacity.closed() ??
@@ -266,10 +264,7 @@ export class Ingress {
     if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
     const shard = this.resolveShard();
     context.traffic?.record(shard);
-    const full =
-      limit ??
-      this.full(shard, scan.mailbox) ??
-      (scan.retain ? this.options.capacity.recordsFull(shard) : undefined);
+    const full = limit ?? this.full(shard, scan.mailbox) ?? this.recordsFull(shard);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;
@@ -314,7 +309,10 @@ export class Ingress {
       if (recipients > 0 || !capacity.isExact(shard)) shards.push(shard);
       count += recipients;
     }
-    const full = shards.reduce((error, shard) => error ?? this.logFull(shard), limit);
+    const full = shards.reduce(
+      (error, shard) => error ?? this.logFull(shard) ?? this.recordsFull(shard),
+      limit,
+    );
     if (full && shards.length === 0) throw full;
     if (!full) context.recipients(index, count);
     const all = new BatchAck(shards.length, ({ refused: [first] }) => {
@@ -334,6 +332,10 @@ export class Ingress {
     if (mailbox !== this.last.mailbox)
       this.last = { mailbox, full: this.logFull(shard) ?? this.options.capacity.full(shard, mailbox) };
     return this.last.full;
+  }
+
+  private recordsFull(shard: number): HubError | undefined {
+    return this.scan.retain ? this.options.capacity.recordsFull(shard) : undefined;
   }
 
   /** Checks the capacity of a log once per batch, so that all tasks of the batch are treated alike. */

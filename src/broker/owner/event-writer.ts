@@ -108,7 +108,9 @@ export class EventWriter {
     const writer = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
     this.add(EventKind.question, { case: 'question', value: { content: question, atMs: milliseconds(now) } });
     this.checkSize(slot, saved);
-    quota.checkNotFull(slot);
+    // A task without events would add one more pending record.
+    if (this.count(slot) === 0) quota.checkRoom(slot);
+    else quota.checkNotFull(slot);
     this.append(slot, writer, saved);
   }
 

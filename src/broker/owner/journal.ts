@@ -18,8 +18,8 @@ const MAX_SPARE = 2;
  * alone is smaller, see `limits.taskBytes`.
  */
 const MAX_COMBINED_BYTES = 6 * 1024 * 1024;
-/** With more full records waiting than this, writers of task events must wait. */
-const MAX_BACKLOG = 64;
+/** While more bytes than this wait for the log, writers of task events must wait. */
+const MAX_BACKLOG_BYTES = 16 * 1024 * 1024;
 /** Maximum number of leases in one record. */
 const MAX_LEASES = 16_384;
 /** Maximum number of broadcast copies in one record, slightly below the number of tasks that a record can index. */
@@ -92,9 +92,9 @@ export class Journal {
     return !this.appends.inFlight && waiting === 0 && this.batch.record.empty;
   }
 
-  /** Whether many full records wait for the log. */
+  /** Whether many bytes wait for the log. */
   get isBacklogged(): boolean {
-    return this.sealed.length > MAX_BACKLOG;
+    return this.sealed.reduce((bytes, { record }) => bytes + record.length, 0) > MAX_BACKLOG_BYTES;
   }
 
   /** How long the record in flight has been unacknowledged, in milliseconds. */

@@ -15,7 +15,7 @@ import type { Owner } from './owner.ts';
  * release or suspend the task. A completion is also accepted from a former holder, and the first one wins, unless the
  * task has events: the result would not match the output, or would bypass a question.
  *
- * @throws HubError `precondition` if the lease has ended.
+ * @throws HubError `precondition` if the lease has ended, or `exhausted` with a retry delay if a suspension has to wait.
  */
 export function settle(
   owner: Owner,
@@ -54,7 +54,7 @@ function suspend(owner: Owner, slot: number, holder: Holder, suspension: Uint8Ar
   try {
     events.question(slot, holder, decode(SuspensionSchema, suspension), now);
   } catch (error) {
-    if (!(error instanceof HubError)) throw error;
+    if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
     const by = { executor: leaseTable.executor(slot), payload: undefined };
     return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${error.message}`, now, by);
   }

@@ -268,6 +268,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     restoreSnapshot(state, slot, task);
+    // The epochs of this shard may repeat those of the other, so no lease here may count as the writer.
+    const stream = state.streams.get(slot);
+    if (stream?.writer) stream.writer = { ...stream.writer, delivery: 0 };
     this.listener.migratedIn(slot);
   }
 

@@ -65,7 +65,7 @@ export class StreamQuota {
   /** The error for new retained tasks while the history is too far behind. */
   recordsFull(): HubError | undefined {
     const { records } = this.options.state;
-    return records.bytes > 0 && records.bytes >= this.bytes ? historyBehind() : undefined;
+    return records.bytes > 0 && this.fill >= 1 ? historyBehind() : undefined;
   }
 
   /** @throws HubError `exhausted` if a write to the task has to wait, or like {@link checkNotFull}. */
@@ -88,7 +88,7 @@ export class StreamQuota {
     if (streams.bytes < bytes * OVERDRAFT && streams.namespaceBytes(slot) < bytes / SMALL_SHARE) return;
     throw limitReached(
       LIMIT,
-      `the tasks and dead letters of this shard hold ${bytes} bytes of events already; answer, cancel or purge some`,
+      `the tasks and dead letters of this shard hold ${bytes} bytes of events already; answer, cancel or purge some, or raise the limit, which is at most a quarter of the shard's share of the log`,
     );
   }
 

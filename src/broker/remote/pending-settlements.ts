@@ -8,7 +8,7 @@ const RETRY_MS = 100;
 
 /** A serialized settlement or write in `bytes[start, end)` that no owner has acknowledged yet. */
 export interface PendingSettlement {
-  readonly isWrite: boolean;
+  readonly kind: 'settle' | 'write';
   readonly relayed: RelayedSession;
   readonly shard: number;
   readonly bytes: Uint8Array;

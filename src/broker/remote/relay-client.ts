@@ -100,11 +100,11 @@ export class RelayClient implements LinkListener, OwnerHandler {
     start: number,
     end: number,
     done: (error: HubError | undefined) => void,
-    isWrite = false,
+    kind: PendingSettlement['kind'] = 'settle',
   ): void {
     const relayed = this.relayed(session);
     const settlement: PendingSettlement = {
-      isWrite,
+      kind,
       relayed,
       shard,
       bytes,

@@ -81,10 +81,9 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.reconcile(relayed.ref, shard, call, relayed.leases.inShard(shard));
   }
 
-  settle(call: number, { isWrite, relayed, bytes, start, end }: PendingSettlement): void {
+  settle(call: number, { kind, relayed, bytes, start, end }: PendingSettlement): void {
     this.introduce(relayed);
-    if (isWrite) this.ops.write(relayed.ref, call, bytes, start, end);
-    else this.ops.settle(relayed.ref, call, bytes, start, end);
+    this.ops[kind](relayed.ref, call, bytes, start, end);
   }
 
   /** Reports the end of the session, which this owner may not know. See `Owner.endSession` for `isLost`. */

@@ -74,12 +74,12 @@ export class Binder {
     start: number,
     end: number,
     done: (error: HubError | undefined) => void,
-    isWrite = false,
+    kind: PendingSettlement['kind'] = 'settle',
   ): void {
     // A local owner may have accepted this before it was fenced. If the session has ended since, it must not be
     // introduced to another owner again.
     if (this.sessions.get(session.session) === session)
-      this.relay.settle(session, shard, bytes, start, end, done, isWrite);
+      this.relay.settle(session, shard, bytes, start, end, done, kind);
   }
 
   /**
@@ -128,12 +128,9 @@ export class Binder {
   }
 
   /** Applies a settlement or a write that was meant for a remote owner to the local one. */
-  private settleLocally(
-    owner: Owner,
-    { isWrite, relayed, bytes, start, end, done }: PendingSettlement,
-  ): void {
+  private settleLocally(owner: Owner, { kind, relayed, bytes, start, end, done }: PendingSettlement): void {
     const { session } = relayed;
-    const scan = isWrite ? new WriteScan() : new SettlementScan();
+    const scan = kind === 'write' ? new WriteScan() : new SettlementScan();
     const lease = new Lease();
     try {
       scan.read(bytes, start, end);
@@ -142,7 +139,7 @@ export class Binder {
       else settle(owner, session.session, lease, scan, bytes, this.clock.now());
       owner.settled(
         () => done(undefined),
-        () => this.settleRemotely(session, owner.shard, bytes, start, end, done, isWrite),
+        () => this.settleRemotely(session, owner.shard, bytes, start, end, done, kind),
       );
     } catch (error) {
       done(toHubError(error));

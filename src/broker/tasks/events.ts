@@ -3,8 +3,6 @@ import { State } from '../../core/shard/task-table.ts';
 import type { History } from '../../history/history.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Done } from '../../std/done.ts';
-import type { HubError } from '../../std/errors.ts';
-import { toHubError } from '../../std/errors.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -20,12 +18,16 @@ import type { TaskCall, TaskName, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
+import type { RecordParts } from '../../wire/native/task-record.ts';
+import type { RecordReader } from './records.ts';
 
 /** A page of events, and whose they are. */
 export interface EventsRead {
   readonly page: EventPage;
   /** `undefined` if only the outcome of the task is known. The page then has nothing but an incomplete end. */
   readonly requester: string | undefined;
+  /** If the page is from the record store: when that task ended. A plain task may have reused its id since. */
+  readonly storedEndMs?: number;
 }
 
 interface Cursor {
@@ -42,12 +44,14 @@ interface Cursor {
  */
 export class EventReader {
   private readonly history: History;
+  private readonly records: RecordReader;
   private readonly rpc: TaskRpc<Cursor, EventsRead>;
   /** The readers that wait for the same page share one call. */
   private readonly waiting = new ChurnMap<string, Done<EventsRead | undefined>[]>();
 
-  constructor(router: Router, broker: MailboxLocator, history: History) {
+  constructor(router: Router, broker: MailboxLocator, history: History, records: RecordReader) {
     this.history = history;
+    this.records = records;
     this.rpc = new TaskRpc(router, broker, READ_EVENTS, (call, done) => this.readLocally(call, done));
   }
 
@@ -66,15 +70,13 @@ export class EventReader {
   }
 
   private fetch(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
-    const { records } = this.history;
     this.rpc.call(task, cursor, (error, response) => {
       if (error) return done(error, undefined);
-      if (response.presence === Presence.here || !records) return done(undefined, response.value);
-      records.get(task.mailbox, task.id, (storeError, record) => {
+      if (response.presence === Presence.here) return done(undefined, response.value);
+      this.records.getStored(task, (storeError, record) => {
         if (storeError) return done(storeError, undefined);
-        const read = record ? tryReadRecord(record, cursor.after) : response.value;
-        if (read instanceof Error) done(read, undefined);
-        else done(undefined, read);
+        if (!record) return done(undefined, response.value);
+        done(undefined, { ...readRecord(record, cursor.after), storedEndMs: record.finishedAt });
       });
     });
   }
@@ -85,7 +87,7 @@ export class EventReader {
     const found = call.find();
     if (!found || !('slot' in found) || found.owner.state.tasks.state[found.slot] === State.dead) {
       const record = pendingRecord(call);
-      if (record) return respond(readRecord(record, after));
+      if (record) return respond(readRecord(readTaskRecord(record), after));
       if (!found) return done(undefined, { presence: Presence.unknown });
       return done(undefined, { presence: Presence.ended, value: this.readRemains(call, found) });
     }
@@ -123,18 +125,9 @@ export class EventReader {
   }
 }
 
-/** Reads a page of a serialized `agenthub.v1.TaskRecord`. */
-export function readRecord(record: Uint8Array, after: number): EventsRead {
-  const parts = readTaskRecord(record);
-  return { page: recordPage(parts, after), requester: parts.requester };
-}
-
-function tryReadRecord(record: Uint8Array, after: number): EventsRead | HubError {
-  try {
-    return readRecord(record, after);
-  } catch (error) {
-    return toHubError(error);
-  }
+/** Reads a page of a task record. */
+export function readRecord(record: RecordParts, after: number): EventsRead {
+  return { page: recordPage(record, after), requester: record.requester };
 }
 
 /** Request: `u32 after | u8 wait`. Response: `u32 first | u32 count | u8 last | u8 known | requester | page`. */

@@ -7,7 +7,6 @@ import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { appendEvents, findInput } from '../../wire/native/stream-events.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import type { Owner } from '../owner/owner.ts';
 import { PendingTransition } from '../owner/uncommitted.ts';
@@ -49,7 +48,7 @@ export class Inputs {
       this.records.get(task, (recordError, record) => {
         if (recordError) return done(recordError, undefined);
         const stream = new TaskStream();
-        if (record) appendEvents(stream, readTaskRecord(record).events);
+        if (record) appendEvents(stream, record.events);
         const duplicate = duplicateIn(stream, inputId);
         if (duplicate) done(undefined, duplicate);
         else if (record || response.presence === Presence.ended) done(notWaiting('has ended'), undefined);

@@ -6,6 +6,12 @@ import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator } from './cancel.ts';
 import type { TaskCall, TaskName } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
+import { HubError } from '../../std/errors.ts';
+import type { RecordParts } from '../../wire/native/task-record.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
+
+/** How many records are read from the store at a time. Each may have megabytes, and there may be thousands of readers. */
+const MAX_READS = 32;
 
 const GET_RECORD: RpcMethod<undefined, Uint8Array> = {
   name: 'GetRecord',
@@ -17,6 +23,8 @@ const GET_RECORD: RpcMethod<undefined, Uint8Array> = {
 export class RecordReader {
   private readonly history: History;
   private readonly rpc: TaskRpc<undefined, Uint8Array>;
+  private reading = 0;
+  private readonly waiting: (() => void)[] = [];
 
   constructor(router: Router, broker: MailboxLocator, history: History) {
     this.history = history;
@@ -27,15 +35,42 @@ export class RecordReader {
     });
   }
 
-  /** Reads the serialized `agenthub.v1.TaskRecord` of the last retained task with this id, if there is one. */
-  get(task: TaskName, done: Done<Uint8Array | undefined>): void {
-    const { records } = this.history;
+  /** Reads the record of the last retained task with this id, if there is one. */
+  get(task: TaskName, done: Done<RecordParts | undefined>): void {
     this.rpc.call(task, undefined, (error, response) => {
       if (error) done(error, undefined);
-      else if (response.value || !records) done(undefined, response.value);
-      else records.get(task.mailbox, task.id, done);
+      else if (response.value) parse(response.value, done);
+      else this.getStored(task, done);
     });
   }
+
+  /** Like {@link get}, for a task whose shard has no pending record. */
+  getStored(task: TaskName, done: Done<RecordParts | undefined>): void {
+    const { records } = this.history;
+    if (!records) return done(undefined, undefined);
+    if (this.reading === MAX_READS) return void this.waiting.push(() => this.getStored(task, done));
+    this.reading++;
+    records.get(task.mailbox, task.id, (error, record) => {
+      this.reading--;
+      this.waiting.shift()?.();
+      if (error) done(error, undefined);
+      else if (record) parse(record, done);
+      else done(undefined, undefined);
+    });
+  }
+}
+
+function parse(record: Uint8Array, done: Done<RecordParts>): void {
+  let parts: RecordParts;
+  try {
+    parts = readTaskRecord(record);
+  } catch (cause) {
+    return done(
+      new HubError('corrupt', "the task's record in the history can't be read", { cause }),
+      undefined,
+    );
+  }
+  done(undefined, parts);
 }
 
 /** The record of the task, if one of the owners has not released it yet. */

@@ -2,6 +2,9 @@ import { ByteWriter, textOf } from '../codec/bytes.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { writeField } from './stream-events.ts';
 import { TaskField } from './task-scan.ts';
+import { decode } from '../codec/decode.ts';
+import type { TaskRecord } from '../gen/agenthub/v1/stream_pb.ts';
+import { TaskRecordSchema } from '../gen/agenthub/v1/stream_pb.ts';
 
 /** Field numbers of `agenthub.v1.TaskRecord` and `agenthub.v1.Result`. */
 const RecordField = {
@@ -14,7 +17,7 @@ const RecordField = {
   resultBytes: 7,
   eventCount: 8,
 } as const;
-const ResultField = { requester: 4, payload: 7, headers: 12 } as const;
+const ResultField = { requester: 4, payload: 7, finishedAt: 11, headers: 12 } as const;
 
 /** How many bytes of headers a truncated task or result keeps, and as many of its other fields. */
 const MAX_METADATA_BYTES = 16 * 1024;
@@ -40,6 +43,8 @@ export interface RecordSource {
 /** A task record that is split into its fields, but not decoded. */
 export interface RecordParts extends RecordSource {
   readonly requester: string;
+  /** Unix milliseconds. */
+  readonly finishedAt: number;
   /** Whether the result has its whole payload. */
   readonly isResultComplete: boolean;
 }
@@ -74,6 +79,9 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     else if (scanner.field === RecordField.result) result = bytes.subarray(scanner.start, scanner.stop);
     else numbers.set(scanner.field, scanner.value);
   }
+  let finishedAt = 0;
+  scanner.open(result, 0, result.length);
+  while (scanner.next()) if (scanner.field === ResultField.finishedAt) finishedAt = scanner.value;
   const resultBytes = numbers.get(RecordField.resultBytes) ?? 0;
   const requester = fieldOf(result, ResultField.requester);
   return {
@@ -85,9 +93,17 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     startedAt: numbers.get(RecordField.startedAt) ?? 0,
     payloadBytes: numbers.get(RecordField.payloadBytes) ?? 0,
     resultBytes,
+    finishedAt,
     requester: textOf(requester, 0, requester.length),
     isResultComplete: resultPayloadBytes(result) === resultBytes,
   };
+}
+
+/** Decodes a record, without its events. */
+export function decodeRecord(parts: RecordParts): TaskRecord {
+  const writer = new ByteWriter();
+  writeTaskRecord(writer, { ...parts, events: new Uint8Array(0) }, Infinity, Infinity);
+  return decode(TaskRecordSchema, writer.written());
 }
 
 /** A record without its events and payloads. */
