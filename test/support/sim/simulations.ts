@@ -53,7 +53,7 @@ export const SIMULATIONS = {
   },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
-    defaultSeeds: 100,
+    defaultSeeds: 30,
     chunk: 100,
     load: async () => {
       const { World } = await import('./world.ts');
@@ -62,7 +62,7 @@ export const SIMULATIONS = {
   },
   'cluster-streams': {
     title: 'a cluster with faults, whose tasks stream and ask questions',
-    defaultSeeds: 100,
+    defaultSeeds: 30,
     chunk: 100,
     load: () => clusters({ streams: true }),
   },

@@ -27,7 +27,7 @@ export const STREAM_BUGS: Readonly<Record<string, StreamBug>> = {
   'a chunk from a stale lease is stored': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan),
     simulation: 'streams',
-    hint: 2,
+    hint: 15,
     symptom: /after its lease had ended|from a former lease/,
   },
   'a late completion wins over a suspension or a later attempt': {
@@ -36,7 +36,7 @@ export const STREAM_BUGS: Readonly<Record<string, StreamBug>> = {
         (request) => request instanceof SettlementScan && request.verdict === Verdict.completed,
       ),
     simulation: 'streams',
-    hint: 1,
+    hint: 3,
     symptom: /follows a question without an answer|from a former lease/,
   },
   'a chunk that is sent again is stored twice': {
@@ -96,7 +96,7 @@ export const STREAM_BUGS: Readonly<Record<string, StreamBug>> = {
   'readers keep the output of an earlier attempt if the last one emits nothing': {
     plant: () => replace(EventWriter, 'supersedeOutput', () => undefined),
     simulation: 'streams',
-    hint: 2,
+    hint: 11,
     symptom: /readers keep/,
   },
   'a record leaves its shard before it is stored': {

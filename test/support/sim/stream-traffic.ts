@@ -13,9 +13,8 @@ import { SimRecordStore } from './record-store.ts';
 import { isDeadLetterEnd, StreamHistory } from './stream-history.ts';
 import type { Traffic } from './traffic.ts';
 
-/** How long a client waits for a response, in milliseconds. A broker answers a waiting reader within 5 s. */
-const READ_TIMEOUT_MS = 6000;
-const INPUT_TIMEOUT_MS = 1000;
+/** How long a patient client waits for a response, in milliseconds. */
+const TIMEOUT_MS = 200;
 
 /** The simulation, as readers and answerers see it. */
 export interface StreamEnvironment extends ClientEnvironment {
@@ -92,12 +91,22 @@ export class StreamTraffic {
   private attend(stream: StreamHistory, cursor: number): void {
     this.follow(stream, cursor, (page) => {
       const last = page?.events.at(-1);
-      const number = page ? page.firstNumber + page.count - 1 : cursor + 1;
+      const number = page ? page.firstNumber + page.count - 1 : 0;
       if (last?.event.case === 'question') {
         this.later(60, () => this.answer(stream, number, 'first'));
         if (this.world.random.chance(0.3)) this.later(60, () => this.answer(stream, number, 'second'));
-      } else if (!this.closing && (!page || (last && isDeadLetterEnd(last))))
-        this.later(100, () => this.attend(stream, number - 1));
+      } else if (!page) this.attendIf(() => stream.task.deliveries > 0, stream, cursor);
+      else if (last && isDeadLetterEnd(last))
+        this.attendIf(() => stream.task.redrives > 0, stream, number - 1);
+    });
+  }
+
+  /** Attends to the task again as soon as it may ask more questions. */
+  private attendIf(mayAsk: () => boolean, stream: StreamHistory, cursor: number): void {
+    this.later(100, () => {
+      if (this.closing) return;
+      if (mayAsk()) this.attend(stream, cursor);
+      else this.attendIf(mayAsk, stream, cursor);
     });
   }
 
@@ -115,7 +124,7 @@ export class StreamTraffic {
     const mustExist = stream.hasEvents;
     const read = (broker: Broker, done: Done<EventsRead | undefined>): void =>
       broker.events.read(to, id, cursor, wait, done);
-    this.call(READ_TIMEOUT_MS, read, (error, response) => {
+    this.call(read, (error, response) => {
       if (error) {
         if (error.code !== 'unavailable') throw stream.violation(`a reader fails: ${error.message}`);
         return this.later(20, () => this.follow(stream, cursor, received));
@@ -150,7 +159,7 @@ export class StreamTraffic {
     const content = textContent(inputId);
     const request = create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber });
     const send = (broker: Broker, done: Done<SendInputResponse>): void => broker.inputs.send(request, done);
-    this.call(INPUT_TIMEOUT_MS, send, (error, response) => {
+    this.call(send, (error, response) => {
       this.world.trace(() => `input ${inputId} of ${taskId}: ${error?.message ?? response.number}`);
       if (error?.code === 'precondition') return;
       if (error?.code === 'unavailable' || error?.code === 'exhausted')
@@ -165,7 +174,7 @@ export class StreamTraffic {
   }
 
   /** Calls a random broker. The response may get lost, and `done` then gets `unavailable`. */
-  private call<T>(timeoutMs: number, run: (broker: Broker, done: Done<T>) => void, done: Done<T>): void {
+  private call<T>(run: (broker: Broker, done: Done<T>) => void, done: Done<T>): void {
     const { clock, random, faultsStopped, brokers } = this.world;
     const broker = brokers[random.below(brokers.length)];
     let finished = false;
@@ -178,7 +187,7 @@ export class StreamTraffic {
     };
     const giveUp = (): void => finish(new HubError('unavailable', 'no response'), undefined);
     const isImpatient = !broker || (!faultsStopped && random.chance(0.3));
-    const timer = clock.after(isImpatient ? random.float() * 30 * this.slowdown : timeoutMs, giveUp);
+    const timer = clock.after((isImpatient ? random.float() * 30 : TIMEOUT_MS) * this.slowdown, giveUp);
     if (!broker) return;
     const call = { broker };
     this.unanswered.add(call);
