@@ -38,7 +38,7 @@ if ! cmp -s tools/compare/package.json tools/compare/node_modules/.installed 2>/
   if npm install --no-save --no-audit --no-fund --loglevel=error --prefix tools/compare >&2; then
     cp tools/compare/package.json tools/compare/node_modules/.installed
   else
-    echo 'The clients of RabbitMQ and BullMQ can't be installed, so both are left out.' >&2
+    echo "The clients of RabbitMQ and BullMQ can't be installed, so both are left out." >&2
   fi
 fi
 exit 0

@@ -9,6 +9,7 @@ import type { Found } from '../../broker/tasks/views.ts';
 import {
   checkTaskId,
   findInPartitions,
+  findTaskIn,
   resultOf,
   searchTasks,
   taskNotFound,
@@ -254,7 +255,7 @@ export class TaskLookup {
         const matches = (name: string): boolean => isIn(namespace, name);
         return searchTasks({ owners }, clock, { id: taskId, matches, limit }, onFound);
       }
-      const found = findInPartitions(owners, mailbox, taskId);
+      const found = (broker.shardMap.neverHadRules ? findTaskIn : findInPartitions)(owners, mailbox, taskId);
       onFound(found ? [found] : []);
     };
     search((found) => {

@@ -10,14 +10,11 @@ import type { Codec, RpcMethod } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import type { MailboxLocator } from './cancel.ts';
 import type { Found } from './views.ts';
-import { checkTaskId, findInPartitions, isInOutbox, stillMoving } from './views.ts';
+import { checkTaskId, findInPartitions, findTaskIn, isInOutbox, stillMoving } from './views.ts';
 import { requireFeature } from '../feature-gate.ts';
 
-/**
- * What some shards know about a task. If several brokers respond, the highest value counts. `elsewhere` is `unknown` from
- * a broker with placement rules, which the caller may not have received yet.
- */
-export const Presence = { unknown: 0, elsewhere: 1, ended: 2, moving: 3, here: 4 } as const;
+/** What some shards know about a task. If several brokers respond, the highest value counts. */
+export const Presence = { unknown: 0, ended: 1, moving: 2, here: 3 } as const;
 
 /** The retry interval for a task that is being migrated, and how long to wait for it, in milliseconds. */
 const RETRY_MS = 50;
@@ -33,6 +30,8 @@ export interface TaskName {
 export interface TaskResponse<Value> {
   readonly presence: number;
   readonly value?: Value | undefined;
+  /** Whether the responding broker has had placement rules, which the caller may not have received yet. */
+  readonly hasRules?: boolean;
 }
 
 /** A call, as the owner's broker sees it. */
@@ -90,10 +89,10 @@ export class TaskRpc<Argument, Value> {
     const request = { mailbox, id, partition: broker.mailboxOf(mailbox, id), argument };
     this.rpc.call(broker.shardOf(request.partition), request, (error, response) => {
       if (error) return done(error, undefined);
-      const { presence } = response;
-      if (presence === Presence.here || presence === Presence.ended) done(undefined, response);
-      else if (presence === Presence.unknown && broker.shardMap.neverHadRules) done(undefined, response);
-      else this.search(request, TIMEOUT_MS, true, done);
+      const hasRules = response.hasRules === true || !broker.shardMap.neverHadRules;
+      // Even if the task has ended here, its record may be pending in another shard.
+      if (response.presence === Presence.here || !hasRules) return done(undefined, response);
+      this.search(request, TIMEOUT_MS, true, done);
     });
   }
 
@@ -107,7 +106,7 @@ export class TaskRpc<Argument, Value> {
     const onResponses: Done<readonly TaskResponse<Value>[]> = (error, responses) => {
       if (error) return done(error, undefined);
       const best = responses.reduce((a, b) => (b.presence > a.presence ? b : a));
-      if (best.presence <= Presence.elsewhere && isFirst) this.search(request, leftMs, false, done);
+      if (best.presence === Presence.unknown && isFirst) this.search(request, leftMs, false, done);
       else if (best.presence !== Presence.moving) done(undefined, best);
       else if (leftMs <= 0) done(stillMoving(), undefined);
       else
@@ -123,16 +122,18 @@ export class TaskRpc<Argument, Value> {
     done: Done<TaskResponse<Value>>,
   ): void {
     const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
-    const call = { mailbox, id, argument, owners, find: () => findInPartitions(owners, partition, id) };
+    const hasRules = !this.broker.shardMap.neverHadRules;
+    const find = (): Found | undefined => (hasRules ? findInPartitions : findTaskIn)(owners, partition, id);
+    const call = { mailbox, id, argument, owners, find };
     const respond: Done<TaskResponse<Value>> = (error, response) => {
       if (error) return done(error, undefined);
-      if (response.presence !== Presence.unknown) done(undefined, response);
-      else if (isInOutbox(owners, partition, id)) done(undefined, { presence: Presence.moving });
-      else done(undefined, this.broker.shardMap.neverHadRules ? response : { presence: Presence.elsewhere });
+      const isMoving =
+        hasRules && response.presence === Presence.unknown && isInOutbox(owners, partition, id);
+      done(undefined, isMoving ? { presence: Presence.moving, hasRules } : { ...response, hasRules });
     };
     handler(call, (error, response) => {
       if (error) return done(error, undefined);
-      if (response.presence !== Presence.unknown) return done(undefined, response);
+      if (response.presence !== Presence.unknown) return respond(undefined, response);
       // The task may be acknowledged, but not yet applied from the log.
       waitForAllEnds(owners, (logError) => (logError ? done(logError, undefined) : handler(call, respond)));
     });
@@ -157,16 +158,17 @@ function requestCodec<Argument>(codec: Codec<Argument>): Codec<Request<Argument>
   };
 }
 
-/** `u8 presence | u8 whether there is a value | value`. */
+/** `u8 presence | u8 has rules | u8 has a value | value`. */
 function responseCodec<Value>(codec: Codec<Value>): Codec<TaskResponse<Value>> {
   return {
-    write: ({ presence, value }) =>
-      value === undefined
-        ? Buffer.of(presence, 0)
-        : Buffer.concat([Buffer.of(presence, 1), codec.write(value)]),
+    write({ presence, hasRules, value }) {
+      const head = Buffer.of(presence, hasRules ? 1 : 0, value === undefined ? 0 : 1);
+      return value === undefined ? head : Buffer.concat([head, codec.write(value)]);
+    },
     read: (bytes) => ({
       presence: bytes[0]!,
-      value: bytes[1] === 1 ? codec.read(bytes.subarray(2)) : undefined,
+      hasRules: bytes[1] === 1,
+      value: bytes[2] === 1 ? codec.read(bytes.subarray(3)) : undefined,
     }),
   };
 }
