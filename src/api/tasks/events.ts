@@ -4,6 +4,7 @@ import type { Broker } from '../../broker/broker.ts';
 import type { EventsRead } from '../../broker/tasks/events.ts';
 import { readRecord } from '../../broker/tasks/events.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import type { ReadEventsRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -11,10 +12,9 @@ import { ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.t
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { EventPage } from '../../wire/native/event-page.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
+import { readTaskRecord } from '../../wire/native/task-record.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
-import { sourceMailbox } from '../../core/mailbox-name.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
 
 /** How often an open reader's credentials and permissions are checked again, in milliseconds. */
 const REAUTHORIZE_MS = 1000;

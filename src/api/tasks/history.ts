@@ -10,12 +10,12 @@ import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { RecordParts } from '../../wire/native/task-record.ts';
+import { decodeRecord } from '../../wire/native/task-record.ts';
 import { endedState } from '../../wire/native/task-state.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { pageSize } from '../page.ts';
 import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
-import { decodeRecord } from '../../wire/native/task-record.ts';
 
 const SEARCHABLE: ReadonlySet<TaskState> = new Set([
   TaskState.SUCCEEDED,

@@ -53,7 +53,7 @@ interface Addressed<T extends Report> {
   readonly report: T;
 }
 
-/** What became of a report. `late` means that the task had already ended with another outcome. */
+/** What became of a report. `late` means that the task had already ended with another outcome, or has events. */
 const ReportStatus = { unknown: 0, accepted: 1, late: 2 } as const;
 type ReportStatus = (typeof ReportStatus)[keyof typeof ReportStatus];
 
@@ -109,7 +109,7 @@ export class SettleById {
     );
   }
 
-  /** Ends a task with a result. Resolves with false if the task has already ended differently. */
+  /** Ends a task with a result. Resolves with false if the task has already ended differently, or has events. */
   async result(report: ResultReport, caller: Caller): Promise<boolean> {
     this.checkSize(report.bytes, 'result');
     const reportStatus = await this.submit(this.resultRpc, report, caller);
@@ -202,6 +202,8 @@ export class SettleById {
       owner.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
       return owner.settled(durable);
     }
+    // Only the holder of the lease may end a task with events, with any outcome.
+    if (owner.events.count(target.slot) > 0) return done(undefined, ReportStatus.late);
     const by = { executor, payload: resultPayloadOf(result.bytes) };
     const inTime =
       outcome === Outcome.cancelled

@@ -58,17 +58,17 @@ export function endsTask(owner: Owner, mailbox: string, id: string, executor: st
 
 /**
  * Ends a live task with a result that names it by id, and aborts its holder. Call `Owner.settled` afterwards. Returns
- * false if the task has already ended, or has events, which only the holder of its lease may complete.
+ * false if the task has already ended.
  */
 export function settleById(
-  { leaseTable, transitions, events }: Owner,
+  { leaseTable, transitions }: Owner,
   slot: number,
   succeeded: boolean,
   error: string,
   by: Failure,
   now: number,
 ): boolean {
-  if (leaseTable.hasEnded(slot) || events.count(slot) > 0) return false;
+  if (leaseTable.hasEnded(slot)) return false;
   leaseTable.abort(slot, `answered by ${by.executor}`);
   if (succeeded) transitions.succeed(slot, by.executor, by.payload, now);
   else transitions.deadLetter(slot, 'rejected', error, now, by);
