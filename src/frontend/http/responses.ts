@@ -4,6 +4,7 @@ import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { JSONParsed } from 'hono/utils/types';
 import { ERRORS } from '../../std/errors.ts';
 import { EVENT_STREAM } from '../../transport/http/api/event-stream.ts';
+import { serialize } from '../../transport/http/api/json.ts';
 import { PROBLEM_JSON } from '../../transport/http/api/problem.ts';
 import type { AppEnv } from './context.ts';
 
@@ -14,7 +15,7 @@ export function json<Env extends AppEnv, Document extends object, Status extends
   document: Document,
 ): Response & TypedResponse<JSONParsed<Document>, Status, 'json'> {
   const { buffer }: AppEnv['Bindings'] = context.env;
-  const body = `${JSON.stringify(document)}\n`;
+  const body = `${serialize(document)}\n`;
   buffer.resize(body.length);
   const response: Response = context.body(body, status, { 'content-type': 'application/json' });
   return response as Response & TypedResponse<JSONParsed<Document>, Status, 'json'>;

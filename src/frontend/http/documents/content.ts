@@ -1,4 +1,5 @@
 import { z } from '@hono/zod-openapi';
+import { JsonText } from '../../../transport/http/api/json.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 
@@ -18,13 +19,6 @@ export const contentSchema = z
 
 /** The type of {@link contentSchema}. */
 export type ContentDocument = z.infer<typeof contentSchema>;
-
-declare global {
-  interface JSON {
-    /** Wraps the text of a primitive, which `stringify` then writes unchanged. */
-    rawJSON(text: string): unknown;
-  }
-}
 
 /** The document for a chunk, a question or an input. */
 export function contentDocument({ value, contentType }: Content): ContentDocument {
@@ -67,12 +61,10 @@ export function mediaKind(contentType: string): 'json' | 'text' | 'data' | 'unkn
 
 const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u;
 
-/** Numbers keep their digits, because a double can't hold every integer. Invalid JSON stays text. */
+/** Invalid JSON stays text. */
 function jsonDocument(text: string): ContentDocument {
-  const keepDigits = (_key: string, value: unknown, context?: { source: string }): unknown =>
-    typeof value === 'number' ? JSON.rawJSON(context!.source) : value;
   try {
-    return { json: JSON.parse(text, keepDigits) };
+    return { json: new JsonText(text) };
   } catch {
     return { text };
   }

@@ -1,4 +1,5 @@
 import type { ServerResponse } from 'node:http';
+import { serialize } from './json.ts';
 
 /** The media type of server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
 export const EVENT_STREAM = 'text/event-stream';
@@ -15,7 +16,7 @@ export function beginEventStream(response: ServerResponse): void {
 
 /** One event. JSON has no line breaks, so no data can start another field. */
 export function eventFrame(id: number, name: string, data: object): string {
-  return `id: ${id}\nevent: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
+  return `id: ${id}\nevent: ${name}\ndata: ${serialize(data)}\n\n`;
 }
 
 /** The end of a stream that the client should resume after `delayMs`. The reason is a comment. */

@@ -1,18 +1,19 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { payloadDocument } from '../../../../src/frontend/http/documents/content.ts';
+import { serialize } from '../../../../src/transport/http/api/json.ts';
 
 function serialized(payload: string | Uint8Array, contentType: string, fullBytes = 0): string {
-  return JSON.stringify({
+  return serialize({
     ...payloadDocument({ payload: Buffer.from(payload), contentType }, fullBytes),
     contentType: undefined,
   });
 }
 
 test.each([
-  ['{"a": [1]}', 'application/json; charset=utf-8', '{"json":{"a":[1]}}'],
+  ['{"a": [1]}', 'application/json; charset=utf-8', '{"json":{"a": [1]}}'],
   ['null', 'application/ld+json', '{"json":null}'],
-  ['[12345678901234567891, 1e999]', 'application/json', '{"json":[12345678901234567891,1e999]}'],
+  ['[12345678901234567891, 1e999]', 'application/json', '{"json":[12345678901234567891, 1e999]}'],
   ['{', 'application/json', '{"text":"{"}'],
   ['{}', 'text/plain', '{"text":"{}"}'],
   ['a\tb\n', '', '{"text":"a\\tb\\n"}'],
@@ -29,9 +30,9 @@ test('a truncated payload is text up to its last whole character, even if it is 
   );
 });
 
-test('JSON that is nested too deeply to serialize is text', () => {
+test('deeply nested JSON does not overflow the stack', () => {
   const nested = '['.repeat(100_000) + ']'.repeat(100_000);
-  expect(serialized(nested, 'application/json')).toBe(`{"text":"${nested}"}`);
+  expect(serialized(nested, 'application/json')).toBe(`{"json":${nested}}`);
 });
 
 test('text and bytes keep every byte of a payload', () => {
