@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { Agent } from 'node:http';
 import { connect as connectTcp } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -104,6 +105,15 @@ describe('web pages and a local broker without credentials', () => {
     const head = 'HTTP/1.1\r\nHost: localhost\r\n';
     socket.write(`POST ${TASKS}?wait=10ms ${head}\r\nGET /v1/nothing ${head}Connection: close\r\n\r\n`);
     expect((await text(socket)).match(/HTTP\/1\.1 \d+/g)).toEqual(['HTTP/1.1 202', 'HTTP/1.1 404']);
+  });
+
+  test('a connection that pipelines too many requests behind an open stream is closed', async () => {
+    const socket = connectTcp(http.port, '127.0.0.1').on('error', () => {});
+    const request = `GET ${task}/events HTTP/1.1\r\nHost: localhost\r\n\r\n`;
+    socket.write(request);
+    expect(String(await once(socket, 'data'))).toContain('HTTP/1.1 200');
+    socket.resume().write(request.repeat(200));
+    await until(() => socket.closed);
   });
 });
 
@@ -234,6 +244,16 @@ describe('limits', () => {
     expect((await http.get('/healthz')).status).toBe(200);
     first.destroy();
     await until(async () => (await http.get('/v1/cluster')).status === 200);
+  });
+
+  test('streams on connections that first called another route leave room for health checks', async () => {
+    const http = await start({ http: { maxConnections: 1 } });
+    const events = `${await http.publish('planner')}/events`;
+    const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+    expect((await http.get('/favicon.ico', { agent })).status).toBe(404);
+    expect((await http.open(events, { agent })).statusCode).toBe(200);
+    expect((await http.get('/healthz')).status).toBe(200);
+    agent.destroy();
   });
 
   test('above limits.readers, a new reader gets 429, a resuming one is told to retry, and a publish succeeds', async () => {

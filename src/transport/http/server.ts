@@ -1,6 +1,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
+import type { Socket } from 'node:net';
 import type { Clock } from '../../std/clock.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
@@ -64,6 +65,9 @@ const STATUS: Readonly<Partial<Record<ErrorCode, number>>> = {
   unavailable: 503,
 };
 
+/** How many requests to the mount may wait on one connection. With more, the connection is closed. */
+const MAX_PIPELINED = 32;
+
 const BODY_TOO_LARGE = new HubError('exhausted', 'the body is larger than http.maxBodyBytes');
 
 /** An HTTP listener that serves routes and a mount. Errors of routes are JSON: `{"error": {"code", "message"}}`. */
@@ -72,6 +76,8 @@ export class HttpServer {
   readonly #options: HttpOptions;
   readonly #server: Server;
   readonly #connections: ConnectionQuota;
+  /** How many requests of each connection wait for their turn. */
+  readonly #pipelined = new WeakMap<Socket, number>();
   #closing = false;
 
   constructor(parts: HttpParts, options: HttpOptions) {
@@ -128,16 +134,29 @@ export class HttpServer {
       requestLogger.debug({ status: response.statusCode, ms }, 'an HTTP request');
     });
     if (mount && path.startsWith(mount.prefix)) {
-      const serve = (): void => mount.serve(request, response, requestLogger);
-      // Pipelined requests are served in turn, so that a connection holds the resources of only one.
-      if (response.socket) serve();
-      else response.once('socket', serve);
+      // Browsers and proxies reuse connections, and a stream must not keep the place of a health check.
+      this.#connections.release(socket);
+      this.#serveInTurn(response, () => mount.serve(request, response, requestLogger));
     } else if (this.#connections.admit(socket)) {
       this.#limitBodyTime(request);
       void this.#serve(request, response, path, requestLogger);
     } else {
       socket.destroy();
     }
+  }
+
+  /** Serves pipelined requests one at a time, so that a connection holds the resources of only one. */
+  #serveInTurn(response: ServerResponse, serve: () => void): void {
+    if (response.socket) return serve();
+    const { socket } = response.req;
+    const waiting = this.#pipelined.get(socket) ?? 0;
+    // Node.js stops reading a connection only when responses pile up, and these requests have none yet.
+    if (waiting === MAX_PIPELINED) return void socket.destroy();
+    this.#pipelined.set(socket, waiting + 1);
+    response.once('socket', () => {
+      this.#pipelined.set(socket, this.#pipelined.get(socket)! - 1);
+      serve();
+    });
   }
 
   /** Node.js has one request timeout per server, which is the longer one of the mount. */
