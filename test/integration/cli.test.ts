@@ -1382,6 +1382,7 @@ describe('serve', () => {
     const process = new CliProcess(['serve', '--data-dir', dataDir, '--port', '0', '--http-port', '0']);
     const banner = await process.waitForOutput('--wait');
     expect(banner).toMatch(/gRPC +127\.0\.0\.1:\d+/);
+    expect(banner).toMatch(/API +http:\/\/127\.0\.0\.1:\d+\/v1\/ .*openapi\.json/);
     const port = /gRPC +127\.0\.0\.1:(\d+)/.exec(banner)?.[1];
     const get = await new CliProcess(['task', 'get', 'nothing', '--broker', `localhost:${port}`]).ended;
     expect(get).toMatchObject({ code: 4, stdout: '' });

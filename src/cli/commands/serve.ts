@@ -103,9 +103,11 @@ function banner(
     jetstream: `${nats.streamPrefix}-… on NATS at ${redactUrl(nats.servers.join(', '))} (${durability})`,
   }[data.log];
   const scheme = tls.certFile === undefined ? 'http' : 'https';
+  const origin = `${scheme}://${http.host}:${httpPort}`;
+  const api = http.api === 'off' ? '' : `\n  API    ${origin}/v1/  described by /v1/openapi.json`;
   return `AgentHub ${version} is ready.
   gRPC   ${grpc.host}:${grpcPort}${workers > 1 ? `  (${workers} workers)` : ''}
-  HTTP   ${scheme}://${http.host}:${httpPort}  /healthz /readyz /metrics /capacity
+  HTTP   ${origin}  /healthz /readyz /metrics /capacity${api}
   tasks  ${storage}
 
 Try it in another terminal:
