@@ -16,7 +16,7 @@ const MAX_MEMORY_BYTES = 32 * 1024 * 1024;
 /** The largest share of its disk that the history takes. The log takes up to two thirds, and must not run out of space. */
 const MAX_DISK_SHARE = 1 / 4;
 /** The share of the machine's CPU time that inserts into the search index may take. */
-const INDEX_CPU_SHARE = 1 / 6;
+const INDEX_CPU_SHARE = 1 / 8;
 
 /** The history of a running broker. */
 export interface OpenHistory extends History {
