@@ -30,7 +30,7 @@ export interface TaskName {
 export interface TaskResponse<Value> {
   readonly presence: number;
   readonly value?: Value | undefined;
-  /** Whether the responding broker has had placement rules, which the caller may not have received yet. */
+  /** Whether either broker has had placement rules. The other one may not have received them yet. */
   readonly hasRules?: boolean;
 }
 
@@ -51,6 +51,8 @@ export type TaskHandler<Argument, Value> = (
 interface Request<Argument> extends TaskName {
   /** The mailbox or partition that holds the task, according to the caller's placement rules. */
   readonly partition: string;
+  /** Whether the cluster is known to have had placement rules. */
+  readonly hasRules: boolean;
   readonly argument: Argument;
 }
 
@@ -86,13 +88,13 @@ export class TaskRpc<Argument, Value> {
     } catch (error) {
       return done(toHubError(error), undefined);
     }
-    const request = { mailbox, id, partition: broker.mailboxOf(mailbox, id), argument };
+    const hasRules = !broker.shardMap.neverHadRules;
+    const request = { mailbox, id, partition: broker.mailboxOf(mailbox, id), hasRules, argument };
     this.rpc.call(broker.shardOf(request.partition), request, (error, response) => {
       if (error) return done(error, undefined);
-      const hasRules = response.hasRules === true || !broker.shardMap.neverHadRules;
       // Even if the task has ended here, its record may be pending in another shard.
-      if (response.presence === Presence.here || !hasRules) return done(undefined, response);
-      this.search(request, TIMEOUT_MS, true, done);
+      if (response.presence === Presence.here || !response.hasRules) return done(undefined, response);
+      this.search({ ...request, hasRules: true }, TIMEOUT_MS, true, done);
     });
   }
 
@@ -117,12 +119,13 @@ export class TaskRpc<Argument, Value> {
 
   private handle(
     handler: TaskHandler<Argument, Value>,
-    { mailbox, id, partition, argument }: Request<Argument>,
+    request: Request<Argument>,
     shards: readonly number[],
     done: Done<TaskResponse<Value>>,
   ): void {
     const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
-    const hasRules = !this.broker.shardMap.neverHadRules;
+    const { mailbox, id, partition, argument } = request;
+    const hasRules = request.hasRules || !this.broker.shardMap.neverHadRules;
     const find = (): Found | undefined => (hasRules ? findInPartitions : findTaskIn)(owners, partition, id);
     const call = { mailbox, id, argument, owners, find };
     const respond: Done<TaskResponse<Value>> = (error, response) => {
@@ -140,12 +143,13 @@ export class TaskRpc<Argument, Value> {
   }
 }
 
-/** `mailbox | id | partition | argument`, each text preceded by its length in 32 bits. */
+/** `mailbox | id | partition | u8 has rules | argument`, each text preceded by its length in 32 bits. */
 function requestCodec<Argument>(codec: Codec<Argument>): Codec<Request<Argument>> {
   return {
-    write({ mailbox, id, partition, argument }) {
+    write({ mailbox, id, partition, hasRules, argument }) {
       const writer = new ByteWriter(256);
       for (const text of [mailbox, id, partition]) writer.longText(text);
+      writer.u8(hasRules ? 1 : 0);
       writer.bytes(codec.write(argument));
       return writer.written();
     },
@@ -153,7 +157,7 @@ function requestCodec<Argument>(codec: Codec<Argument>): Codec<Request<Argument>
       const reader = new BoundedReader('a request from another broker');
       reader.open(bytes, 0, bytes.length);
       const names = { mailbox: reader.longText(), id: reader.longText(), partition: reader.longText() };
-      return { ...names, argument: codec.read(bytes.subarray(reader.at)) };
+      return { ...names, hasRules: reader.u8() === 1, argument: codec.read(bytes.subarray(reader.at)) };
     },
   };
 }
