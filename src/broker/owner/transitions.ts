@@ -418,9 +418,11 @@ export class Transitions {
   ): void {
     const { state, leaseTable, journal, outbox, watchBuffer, endedTasks } = this.options;
     const { tasks } = state;
+    const isWaiting =
+      outcome === Outcome.cancelled && tasks.state[slot] === State.queued && !leaseTable.isHeld(slot);
     const ended =
       tasks.kind[slot] === Kind.task
-        ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + 1)
+        ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + (isWaiting ? 0 : 1))
         : undefined;
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output);
     if (ended) endedTasks.add(slot, ended, output, isPosted);

@@ -220,6 +220,15 @@ describe('completion', () => {
     expect(Buffer.from(result.payload).toString()).toBe('done');
   });
 
+  test('the result of a task that is cancelled before its first delivery shows no attempts', () => {
+    const fixture = new TransitionsFixture();
+    fixture.transitions.cancel(fixture.task({ requester: 'asker' }), '', NOW);
+    expect(outboxResults(fixture.written())[0]!.result).toMatchObject({
+      outcome: Outcome.cancelled,
+      attempts: 0,
+    });
+  });
+
   test('a keep_result task stores its result, or fails if the result is too large for one record', () => {
     const succeed = (length: number): { said: string[]; result: Result | undefined } => {
       const fixture = new TransitionsFixture();
