@@ -92,3 +92,26 @@ test('a worker can not reclaim a task that another worker has written to, althou
   cluster.clock.advance(100);
   expect(resumed.aborted).toHaveLength(1);
 });
+
+test('a reader finds the unstored events of an ended task whose kept result has migrated', () => {
+  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL });
+  const [only] = cluster.start('b1');
+  const { broker } = only!;
+  const task = { id: ID, to: MAILBOX, requester: 'asker', keepResult: true };
+  only!.connect({ hello: {}, publish: [{ batch: 1n, tasks: [task] }] });
+  cluster.clock.advance(100);
+  const { worker, lease } = deliver(cluster, only!);
+  worker.send({ write: [{ batch: 2n, writes: [{ lease, number: 1, chunks: [textContent('a')] }] }] });
+  worker.send({
+    settle: [{ batch: 3n, settlements: [{ lease, verdict: { case: 'completed', value: {} } }] }],
+  });
+  cluster.clock.advance(100);
+  const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 8 }];
+  broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
+  cluster.clock.advance(1000);
+
+  const reads: (EventsRead | undefined)[] = [];
+  broker.events.read(MAILBOX, ID, 0, false, (_, read) => reads.push(read));
+  cluster.until(() => reads.length > 0);
+  expect(reads[0]?.page.events.map(eventText)).toEqual(['attempt 1', 'output a', 'end SUCCEEDED']);
+});

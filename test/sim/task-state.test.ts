@@ -50,12 +50,12 @@ test.each(SEEDS)('every task and pending record survives a checkpoint and a trun
 test.each(SEEDS)('every task survives a migration to another shard (seed %i)', (seed) => {
   const tasks = new RandomTasks(seed);
   const { broker, owner, cluster } = tasks;
-  const before = viewsOf(tasks.states);
+  const before = viewsOf(tasks.states, withoutWriterLease);
   const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 4 }];
   broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
   cluster.clock.advance(1000);
   expect(Object.keys(viewsOf([owner.state])).length).toBeLessThan(Object.keys(before).length);
-  expect(viewsOf(tasks.states)).toEqual(before);
+  expect(viewsOf(tasks.states, withoutWriterLease)).toEqual(before);
 });
 
 test.each(SEEDS)('every task survives export and import, except for its lease (seed %i)', (seed) => {
@@ -100,17 +100,25 @@ function viewOf(state: ShardState, slot: number) {
   };
 }
 
-/** An export has no leases, its times are whole milliseconds, and its recipient replaces the flag `shared`. */
-function withoutLease({ state, times, deadLetter, stream, ...view }: View): View {
+/** In another shard, no lease may continue the writes of the last writer. */
+function withoutWriterLease({ stream, ...view }: View): View {
   return {
     ...view,
+    stream: stream && { ...stream, writer: stream.writer && { ...stream.writer, delivery: 0 } },
+  };
+}
+
+/** An export has no leases, its times are whole milliseconds, and its recipient replaces the flag `shared`. */
+function withoutLease(view: View): View {
+  const { state, times, deadLetter } = view;
+  return {
+    ...withoutWriterLease(view),
     state: state === State.leased ? State.queued : state,
     holder: '',
     flags: view.flags & ~Flag.shared,
     deliveries: 0,
     times: times.map(Math.floor),
     deadLetter: deadLetter && { ...deadLetter, at: Math.floor(deadLetter.at) },
-    stream: stream && { ...stream, writer: stream.writer && { ...stream.writer, delivery: 0 } },
   };
 }
 

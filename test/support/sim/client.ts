@@ -399,8 +399,10 @@ export class SimClient implements ClientEnd {
   private settled({ batch, refused }: SettleAck): void {
     const items = this.settles.get(Number(batch))?.items ?? [];
     this.settles.delete(Number(batch));
-    items.forEach(({ accepted }, index) => {
-      if (!refused.some((refusal) => refusal.index === index)) accepted?.();
+    items.forEach(({ accepted, deferred }, index) => {
+      const refusal = refused.find((one) => one.index === index);
+      if (!refusal) accepted?.();
+      else if (refusal.retryAfterMs > 0) deferred?.(refusal.retryAfterMs);
     });
   }
 
@@ -487,13 +489,19 @@ export class SimClient implements ClientEnd {
     verdict: SimSettlement['verdict'],
     text: string,
     retryAfterMs: number,
-    more: Pick<SimSettlement, 'suspension' | 'accepted'> = {},
+    more: Pick<SimSettlement, 'suspension' | 'accepted' | 'deferred'> = {},
   ): void {
     this.held.get(lease)?.timer?.cancel();
     this.held.delete(lease);
     this.unchanged = false;
     this.open.push({ lease, verdict, text, retryAfterMs, ...more });
     this.flushSoon();
+  }
+
+  /** Holds a lease again whose settlement has to wait. */
+  protected keep(lease: string, job: Job): void {
+    this.held.set(lease, job);
+    this.unchanged = false;
   }
 
   private settleOpen(): void {

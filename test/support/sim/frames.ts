@@ -19,6 +19,8 @@ export interface SimSettlement {
   readonly suspension?: Suspension;
   /** Called when the client learns that the broker has accepted the settlement. */
   readonly accepted?: () => void;
+  /** Called when the broker has refused the settlement for that many milliseconds. */
+  readonly deferred?: (ms: number) => void;
 }
 
 /** Output or a state that a holder writes. */

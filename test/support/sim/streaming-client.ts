@@ -106,7 +106,12 @@ export class StreamingClient extends SimClient {
       state: state === undefined ? undefined : textContent(state).value,
     };
     const accepted = stream.suspending(turn, Number(state ?? 0));
-    this.settle(lease, 'suspended', '', 0, { suspension, accepted });
+    const send = (): void => this.settle(lease, 'suspended', '', 0, { suspension, accepted, deferred });
+    const deferred = (ms: number): void => {
+      this.keep(lease, handler.job);
+      this.proceed(handler, send, ms);
+    };
+    send();
     if (stubborn) this.proceed(handler, () => this.misbehave(handler));
   }
 
