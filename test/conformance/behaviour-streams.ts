@@ -310,7 +310,9 @@ export function describeStreams(d: () => Deployment): void {
       });
       expect(tasks.map(({ id }) => id)).toEqual([ID]);
       const { mailboxes } = await d().near.call(Admin.method.listMailboxes, { prefix: mailbox });
-      expect(mailboxes.find((one) => one.mailbox === mailbox)).toMatchObject({ suspended: 1n, queued: 0n });
+      const { suspended, queued, running: leased } = mailboxes.find((one) => one.mailbox === mailbox)!;
+      // The other task counts as queued until its lease is in the log.
+      expect([suspended, queued + leased]).toEqual([1n, 1n]);
       await cancel(holder);
     });
 
