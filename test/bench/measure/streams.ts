@@ -34,7 +34,7 @@ chunk that a reader has received.
 - **Throughput**: ${short(chunks)} chunks for each of ${short(STREAMS)} streams, until the reader has checked the order of all. In each tick of its
   event loop the writer adds one chunk to every stream, with \`emit\` or with one pipeline of \`XADD\`s, and waits only for
   back-pressure. The SDK joins the chunks that wait for a stream into one write; Redis gets one command per chunk. The reader has one
-  loop per task, or one blocking \`XREAD\` for all keys.
+  loop per task, or one blocking \`XREAD\` for all keys. AgentHub's time includes opening the readers and ending the tasks.
 - **Many streams**: ${short(STREAMS)} streams of ${RATE} chunks a second, each with one reader of server-sent events. Latency counts from when
   a chunk is due at the writer. A minimal Node server in front of Redis serves all readers from one blocking \`XREAD\`.
 - **Many readers**: one such stream with ${short(READERS)} readers. The bare server gets each chunk over TCP, stores nothing, and writes
@@ -46,8 +46,8 @@ chunk that a reader has received.
 /** Measures output streams beside Redis Streams and a bare server of server-sent events. */
 export async function streams(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 3;
-  const chunks = rig.quick ? 100 : 500;
-  const span = rig.quick ? { warmMs: 1_000, measureMs: 1_000 } : { warmMs: 2_000, measureMs: 5_000 };
+  const chunks = rig.quick ? 100 : 1_000;
+  const span = rig.quick ? { warmMs: 1_000, measureMs: 1_000 } : { warmMs: 2_000, measureMs: 4_000 };
   const redis = redisVersion();
   const compare = async <Run>(
     what: string,

@@ -23,7 +23,7 @@ export interface Writer {
   close(): Promise<void>;
 }
 
-/** Pipelines that may be unacknowledged. More measured no faster. */
+/** Pipelines that may be unacknowledged, so that Redis never waits for the writer's next one. */
 const REDIS_PIPELINES = 8;
 
 /** Connects, and prepares the streams. */
