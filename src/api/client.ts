@@ -15,6 +15,7 @@ import type { SubscriptionRequest, Subscriptions } from './sessions/subscription
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
 import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
+import { requireOutputAccess } from './tasks/output-access.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskWatch } from './tasks/watch.ts';
@@ -111,6 +112,16 @@ export class Client {
    */
   events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
     return this.#services.events.read(request, this.#caller, signal);
+  }
+
+  /** @throws HubError `permission` unless the caller could read the events of a new task with this requester. */
+  requireOutputAccess(mailbox: string, requester: string): void {
+    const { names } = this.#caller;
+    requireOutputAccess(
+      this.#caller,
+      names.qualify(mailbox, 'mailbox'),
+      names.qualify(requester, 'requester'),
+    );
   }
 
   /** Answers the question of a suspended task. Authorized like {@link cancelTask}. */

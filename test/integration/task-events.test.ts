@@ -12,6 +12,7 @@ import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts
 import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
 import { textContent } from '../support/event-text.ts';
+import { HttpClient } from '../support/http-api.ts';
 import { until } from '../support/inbox.ts';
 import { Holder, Reader } from '../support/stream-clients.ts';
 
@@ -19,6 +20,7 @@ const POLICY = `
 rules:
   - { who: ['token:reader'], read: [searched, 'dead:rejected'] }
   - { who: ['token:manager'], manage: [searched] }
+  - { who: ['token:backend'], be: [app], publish: [unread] }
 `;
 const READERS = 4;
 const secretOf = (name: string) => `the-secret-token-of-${name}`;
@@ -31,7 +33,10 @@ let broker: TestBroker;
 beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'agenthub-events-'));
   const [tokensFile, policyFile] = [join(dir, 'tokens'), join(dir, 'policy')];
-  writeFileSync(tokensFile, ['reader', 'manager'].map((name) => `${secretOf(name)} ${name}`).join('\n'));
+  writeFileSync(
+    tokensFile,
+    ['reader', 'manager', 'backend'].map((name) => `${secretOf(name)} ${name}`).join('\n'),
+  );
   writeFileSync(policyFile, POLICY);
   broker = new TestBroker({
     auth: { tokensFile, policyFile, adminTokens: secretOf('admin') },
@@ -65,6 +70,10 @@ async function archive(mailbox: string): Promise<void> {
 
 function read(mailbox: string, metadata: Record<string, string> = ADMIN): Reader {
   return new Reader(broker.subscribe(Broker.method.readEvents, { mailbox, taskId: 'a' }, { metadata }), 0);
+}
+
+function httpAs(name: string): HttpClient {
+  return new HttpClient(broker.embedded.httpPort, { headers: as(name) });
 }
 
 function getTask(mailbox: string, taskId = 'a') {
@@ -125,6 +134,24 @@ test('permission to read the dead letters of a mailbox does not open the events 
   });
   expect(await read('dead:rejected').rest()).toContain('output secret');
 });
+
+test.each([
+  ['a wait', 'wait=1ms', {}],
+  ['a stream', '', { accept: 'text/event-stream' }],
+])(
+  'a publish with %s that the caller may not read is refused, and publishes nothing',
+  async (id, query, accept) => {
+    const path = `/v1/mailboxes/unread/tasks?${query}`;
+    const request = { method: 'POST', headers: { 'idempotency-key': id, ...accept } };
+    expect(await httpAs('backend').get(path, request)).toMatchObject({
+      status: 403,
+      json: { field: 'requester' },
+    });
+    await expect(getTask('unread', id)).rejects.toMatchObject({ code: status.NOT_FOUND });
+    const accepted = await httpAs('backend').open(`${path}&requester=app`, request);
+    expect(accepted.destroy().statusCode).toBeLessThan(300);
+  },
+);
 
 test('a namespace gets half of limits.readers, and gets a closed reader back', async () => {
   const tenant = { ...ADMIN, 'agenthub-namespace': 'acme' };

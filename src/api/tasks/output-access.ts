@@ -20,3 +20,11 @@ export function refuseOutput(caller: Caller, mailbox: string): never {
   const message = `${name} may not read the output of this task in ${mailbox}: that takes permission to read the results of its requester, or to manage the mailbox`;
   caller.refuse(new HubError('permission', message, { field: 'mailbox' }));
 }
+
+/** Audits and throws `permission` unless the caller could read the output of a task that it is about to publish. */
+export function requireOutputAccess(caller: Caller, mailbox: string, requester: string): void {
+  if (mayReadOutput(caller.currentPermissions(), mailbox, requester)) return;
+  const { name } = caller.principal;
+  const message = `${name} could not read the output of this task, so it was not published; name a requester that ${name} may be`;
+  caller.refuse(new HubError('permission', message, { field: 'requester' }));
+}

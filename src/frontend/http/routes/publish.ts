@@ -39,16 +39,14 @@ export function addPublishRoute(app: App): void {
     const { client } = context.var;
     const { mailbox } = req.valid('param');
     const query = req.valid('query');
-    const name = await publish(
-      client,
-      env,
-      taskOf(client, mailbox, query, req.valid('header')),
-      query.durability,
-    );
+    const wantsEvents = acceptsEventStream(req.header('accept'));
+    const newTask = taskOf(client, mailbox, query, req.valid('header'));
+    // A client takes a refusal to mean that nothing was published.
+    if (wantsEvents || query.wait !== undefined) client.requireOutputAccess(mailbox, newTask.requester);
+    const name = await publish(client, env, newTask, query.durability);
     const accepted = { id: name.taskId, mailbox };
     const location = `/v1/mailboxes/${encodeURIComponent(mailbox)}/tasks/${encodeURIComponent(name.taskId)}`;
     env.response.setHeader('location', location);
-    const wantsEvents = acceptsEventStream(req.header('accept'));
     try {
       if (wantsEvents)
         return await sendEvents(env, client.events(create(ReadEventsRequestSchema, name), env.signal));
