@@ -12,7 +12,7 @@ import { entryHash } from '../../wire/records/entry.ts';
 import { rehashed, taskHash } from '../../wire/native/task-scan.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Transitions } from './transitions.ts';
-import { fieldsOf } from './task-fields.ts';
+import { addresseeOf, fieldsOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import { snapshotOf } from '../../wire/records/task-snapshot.ts';
 
@@ -47,8 +47,8 @@ export class Migrator {
   /** Orders of tasks that may have to move, and how many of them have been scanned. */
   private waiting: number[] = [];
   private position = 0;
-  /** Orders of tasks that were moved here. */
-  private migratedIn: number[] = [];
+  /** Orders of tasks that wait for {@link reconsider}. */
+  private deferred: number[] = [];
   private timer: Timer | undefined;
   private closed = false;
 
@@ -80,14 +80,14 @@ export class Migrator {
    * rules, so the task stays until {@link reconsider}.
    */
   movedHere(slot: number): void {
-    this.migratedIn.push(this.options.state.tasks.order[slot]!);
+    this.deferred.push(this.options.state.tasks.order[slot]!);
   }
 
-  /** Checks the tasks that were migrated here. */
+  /** Checks the tasks that were migrated here, and the dead letters that had pending records. */
   reconsider(): void {
-    if (this.migratedIn.length === 0) return;
-    this.waiting = this.waiting.concat(this.migratedIn);
-    this.migratedIn = [];
+    if (this.deferred.length === 0) return;
+    this.waiting = this.waiting.concat(this.deferred);
+    this.deferred = [];
     this.scheduleStep();
   }
 
@@ -120,6 +120,10 @@ export class Migrator {
       const slot = state.at(this.waiting[this.position++]!);
       const to = slot === NONE ? undefined : this.destination(slot);
       if (!to || !this.isFree(slot)) continue;
+      if (this.hasPendingRecord(slot)) {
+        this.deferred.push(state.tasks.order[slot]!);
+        continue;
+      }
       moved++;
       bytes += state.tasks.length[slot]! + (state.streams.get(slot)?.bytes ?? 0);
       this.move(slot, to);
@@ -135,6 +139,17 @@ export class Migrator {
     return (
       state.tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none
     );
+  }
+
+  /**
+   * Whether the slot has a dead letter whose record is not stored yet. After a replay in another shard, that record could
+   * replace the one of the next end.
+   */
+  private hasPendingRecord(slot: number): boolean {
+    const { state } = this.options;
+    if (state.records.bytes === 0 || state.tasks.state[slot] !== State.dead || state.isKept(slot))
+      return false;
+    return state.records.get(addresseeOf(state, slot), fieldsOf(state, slot).id) !== undefined;
   }
 
   /** Where the task should be, if not here. */

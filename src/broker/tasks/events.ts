@@ -70,7 +70,7 @@ export class EventReader {
   }
 
   private fetch(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
-    this.rpc.call(task, cursor, (error, response) => {
+    const onResponse: Done<TaskResponse<EventsRead>> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.presence === Presence.here) return done(undefined, response.value);
       this.records.getStored(task, (storeError, record) => {
@@ -78,7 +78,8 @@ export class EventReader {
         if (!record) return done(undefined, response.value);
         done(undefined, { ...readRecord(record, cursor.after), storedEndMs: record.finishedAt });
       });
-    });
+    };
+    this.rpc.call(task, cursor, onResponse, cursor.after > 0);
   }
 
   private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {

@@ -41,7 +41,7 @@ export class Inputs {
       return done(invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`), undefined);
     // The router may repeat the call, so every input needs an id.
     const inputId = request.inputId || this.random.token(12);
-    this.rpc.call(task, { ...request, inputId }, (error, response) => {
+    const onResponse: Done<TaskResponse<SendInputResponse>> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.value) return done(undefined, response.value);
       // An earlier copy of this input may be what let the task end.
@@ -54,7 +54,8 @@ export class Inputs {
         else if (record || response.presence === Presence.ended) done(notWaiting('has ended'), undefined);
         else done(taskNotFound(request), undefined);
       });
-    });
+    };
+    this.rpc.call(task, { ...request, inputId }, onResponse, true);
   }
 
   /** `isCurrent` says that the owner has read its log to the end since the call arrived. */

@@ -1,3 +1,4 @@
+import { capabilityMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
@@ -19,6 +20,8 @@ export const Presence = { unknown: 0, ended: 1, moving: 2, here: 3 } as const;
 /** The retry interval for a task that is being migrated, and how long to wait for it, in milliseconds. */
 const RETRY_MS = 50;
 const TIMEOUT_MS = 3000;
+
+const CAPABILITY = capabilityMailbox('');
 
 /** A task, by the mailbox that its publisher named. */
 export interface TaskName {
@@ -77,8 +80,11 @@ export class TaskRpc<Argument, Value> {
     );
   }
 
-  /** Calls the owner. The response is never `moving`. */
-  call(task: TaskName, argument: Argument, done: Done<TaskResponse<Value>>): void {
+  /**
+   * Calls the owner. The response is never `moving`. `isExpected` says that the client has seen the task: if the owner
+   * has not, both brokers may lack the first placement rules.
+   */
+  call(task: TaskName, argument: Argument, done: Done<TaskResponse<Value>>, isExpected = false): void {
     const { broker } = this;
     const { mailbox, id } = task;
     try {
@@ -92,8 +98,11 @@ export class TaskRpc<Argument, Value> {
     const request = { mailbox, id, partition: broker.mailboxOf(mailbox, id), hasRules, argument };
     this.rpc.call(broker.shardOf(request.partition), request, (error, response) => {
       if (error) return done(error, undefined);
+      const isMissing =
+        isExpected && response.presence === Presence.unknown && mailbox.startsWith(CAPABILITY);
       // Even if the task has ended here, its record may be pending in another shard.
-      if (response.presence === Presence.here || !response.hasRules) return done(undefined, response);
+      if (response.presence === Presence.here || !(response.hasRules || isMissing))
+        return done(undefined, response);
       this.search({ ...request, hasRules: true }, TIMEOUT_MS, true, done);
     });
   }
@@ -125,14 +134,15 @@ export class TaskRpc<Argument, Value> {
   ): void {
     const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
     const { mailbox, id, partition, argument } = request;
-    const hasRules = request.hasRules || !this.broker.shardMap.neverHadRules;
-    const find = (): Found | undefined => (hasRules ? findInPartitions : findTaskIn)(owners, partition, id);
+    // The first rules may arrive while the handler waits.
+    const hasRules = (): boolean => request.hasRules || !this.broker.shardMap.neverHadRules;
+    const find = (): Found | undefined => (hasRules() ? findInPartitions : findTaskIn)(owners, partition, id);
     const call = { mailbox, id, argument, owners, find };
     const respond: Done<TaskResponse<Value>> = (error, response) => {
       if (error) return done(error, undefined);
       const isMoving =
-        hasRules && response.presence === Presence.unknown && isInOutbox(owners, partition, id);
-      done(undefined, isMoving ? { presence: Presence.moving, hasRules } : { ...response, hasRules });
+        hasRules() && response.presence === Presence.unknown && isInOutbox(owners, partition, id);
+      done(undefined, { ...(isMoving ? { presence: Presence.moving } : response), hasRules: hasRules() });
     };
     handler(call, (error, response) => {
       if (error) return done(error, undefined);
