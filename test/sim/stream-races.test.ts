@@ -3,6 +3,9 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import type { EventsRead } from '../../src/broker/tasks/events.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
+import type { RecordStore } from '../../src/history/history.ts';
+import { NO_HISTORY } from '../../src/history/history.ts';
+import { HubError } from '../../src/std/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { eventText, textContent } from '../support/event-text.ts';
@@ -114,4 +117,40 @@ test('a reader finds the unstored events of an ended task whose kept result has 
   broker.events.read(MAILBOX, ID, 0, false, (_, read) => reads.push(read));
   cluster.until(() => reads.length > 0);
   expect(reads[0]?.page.events.map(eventText)).toEqual(['attempt 1', 'output a', 'end SUCCEEDED']);
+});
+
+test('the unstored record of a migrating dead letter does not replace the record of its replay', () => {
+  let stored: Uint8Array | undefined;
+  let accepts = (_record: Buffer): boolean => false;
+  const records: RecordStore = {
+    put(_mailbox, _id, record, done) {
+      const isAccepted = accepts(Buffer.from(record));
+      if (isAccepted) stored = record;
+      cluster.clock.soon(() => done(isAccepted ? undefined : new HubError('unavailable', 'it is down')));
+    },
+    get: (_mailbox, _id, done) => cluster.clock.soon(() => done(undefined, stored)),
+  };
+  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL, history: { ...NO_HISTORY, records } });
+  const [only] = cluster.start('b1');
+  const { broker } = only!;
+  const { worker, lease } = deliver(cluster, only!);
+  worker.send({ write: [{ batch: 2n, writes: [{ lease, number: 1, chunks: [textContent('a')] }] }] });
+  worker.send({ settle: [{ batch: 3n, settlements: [{ lease, verdict: { case: 'failed', value: {} } }] }] });
+  const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 8 }];
+  broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
+  cluster.clock.advance(1000);
+  for (const { state, transitions } of broker.owners)
+    for (const slot of state.deadLetters.keys()) transitions.redrive(slot, cluster.clock.now());
+  cluster.until(() => worker.deliveries.length === 2);
+  const verdict = { case: 'completed', value: { payload: Buffer.from('done') } } as const;
+  worker.send({ settle: [{ batch: 4n, settlements: [{ lease: worker.deliveries[1]!.lease, verdict }] }] });
+  accepts = (record) => record.includes('done');
+  cluster.until(() => stored !== undefined);
+  accepts = () => true;
+  cluster.until(() => broker.owners.every(({ state }) => state.records.bytes === 0));
+
+  const reads: (EventsRead | undefined)[] = [];
+  broker.events.read(MAILBOX, ID, 0, false, (_, read) => reads.push(read));
+  cluster.until(() => reads.length > 0);
+  expect(reads[0]?.page.events.map(eventText).at(-1)).toBe('end SUCCEEDED done');
 });

@@ -7,6 +7,8 @@ import { Membership } from '../../src/cluster/membership.ts';
 import type { SessionAcceptor } from '../../src/api/sessions/acceptor.ts';
 import type { Caller } from '../../src/auth/access-control.ts';
 import type { Connection } from '../../src/api/sessions/acceptor.ts';
+import type { History } from '../../src/history/history.ts';
+import { NO_HISTORY } from '../../src/history/history.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import type { HubError } from '../../src/std/errors.ts';
@@ -41,9 +43,14 @@ export class SimBrokers {
   readonly namespaces: Namespaces;
   /** The feature level of the brokers. */
   readonly level: number;
+  readonly history: History;
 
-  constructor(shards: number, { taskBytes = 64 * 1024, namespaces = Namespaces.none, level = 1 } = {}) {
+  constructor(
+    shards: number,
+    { taskBytes = 64 * 1024, namespaces = Namespaces.none, level = 1, history = NO_HISTORY } = {},
+  ) {
     this.level = level;
+    this.history = history;
     this.taskBytes = taskBytes;
     this.namespaces = namespaces;
     this.log = new MemoryLog({ clock: this.clock, shards });
@@ -87,7 +94,10 @@ export class SimBroker {
   /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
 
-  constructor({ clock, random, bus, store, log, taskBytes, namespaces, level }: SimBrokers, id: string) {
+  constructor(
+    { clock, random, bus, store, log, taskBytes, namespaces, level, history }: SimBrokers,
+    id: string,
+  ) {
     const parts = { bus: bus.end(id, clock), clock, random, logger: silent, self: id };
     this.store = store.end(clock);
     this.broker = new Broker({
@@ -113,6 +123,7 @@ export class SimBroker {
       logger: silent,
       metrics: new Metrics({ clock, taskTypes: 10 }),
       memory: () => 0,
+      history,
       limits: {
         taskBytes,
         batchTasks: 100,
