@@ -18,6 +18,9 @@ from agenthub.v1 import admin_pb2, broker_pb2
 
 T = TypeVar("T")
 
+# How long a search is retried, in seconds. It is short, because a stopped indexer is also reported as UNAVAILABLE.
+SEARCH_RETRY_S = 2
+
 ListedState = Literal["queued", "delayed", "running", "suspended", "dead", "succeeded", "cancelled"]
 EndedState = Literal["succeeded", "failed", "cancelled", "expired", "delivered"]
 
@@ -121,8 +124,13 @@ class SearchResults(Listing[TaskRecord]):
 
     def _search(self, token: str) -> tuple[Iterable[TaskRecord], str]:
         self._query.page_token = token
-        page = self._session._call(lambda: self._session._broker.SearchTasks, self._query, feature="the history")
-        self.gaps = sorted({*self.gaps, *(HistoryGap(gap.since_ms, gap.until_ms) for gap in page.gaps)})
+        session = self._session
+        page = session._call(
+            lambda: session._broker.SearchTasks, self._query, feature="the history", retry_s=SEARCH_RETRY_S
+        )
+        # Several pages may report the same gap, and a gap that is still open grows.
+        ends = {gap.since_ms: gap.until_ms for gap in (*self.gaps, *page.gaps)}
+        self.gaps = [HistoryGap(since_ms, until_ms) for since_ms, until_ms in sorted(ends.items())]
         return map(task_record, page.records), page.next_page_token
 
 

@@ -125,12 +125,17 @@ class Session:
         if feature and self._level < STREAMS_LEVEL:
             raise unsupported(feature, self._version)
 
-    def _call(self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "") -> Any:
-        """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method."""
+    def _call(
+        self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
+    ) -> Any:
+        """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method.
+
+        A transient failure is retried during the first `retry_s` seconds.
+        """
         self._check_process()
-        deadline = time.monotonic() + CALL_S
+        started = time.monotonic()
         while True:
-            self._wait_connected(deadline - time.monotonic())
+            self._wait_connected(started + CALL_S - time.monotonic())
             self._require(feature)
             try:
                 return method()(request, metadata=self._metadata, timeout=CALL_S)
@@ -139,7 +144,7 @@ class Session:
             except ValueError:
                 failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
             transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
-            if not transient or time.monotonic() > deadline:
+            if not transient or time.monotonic() > started + retry_s:
                 raise failure
             self._terminated.wait(CALL_PAUSE_S)
 

@@ -1,16 +1,48 @@
 from types import SimpleNamespace
 
-from agenthub import HistoryGap, SearchResults
+import grpc
+import pytest
+
+from agenthub import HistoryGap, HubError, SearchResults, session
 from agenthub.v1.broker_pb2 import SearchTasksRequest, SearchTasksResponse
 
 
 def test_a_search_goes_past_an_empty_page_and_lists_each_gap_once():
     old, new = {"since_ms": 1, "until_ms": 2}, {"since_ms": 5, "until_ms": 6}
     pages = {
-        "": SearchTasksResponse(next_page_token="2", gaps=[new]),
+        # A gap that is still open grows from page to page.
+        "": SearchTasksResponse(next_page_token="2", gaps=[{"since_ms": 5, "until_ms": 5}]),
         "2": SearchTasksResponse(records=[{"task": {"id": "a"}}], gaps=[new, old]),
     }
-    session = SimpleNamespace(_call=lambda method, query, feature: pages[query.page_token])
-    results = SearchResults(session, SearchTasksRequest())
+    hub = SimpleNamespace(_call=lambda method, query, **options: pages[query.page_token])
+    results = SearchResults(hub, SearchTasksRequest())
     assert [record.task.id for record in results] == ["a"]
     assert results.gaps == [HistoryGap(1, 2), HistoryGap(5, 6)]
+
+
+class SessionWithoutIndexer:
+    """Its broker refuses each search. Its time passes only in the pauses between the tries."""
+
+    _call = session.Session._call
+    _metadata = ()
+
+    def __init__(self):
+        self.now = 0
+        self._broker = SimpleNamespace(SearchTasks=self.refuse)
+        self._terminated = SimpleNamespace(wait=self.pause)
+        self._check_process = self._wait_connected = self._require = lambda *_: None
+
+    def refuse(self, request, **options):
+        metadata = grpc.aio.Metadata()
+        raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, metadata, metadata, "no indexer is running")
+
+    def pause(self, seconds):
+        self.now += seconds
+
+
+def test_a_search_reports_a_stopped_indexer_within_three_seconds(monkeypatch):
+    hub = SessionWithoutIndexer()
+    monkeypatch.setattr(session, "time", SimpleNamespace(monotonic=lambda: hub.now))
+    with pytest.raises(HubError, match="no indexer is running"):
+        list(SearchResults(hub, SearchTasksRequest()))
+    assert 0 < hub.now < 3
