@@ -106,9 +106,11 @@ class Output:
             elif error:
                 self._fail(PermanentError(str(error)))
             else:
-                self._pending.popleft().acknowledged.set_result(None)
+                stored = self._pending.popleft()
                 if self._pending:
                     self._send()
+                # Last, because a callback of the answer may add a write.
+                stored.acknowledged.set_result(None)
 
     def _abort(self) -> None:
         with self._session._lock:

@@ -66,6 +66,13 @@ def test_what_is_added_while_a_write_is_in_flight_forms_the_next_write(session):
     assert all(each.done() for each in saves)
 
 
+def test_a_chunk_from_the_callback_of_a_save_is_sent_once(session):
+    saved = on_loop(session.output.save, Content(text="state"))
+    saved.add_done_callback(lambda _: session.output.emit(Content(text="a")))
+    session.acknowledge()
+    assert [each.number for each in session.writes] == [1, 2]
+
+
 def test_many_empty_chunks_are_split_into_writes_of_bounded_size(session):
     def emit_many():
         for _ in range(WRITE_BYTES // 2):
