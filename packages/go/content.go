@@ -14,7 +14,7 @@ import (
 )
 
 // Content is a chunk of output, a question, an input or a saved state. Functions that send one of these also accept a
-// Content, to forward it or to give bytes a media type.
+// Content, an [Input] or a [Question], to forward its content or to give bytes a media type.
 type Content struct {
 	Payload []byte
 	// ContentType is text/plain for text, application/json for JSON, and the sender's media type, if any, for bytes.
@@ -49,17 +49,20 @@ func inputOf(input *pb.Input) Input {
 	return Input{Content: contentOf(input.Content), ID: input.Id, At: time.UnixMilli(input.AtMs)}
 }
 
+// embedsContent is implemented by [Content], [Input] and [Question].
+type embedsContent interface {
+	message(root string) (*pb.Content, error)
+}
+
 // encodeContent converts text, bytes, a [Content] or a JSON-serializable value. The message shares no memory with the
 // value, because it is sent after the caller has continued. Paths in errors begin with root.
 func encodeContent(root string, value any) (*pb.Content, error) {
 	switch value := value.(type) {
 	case nil:
 		return &pb.Content{Value: &pb.Content_Json{Json: "null"}}, nil
-	case Content:
-		return value.message(root)
-	case *Content:
-		if value != nil {
-			return value.message(root)
+	case Content, *Content, Input, *Input, Question, *Question:
+		if !isNilPointer(value) {
+			return value.(embedsContent).message(root)
 		}
 	}
 	payload, contentType, err := encode(root, value)

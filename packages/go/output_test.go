@@ -240,6 +240,27 @@ func TestInvalidChunksAreRefusedAtTheCall(t *testing.T) {
 	}
 }
 
+func TestReceivedInputsAndQuestionsAreSentAsTheirContent(t *testing.T) {
+	content := Content{[]byte("yes"), plainText}
+	for _, value := range []any{Input{Content: content}, &Input{Content: content}, Question{Content: content}, &Question{Content: content}} {
+		if message, err := encodeContent("chunk", value); err != nil || message.GetText() != "yes" {
+			t.Errorf("%T: got %v, %v", value, message, err)
+		}
+	}
+}
+
+func TestSuspensionThatDoesNotFitIntoAFrameFailsItsTask(t *testing.T) {
+	b, client := startScripted(t)
+	handler := b.deliver(client, 1)[0]
+	client.session.mu.Lock()
+	client.session.limits.FrameBytes = 100_000
+	client.session.mu.Unlock()
+	handler.end <- Suspend(make([]byte, 60_000), make([]byte, 60_000))
+	if failed := b.nextSettlement().GetFailed(); !strings.Contains(failed.GetError(), "grpc.maxMessageBytes") || failed.Retryable {
+		t.Errorf("got %v", failed)
+	}
+}
+
 func TestOldBrokerIsNamedAsTheCauseOfRefusedFeatures(t *testing.T) {
 	b, client := startScriptedAt(t, eventsLevel-1)
 	handler, ctx := b.deliver(client, 1)[0], t.Context()

@@ -1,6 +1,13 @@
 package agenthub
 
-import pb "agenthub/agenthubv1"
+import (
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// Room in a frame for everything around a suspension.
+const suspensionEnvelope = 1024
 
 // Suspend returns the error with which a handler suspends its task until the question is answered. No worker holds the
 // task meanwhile, and no attempt is used. Then any worker gets the task again, with [Task.State] and [Task.Inputs].
@@ -25,6 +32,11 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 		if suspension.State, err = s.sendableContent("state", request.state); err != nil {
 			return nil, Permanent(err)
 		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if refusal := s.checkFrameSize(proto.Size(suspension) + suspensionEnvelope); refusal != nil {
+		return nil, Permanent(refusal)
 	}
 	return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{Suspension: suspension}}}, nil
 }

@@ -129,11 +129,7 @@ export class Job implements TaskContext {
 
   get suspend(): TaskContext['suspend'] {
     return (question, state) => {
-      const { writes } = this.session;
-      const suspension = {
-        question: writes.encode(question, 'question').content,
-        state: state === undefined ? undefined : writes.encode(state, 'state').content,
-      };
+      const suspension = this.session.writes.encodeSuspension(question, state);
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
       this.suspension = suspension;

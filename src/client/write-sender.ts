@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../std/clock.ts';
 import { ChurnMap } from '../std/collections/churn-map.ts';
 import { HubError } from '../std/errors.ts';
 import type { Welcome, WriteAck } from '../wire/gen/agenthub/v1/session_pb.ts';
+import type { Suspension } from '../wire/native/client-batch.ts';
 import { contentSize, WriteBatchWriter } from '../wire/native/client-batch.ts';
 import { errorOfRefusal } from '../wire/native/status.ts';
 import { encodeContent } from './content.ts';
@@ -14,6 +15,8 @@ import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 200;
 const MAX_BATCH_WRITES = 1_000;
+/** Room in a frame for everything around the content of a write or a suspension. */
+const ENVELOPE_BYTES = 1024;
 const FEATURE = 'output, saved state and suspension';
 
 /**
@@ -33,6 +36,7 @@ export class WriteSender {
   private batch = 0;
   private level = 0;
   private chunkBytes = Infinity;
+  private frameBytes = Infinity;
   private batchWrites = MAX_BATCH_WRITES;
 
   constructor(sendBuffer: SendBuffer, leases: Leases, clock: Clock) {
@@ -55,15 +59,24 @@ export class WriteSender {
     checkStreamsLevel(this.level, FEATURE);
     const content = encodeContent(value, field);
     const bytes = contentSize(content);
-    if (bytes <= this.chunkBytes) return { content, bytes };
-    const message = `the ${field} has ${bytes} bytes, but the broker accepts at most ${this.chunkBytes} (limits.chunkBytes)`;
-    throw new HubError('invalid', message, { field, limit: 'limits.chunkBytes' });
+    checkSize(field, bytes, this.chunkBytes, 'limits.chunkBytes');
+    this.checkFitsFrame(field, bytes);
+    return { content, bytes };
+  }
+
+  /** Encodes a question and an optional state, which share a frame. Throws like {@link encode}. */
+  encodeSuspension(question: unknown, state: unknown): Suspension {
+    const asked = this.encode(question, 'question');
+    const saved = state === undefined ? undefined : this.encode(state, 'state');
+    this.checkFitsFrame('suspension', asked.bytes + (saved?.bytes ?? 0));
+    return { question: asked.content, state: saved?.content };
   }
 
   /** Called when a new connection is ready: sends all unacknowledged writes again. */
   onConnected({ level, limits }: Welcome): void {
     this.level = level;
     this.chunkBytes = limits?.chunkBytes || Infinity;
+    this.frameBytes = limits?.frameBytes || Infinity;
     this.batchWrites = Math.min(MAX_BATCH_WRITES, limits?.batchTasks || Infinity);
     this.ready = [...this.unacknowledged.values(), this.ready].flat();
     this.unacknowledged.clear();
@@ -118,6 +131,11 @@ export class WriteSender {
     this.sendBuffer.scheduleFlush();
   };
 
+  /** The broker would end each connection on which a larger frame is sent. */
+  private checkFitsFrame(field: string, bytes: number): void {
+    checkSize(field, bytes, this.frameBytes - ENVELOPE_BYTES, 'grpc.maxMessageBytes');
+  }
+
   private send(writers: readonly LeaseWriter[]): void {
     this.unacknowledged.set(this.batch, writers);
     this.sendBuffer.add(this.batchWriter.take());
@@ -143,4 +161,10 @@ export class WriteSender {
     });
     this.retries.add(timer);
   }
+}
+
+function checkSize(field: string, bytes: number, maxBytes: number, limit: string): void {
+  if (bytes <= maxBytes) return;
+  const message = `the ${field} has ${bytes} bytes, but the broker accepts at most ${maxBytes} (${limit})`;
+  throw new HubError('invalid', message, { field, limit });
 }

@@ -27,7 +27,14 @@ class Content(Payload):
 
 
 def encode_content(value: object, name: str) -> task_pb2.Content:
-    """Encodes a value like a payload, except that None is JSON. Raises TypeError with a path that begins with `name`."""
+    """Encodes a value like a payload, except that None is JSON and a received Content stays as it is.
+
+    Raises TypeError with a path that begins with `name`.
+    """
+    if isinstance(value, Content):
+        if value.kind == "bytes":
+            return task_pb2.Content(data=value.payload, content_type=value.content_type)
+        return task_pb2.Content(text=value.text()) if value.kind == "text" else task_pb2.Content(json=value.text())
     if value is None:
         return task_pb2.Content(json="null")
     payload, content_type = encode(value, name)

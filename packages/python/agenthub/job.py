@@ -20,6 +20,9 @@ from agenthub.values import encode
 P = ParamSpec("P")
 T = TypeVar("T")
 
+# Room in a frame for everything around a suspension.
+ENVELOPE_BYTES = 1024
+
 
 class Job:
     """What a handler can do while it works on a task."""
@@ -79,6 +82,8 @@ class Job:
         suspension = session_pb2.Suspension(
             question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
         )
+        if (size := suspension.ByteSize()) + ENVELOPE_BYTES > (limit := self._session._limits.frame_bytes):
+            raise PermanentError(f"a suspension of {size} bytes: grpc.maxMessageBytes is {limit}")
         if self._suspension is None:
             self._suspension = suspension
         raise Suspended

@@ -7,9 +7,8 @@ import { FakeBroker, leaseNo } from '../../support/fake-broker.ts';
 /** Starts a worker, and delivers tasks with the leases 1, 2 … */
 async function working(
   handler: Handler,
-  { tasks = 1, level = 3, logger = silent } = {},
+  { tasks = 1, level = 3, logger = silent, broker = new FakeBroker() } = {},
 ): Promise<FakeBroker> {
-  const broker = new FakeBroker();
   broker.level = level;
   const worker = (await broker.connected({ logger })).work('w', handler);
   await broker.settle();
@@ -203,6 +202,18 @@ describe('missing output', () => {
     const largest = 'é'.repeat((broker.chunkBytes - 4) / 2);
     expect(() => context.emit(largest)).not.toThrow();
     expect(() => context.emit(`${largest}x`)).toThrow('limits.chunkBytes');
+  });
+
+  test.each<[string, Handler]>([
+    ['chunk', (_task, { emit }) => emit('x'.repeat(100_000))],
+    ['suspension', (_task, { suspend }) => suspend('x'.repeat(60_000), 'x'.repeat(60_000))],
+  ])('a %s that does not fit into a frame is refused at the call', async (_what, handler) => {
+    const broker = new FakeBroker();
+    broker.limits = { ...broker.limits, taskBytes: 30_000, frameBytes: 100_000 };
+    await working(handler, { broker });
+    expect(verdictsOf(broker)).toMatchObject([
+      { case: 'failed', value: { error: expect.stringContaining('grpc.maxMessageBytes') } },
+    ]);
   });
 
   test('on an old broker, emit fails the attempt with the advice to upgrade', async () => {
