@@ -6,7 +6,7 @@ import { Agent } from '../support/agent.ts';
 import { eventText, textContent } from '../support/event-text.ts';
 import { until } from '../support/inbox.ts';
 import { Holder, Reader } from '../support/stream-clients.ts';
-import type { Deployment } from './behaviour.ts';
+import type { Deployment } from './deployment.ts';
 
 /** Room for the fields around a payload or a content, in bytes. */
 const ENVELOPE = 200;

@@ -12,7 +12,7 @@ import type { TestBroker } from '../support/broker.ts';
 import { contentText, textContent } from '../support/event-text.ts';
 import { until } from '../support/inbox.ts';
 import { Holder, LARGE_CHUNK, Reader } from '../support/stream-clients.ts';
-import type { Deployment } from './behaviour.ts';
+import type { Deployment } from './deployment.ts';
 
 /** The limits of all deployments, which are low enough for tests to reach. */
 export const STREAM_LIMITS = {

@@ -4,7 +4,7 @@ import { TestBroker } from '../support/broker.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';
-import type { Deployment } from './behaviour.ts';
+import type { Deployment } from './deployment.ts';
 import { describeBehaviour, SETTINGS } from './behaviour.ts';
 import { testLargestSizes } from './behaviour-sizes.ts';
 

@@ -27,20 +27,9 @@ import type { EventBusTask } from '../support/program.ts';
 import { Program } from '../support/program.ts';
 import { startProxy } from '../support/proxy.ts';
 import { describeStreams, STREAM_LIMITS } from './behaviour-streams.ts';
+import type { Deployment } from './deployment.ts';
 
 type TaskInit = MessageInitShape<typeof TaskSchema>;
-
-/** A broker, or several that form a cluster. */
-export interface Deployment {
-  readonly brokers: readonly TestBroker[];
-  /** The broker that requesters connect to. */
-  readonly near: TestBroker;
-  /** The broker that workers connect to. */
-  readonly far: TestBroker;
-  /** A new agent name. If there is a third broker, that broker owns its mailbox. */
-  name(what: string): string;
-  remove(): Promise<void>;
-}
 
 /** The settings of all deployments. */
 export const SETTINGS: Settings = {

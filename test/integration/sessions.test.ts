@@ -70,7 +70,7 @@ describe('sessions', () => {
       graceMs: 10_000,
       durability: Durability.SYNCED,
       broker: broker.broker.id,
-      level: 2,
+      level: 3,
       limits: { window: 50, batchTasks: 500, taskBytes: 4 * 2 ** 20, frameBytes: 8 * 2 ** 20 },
     });
     expect(welcome?.sessionId).toMatch(/^[0-9a-f]{16}$/);
@@ -1077,7 +1077,7 @@ describe('queries', () => {
       durability: Durability.SYNCED,
       shards: 8,
       broker: id,
-      brokers: [{ id, shards: 8, sessions: 0, draining: false, level: 2 }],
+      brokers: [{ id, shards: 8, sessions: 0, draining: false, level: 3 }],
     });
   });
 });

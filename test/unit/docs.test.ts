@@ -62,8 +62,8 @@ describe('the documentation', () => {
   test('every documented configuration key exists', () => {
     const keys = new Set(configKeys().map(({ key }) => key));
     const sections = new Set([...keys].map((key) => key.split('.')[0]));
-    // Not keys: chart values after `helm --set`, files such as `tls.crt`, and Python names in snake case.
-    const named = /(?<![\w./-]|--set )([a-z]+)\.(?!crt\b|key\b)([a-z][a-zA-Z0-9]*)(?![\w./-])/g;
+    // Not keys: chart values after `helm --set`, files such as `tls.crt`, `grpc.aio`, and names in snake case.
+    const named = /(?<![\w./-]|--set )([a-z]+)\.(?!(?:crt|key|sqlite|aio)\b)([a-z][a-zA-Z0-9]*)(?![\w./-])/g;
     expect(unknown(named, (section, key) => !sections.has(section) || keys.has(`${section}.${key}`))).toEqual(
       [],
     );
