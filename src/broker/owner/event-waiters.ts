@@ -1,4 +1,5 @@
 import type { Clock } from '../../std/clock.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
 
 /** After this long, a waiter is called although nothing has happened, in milliseconds. */
 const MAX_WAIT_MS = 3000;
@@ -15,7 +16,7 @@ interface Waiting {
 /** The readers that wait for the next committed event of a task. Waiting writes nothing to the log. */
 export class EventWaiters {
   private readonly clock: Clock;
-  private readonly bySlot = new Map<number, Waiting>();
+  private readonly bySlot = new ChurnMap<number, Waiting>();
   private due: Waiting[] = [];
 
   constructor(clock: Clock) {

@@ -2,6 +2,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import type { Peers } from '../../cluster/peers.ts';
 import { poolOf } from '../../core/placement/pools.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { readShardMessage, writeShardMessage } from '../../wire/peer/shard-rpc.ts';
 import type { Done } from '../../std/done.ts';
@@ -91,7 +92,7 @@ interface ShardResponse<Response> {
  */
 export class Router {
   readonly options: RouterOptions;
-  private readonly pending = new Set<PendingCall>();
+  private readonly pending = new ChurnMap<PendingCall, true>();
   private timer: Timer | undefined;
 
   constructor(options: RouterOptions) {
@@ -200,7 +201,7 @@ export class Router {
 
   /** Calls `tick` periodically until {@link unwatch}. */
   watch(pending: PendingCall): void {
-    this.pending.add(pending);
+    this.pending.set(pending, true);
     this.timer ??= this.options.clock.after(TICK_MS, () => this.tick());
   }
 
@@ -219,7 +220,7 @@ export class Router {
     const { clock } = this.options;
     this.timer = undefined;
     const now = clock.now();
-    for (const pending of [...this.pending]) pending.tick(now);
+    for (const pending of [...this.pending.keys()]) pending.tick(now);
     if (this.pending.size > 0) this.timer ??= clock.after(TICK_MS, () => this.tick());
   }
 }

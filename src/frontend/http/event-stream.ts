@@ -18,7 +18,7 @@ export async function sendEvents(bindings: Bindings, pages: AsyncIterable<EventP
   const { request, response, buffer, signal } = bindings;
   try {
     for await (const page of pages) {
-      const frames = framesOf(page);
+      const frames = page.count === 0 ? KEEP_ALIVE : page.encodedBy(framesOf);
       buffer.resize(frames.length);
       if (!response.headersSent) beginEventStream(response);
       if (request.method === 'HEAD') break;
@@ -43,19 +43,10 @@ const RECONNECT_MS = 250;
 /** Keeps proxies from closing a silent stream. */
 const KEEP_ALIVE = Buffer.from(': keep-alive\n\n');
 
-/** All readers at one cursor get the same page, which is encoded only once. */
-const encoded = new WeakMap<EventPage, Buffer>();
-
 function framesOf(page: EventPage): Buffer {
-  return page.count === 0 ? KEEP_ALIVE : (encoded.get(page) ?? encode(page));
-}
-
-function encode(page: EventPage): Buffer {
   const frames = page.events.map((event, index) => {
     const data = eventDocument(event);
     return data === undefined ? '' : eventFrame(page.firstNumber + index, event.event.case!, data);
   });
-  const bytes = Buffer.from(frames.join(''));
-  encoded.set(page, bytes);
-  return bytes;
+  return Buffer.from(frames.join(''));
 }

@@ -25,6 +25,7 @@ export class EventPage {
   /** A serialized `agenthub.v1.ReadEventsResponse`. */
   readonly bytes: Buffer;
   #events: readonly StreamEvent[] | undefined;
+  #encoded: { readonly encode: PageEncoder; readonly bytes: Buffer } | undefined;
 
   constructor(firstNumber: number, count: number, isLast: boolean, bytes: Buffer) {
     this.firstNumber = firstNumber;
@@ -37,7 +38,15 @@ export class EventPage {
   get events(): readonly StreamEvent[] {
     return (this.#events ??= fromBinary(ReadEventsResponseSchema, this.bytes).events);
   }
+
+  /** Encodes the page once for all readers of one protocol. A WeakMap of pages would slow down garbage collection. */
+  encodedBy(encode: PageEncoder): Buffer {
+    if (this.#encoded?.encode !== encode) this.#encoded = { encode, bytes: encode(this) };
+    return this.#encoded.bytes;
+  }
 }
+
+type PageEncoder = (page: EventPage) => Buffer;
 
 /** The page of a live task that follows the event `after`. */
 export function livePage(stream: TaskStream | undefined, after: number): EventPage {
