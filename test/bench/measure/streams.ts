@@ -41,6 +41,10 @@ chunk that a reader has received.
   the chunk to all responses.
 - **Memory**: one broker runs tasks with 20 chunks of 1,000 bytes; a tenth of them have a reader. It is measured when the history
   has stored all of them, after a garbage collection. _Objects and buffers_ is what V8 and Node count as live on the main thread.
+
+On two cores, CPU limits both loads with ${short(STREAMS)} streams. In the first, the reader needs the most, for decoding and garbage
+collection. In the second, the broker's main thread is saturated, because it both stores the chunks and writes them to the sockets.
+Redis and its SSE server divide a similar total between two processes.
 `;
 
 /** Measures output streams beside Redis Streams and a bare server of server-sent events. */
