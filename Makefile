@@ -91,7 +91,7 @@ bench-compare: install nats-server ## Compare with JetStream, RabbitMQ and BullM
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only compare $(ARGS)
 
-bench: install nats-server redis-server tools/compare/node_modules/.installed releases ## Run the benchmarks (25 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install nats-server redis-server tools/compare/node_modules/.installed releases ## Run the benchmarks (30 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
