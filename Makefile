@@ -50,7 +50,7 @@ packages: install ## Build the npm packages, with and without the broker, and th
 	@ls *.whl
 
 ##@ Test and measure
-.PHONY: test e2e e2e-suites check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
+.PHONY: test e2e e2e-suites e2e-sim check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
 
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
@@ -59,19 +59,24 @@ test: install lint-tools nats-server nginx chromium releases .tools/node-20/inst
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
-	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,operator-test-oldest)
+	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-sim operator-test-oldest)
 	@echo 'All long suites pass.'
 
 e2e-suites: install nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
   .tools/chat/installed .tools/schemathesis/installed $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
+# The seeds that follow those of `make test`.
+e2e-sim:
+	@$(MAKE) sim SIM=clusters SEEDS=1201-2000
+	@$(MAKE) sim SIM='.*streams.test' SEEDS=31-400
+
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go
 	@echo 'All checks pass.'
 
 sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000 SIM=clusters
-	@$(OWN) exec $(JEST) test/sim/$(SIM)
+	@$(OWN) exec $(JEST) 'test/sim/$(SIM)'
 
 chaos: install nats-server ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
 	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} \

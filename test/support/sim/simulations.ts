@@ -29,7 +29,7 @@ export const SIMULATIONS = {
   },
   clusters: {
     title: 'a cluster with faults of every kind',
-    defaultSeeds: 2000,
+    defaultSeeds: 1200,
     chunk: 2000,
     load: () => clusters({}),
   },
