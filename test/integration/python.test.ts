@@ -196,12 +196,12 @@ print(typed >= {"id", "executor", "percent"}, typed - there)
 from agenthub import Hub, task
 
 with Hub("${address}", "reader") as hub:
-    hub.work("reader", print)
+    hub.work("reader", lambda task, job: None)
     pages = [task("notebook", "x" * 10_000) for _ in range(1000)]
     ack = hub.publish_batch([*pages, task("*")]).result(timeout=20)
     print([each.index for each in ack.recipients])
 `);
-    expect(stdout).toContain('[1000]\n');
+    expect(stdout).toBe('[1000]\n');
     const hub = await connect({ address, agent: 'asker' });
     let pages = 0;
     for await (const _ of hub.listTasks({ mailbox: 'notebook' })) pages++;

@@ -11,7 +11,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import grpc
@@ -40,7 +40,7 @@ open_connections: Counter[int] = Counter()
 class Connection:
     route: Route
     channel: grpc.aio.Channel
-    calls: int = 0
+    calls: set["Call"] = field(default_factory=set)
     takes_calls: bool = True
 
 
@@ -83,7 +83,7 @@ class ReaderPool:
         background_loop().call_soon_threadsafe(callback)
 
     def close(self) -> None:
-        """Closes the connections, which cancels their calls. Does not block."""
+        """Cancels the calls, and closes the connections. Does not block."""
         if self._connections or self._tasks:
             self.call_soon(self._close_all)
 
@@ -102,12 +102,12 @@ class ReaderPool:
         connection = self._free_connection(self._session._route)
         stub = broker_pb2_grpc.BrokerStub(connection.channel)
         call = Call(connection, stub.ReadEvents(request, metadata=connection.route.metadata))
-        connection.calls += 1
+        connection.calls.add(call)
         return call
 
     def end_call(self, call: Call) -> None:
         call.responses.cancel()
-        call.connection.calls -= 1
+        call.connection.calls.discard(call)
         self._close_idle()
 
     def retire(self, call: Call, error: HubError) -> None:
@@ -120,7 +120,7 @@ class ReaderPool:
 
     def _free_connection(self, route: Route) -> Connection:
         for connection in self._connections:
-            if self._is_current(connection) and connection.calls < CALLS_PER_CONNECTION:
+            if self._is_current(connection) and len(connection.calls) < CALLS_PER_CONNECTION:
                 return connection
         self._close_idle()
         check_not_forked()
@@ -141,6 +141,9 @@ class ReaderPool:
 
     def _close_all(self) -> None:
         for connection in list(self._connections):
+            # In old releases of gRPC, closing a channel does not cancel a call that has had a response.
+            for call in connection.calls:
+                call.responses.cancel()
             self._close(connection)
 
     def _close(self, connection: Connection) -> None:

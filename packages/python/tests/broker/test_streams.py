@@ -2,7 +2,7 @@ import asyncio
 import os
 import queue
 import threading
-from concurrent.futures import CancelledError, ThreadPoolExecutor
+from concurrent.futures import CancelledError
 
 import grpc
 import pytest
@@ -16,7 +16,7 @@ def spell(task, job):
 
 
 def open_calls(hub):
-    return sum(connection.calls for connection in hub._readers._connections)
+    return sum(len(connection.calls) for connection in hub._readers._connections)
 
 
 def test_a_second_loop_and_another_hub_continue_after_the_last_event_that_was_read(hub, other, mailbox):
@@ -72,13 +72,23 @@ def test_more_streams_than_a_connection_allows_are_read_at_once_without_a_thread
     until(lambda: (open_calls(hub), len(hub._readers._connections)) == (0, 1))
 
 
-def test_closing_the_hub_ends_a_loop_that_waits_with_an_error(address, mailbox):
-    with ThreadPoolExecutor() as pool:
+def test_closing_the_hub_ends_loops_that_wait_with_an_error(address, other, mailbox):
+    other.work(mailbox, lambda task, job: job.suspend("which?"))
+
+    async def read(stream):
+        return [event async for event in stream]
+
+    async def main():
         with Hub(address) as hub:
-            reading = pool.submit(list, hub.stream(mailbox))
-            until(lambda: open_calls(hub))
-        with pytest.raises(RuntimeError, match="the session has ended"):
-            reading.result(TIMEOUT_S)
+            answered = hub.stream(mailbox)
+            loops = [asyncio.create_task(read(answered))]
+            await asyncio.to_thread(until, lambda: answered.cursor == 2)
+            loops.append(asyncio.create_task(read(hub.stream(f"{mailbox}-without-worker"))))
+            await asyncio.to_thread(until, lambda: open_calls(hub) == 2)
+        return await asyncio.gather(*loops, return_exceptions=True)
+
+    errors = asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    assert [repr(error) for error in errors] == 2 * ["RuntimeError('the session has ended')"]
 
 
 def test_a_process_that_has_inherited_a_reader_connection_gets_an_error_instead_of_hanging(hub, mailbox, monkeypatch):
