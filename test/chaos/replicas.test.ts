@@ -23,6 +23,8 @@ const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';
 const BROKERS = 3;
 const SHARDS = 6;
+/** One per shard, the bucket, and the two of the history. */
+const STREAMS = SHARDS + 3;
 /** The longest suspension, in milliseconds: long enough to be declared dead. */
 const MAX_SUSPENSION_MS = 4000;
 /** The time to recover fully after the last fault, in milliseconds. A busy machine needs more. */
@@ -76,7 +78,7 @@ function waitForReplicas(jsm: JetStreamManager): Promise<void> {
     const all = await streamsOf(jsm).catch(() => []);
     await pause(100);
     return (
-      all.length === SHARDS + 1 &&
+      all.length === STREAMS &&
       all.every(
         ({ cluster }) =>
           cluster?.leader !== undefined &&
@@ -172,7 +174,7 @@ test(
     expect(ledger.ended).toBe(ledger.acknowledged);
     expect(ledger.acknowledged).toBeGreaterThan(FAULTS * 20);
 
-    // Then NATS has one stream per shard and the bucket, and one consumer per reader, and nothing is written.
+    // Then NATS has only those streams, and one consumer per reader, and nothing is written.
     let quiet = { bytes: -1, since: 0 };
     await until(async () => {
       if (Date.now() > since + IDLE_TIMEOUT_MS) throw new Error('NATS does not come to rest');
@@ -184,8 +186,8 @@ test(
       return consumers === SHARDS + BROKERS && Date.now() - quiet.since > 5000;
     });
     const all = await streamsOf(jsm);
-    expect(all).toHaveLength(SHARDS + 1);
-    const logs = all.filter(({ config }) => !config.name.startsWith('KV_'));
+    expect(all).toHaveLength(STREAMS);
+    const logs = all.filter(({ config }) => /-\d+$/.test(config.name));
     expect(logs.filter(({ state }) => state.first_seq > 1)).not.toEqual([]);
     for (const { state } of logs) expect(state.bytes).toBeLessThan(16 * 2 ** 20);
     const { acknowledged, redelivered, late } = ledger;
