@@ -15,7 +15,7 @@ import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts'
 import { serviceDefinition } from '../../src/wire/native/service.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { CliProcess, ServeProcess } from '../support/serve.ts';
 
 const BROKERS = 3;
 const SHARDS = 6;
@@ -28,8 +28,8 @@ interface Ports {
 }
 
 /**
- * The targets that Prometheus scrapes, all under load: three brokers on three NATS servers, a standalone broker with
- * little memory, one with a certificate, and synthetic operator metrics.
+ * The targets that Prometheus scrapes, all under load: three brokers and their indexer on three NATS servers, a
+ * standalone broker with little memory, one with a certificate, and synthetic operator metrics.
  */
 export class ScrapeTargets {
   readonly servers: NatsServer[] = [];
@@ -42,6 +42,7 @@ export class ScrapeTargets {
   readonly #operatorMetrics = new OperatorMetrics(() => this.#operator, systemClock);
   #standalone: ServeProcess | undefined;
   #encrypted: ServeProcess | undefined;
+  #indexer: CliProcess | undefined;
   #operatorServer: { readonly server: Server; readonly port: number } | undefined;
   #stopped = false;
   #work: Promise<unknown> = Promise.resolve();
@@ -59,6 +60,11 @@ export class ScrapeTargets {
     ]);
     this.#encrypted = this.#serveEncrypted();
     await Promise.all([...this.brokers, this.#standalone, this.#encrypted].map((broker) => broker.ready()));
+    this.#indexer = new CliProcess([
+      ...['indexer', '--nats-servers', this.servers.map(({ url }) => url).join(',')],
+      ...['--data-dir', join(this.#dir, 'indexer'), '--http-port', '0'],
+    ]);
+    await this.#indexer.waitForOutput('is running');
     const { metrics, contentType } = {
       metrics: () => this.#operatorMetrics.registry.metrics(),
       contentType: this.#operatorMetrics.registry.contentType,
@@ -111,7 +117,7 @@ export class ScrapeTargets {
   async remove(): Promise<void> {
     this.#stopped = true;
     for (const client of this.#stuck) client.close();
-    const running = [...this.brokers, this.#standalone, this.#encrypted].filter(
+    const running = [...this.brokers, this.#standalone, this.#encrypted, this.#indexer].filter(
       (broker) => broker !== undefined,
     );
     await Promise.all(running.map((broker) => broker.end('SIGKILL')));
@@ -183,6 +189,12 @@ export class ScrapeTargets {
     await worker.work('stuck', () => new Promise(() => {}));
     await worker.publish({ to: 'stuck', type: 'stuck' });
     await worker.work('firehose', () => 'seen', { concurrency: 50 });
+    await worker.work('chatty', async (_, { emit }) => {
+      await emit('one moment');
+      await new Promise((resolve) => setTimeout(resolve, 200));
+    });
+    await worker.work('curious', (_, { suspend }) => suspend('which one?'));
+    await worker.publish({ to: 'curious' });
     this.#attachStalledListener('firehose');
     const requester = await this.#connect(1, 'asker');
     const flood = await connect({ address: this.#standalone!.grpc, agent: 'flood' });
@@ -190,6 +202,7 @@ export class ScrapeTargets {
     this.#work = Promise.all([
       this.#publishMix(requester),
       this.#consumeResults(requester),
+      this.#streamAndSearch(),
       this.#flood(flood),
       this.#operate(),
     ]);
@@ -222,6 +235,18 @@ export class ScrapeTargets {
       for await (const _ of hub.results()) if (this.#stopped) return;
     } catch {
       // Closed.
+    }
+  }
+
+  /** Reads streams and searches the history, over the HTTP API. */
+  async #streamAndSearch(): Promise<void> {
+    const call = (path: string, init: RequestInit = {}): Promise<unknown> =>
+      fetch(`http://${this.targetOf(0)}/v1/${path}`, { ...init, signal: AbortSignal.timeout(2000) })
+        .then((response) => response.text())
+        .catch(() => new Promise((resolve) => setTimeout(resolve, 100)));
+    while (!this.#stopped) {
+      await call('mailboxes/chatty/tasks', { method: 'POST', headers: { accept: 'text/event-stream' } });
+      await call('tasks?mailbox=chatty');
     }
   }
 
