@@ -22,6 +22,8 @@ import { Client } from './client.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
 import { Quotas } from './quotas/quotas.ts';
+import { CardStore } from './registry/card-store.ts';
+import { MailboxCounts } from './registry/mailbox-counts.ts';
 import { SessionAcceptor } from './sessions/acceptor.ts';
 import { Backpressure } from './sessions/backpressure.ts';
 import type { SessionSettings } from './sessions/session.ts';
@@ -104,6 +106,8 @@ export interface ApiOptions {
   readonly access: AccessControl;
   /** Holds the key that signs task tokens. */
   readonly store: Store;
+  /** Returns the store for the cards of the registry, and opens it if necessary. */
+  readonly openCards: () => Promise<Store>;
   readonly status: BrokerStatus;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly latencies: RecentLatencies;
@@ -138,6 +142,11 @@ function createServices(options: ApiOptions): ClientServices {
     watch: new TaskWatch(broker),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
     cluster: new ClusterInfo(broker, status, options.logKind),
+    registry: {
+      broker,
+      cards: new CardStore({ open: options.openCards, clock, logger }),
+      counts: new MailboxCounts(broker),
+    },
     admin: {
       broker,
       shards,

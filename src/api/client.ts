@@ -8,6 +8,8 @@ import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
+import type { RegistryServices } from './registry/registry.ts';
+import { RegistryClient } from './registry/registry.ts';
 import type { SessionAcceptor } from './sessions/acceptor.ts';
 import type { Backpressure, PausableTransport, SessionStream } from './sessions/backpressure.ts';
 import type { StreamSink } from './sessions/subscription.ts';
@@ -40,6 +42,11 @@ export class Client {
   /** The administrative operations. */
   get admin(): AdminClient {
     return new AdminClient(this.#services.admin, this.#caller);
+  }
+
+  /** The cards that describe agents. */
+  get registry(): RegistryClient {
+    return new RegistryClient(this.#services.registry, this.#caller);
   }
 
   /**
@@ -199,5 +206,6 @@ export interface ClientServices {
   readonly watch: TaskWatch;
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;
+  readonly registry: RegistryServices;
   readonly admin: AdminServices;
 }

@@ -10,14 +10,19 @@ const CONTENT = z.object({
   documents: z.array(z.tuple([z.string(), z.object({ value: z.string(), revision: z.int() })])),
 });
 
-/** The file `metadata.json` in the data folder of a single broker. The caller must hold the folder's lock. */
+/** The files, and the consequence of deleting each. */
+const FILES = { 'metadata.json': 'invalidates all task tokens', 'cards.json': 'deletes all cards' } as const;
+
+/** A file of documents in the data folder of a single broker. The caller must hold the folder's lock. */
 export class MetadataFile implements SnapshotStorage {
   readonly #folder: string;
+  readonly #name: keyof typeof FILES;
   readonly #path: string;
 
-  constructor(folder: string) {
+  constructor(folder: string, name: keyof typeof FILES = 'metadata.json') {
     this.#folder = folder;
-    this.#path = join(folder, 'metadata.json');
+    this.#name = name;
+    this.#path = join(folder, name);
   }
 
   async load(): Promise<Snapshot | undefined> {
@@ -26,7 +31,7 @@ export class MetadataFile implements SnapshotStorage {
       text = await readFile(this.#path, 'utf8');
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-      throw unavailable('read', cause);
+      throw unavailable(this.#name, 'read', cause);
     }
     try {
       const { revision, documents } = CONTENT.parse(JSON.parse(text));
@@ -35,8 +40,8 @@ export class MetadataFile implements SnapshotStorage {
       // The parser's error is dropped, because it may quote a secret.
       throw new HubError(
         'corrupt',
-        'metadata.json in the data folder is damaged or has an unknown format; restore it, or delete it, ' +
-          'which invalidates all task tokens',
+        `${this.#name} in the data folder is damaged or has an unknown format; restore it, or delete it, ` +
+          `which ${FILES[this.#name]}`,
       );
     }
   }
@@ -45,12 +50,12 @@ export class MetadataFile implements SnapshotStorage {
     const content: z.infer<typeof CONTENT> = { format: 1, revision, documents: [...documents] };
     const temporary = `${this.#path}.tmp`;
     try {
-      // Owner-only, because the documents include a signing key.
+      // Owner-only, because the documents may include a signing key.
       await writeFile(temporary, JSON.stringify(content), { mode: 0o600, flush: true });
       await rename(temporary, this.#path);
       await syncFolder(this.#folder);
     } catch (cause) {
-      throw unavailable('written', cause);
+      throw unavailable(this.#name, 'written', cause);
     }
   }
 }
@@ -63,9 +68,9 @@ async function syncFolder(folder: string): Promise<void> {
 }
 
 /** Remote callers read this message, so it has the error's code instead of its text with the path. */
-function unavailable(verb: 'read' | 'written', cause: unknown): HubError {
+function unavailable(name: string, verb: 'read' | 'written', cause: unknown): HubError {
   const reason = (cause as NodeJS.ErrnoException).code ?? messageOf(cause);
-  return new HubError('unavailable', `metadata.json in the data folder can't be ${verb}: ${reason}`, {
+  return new HubError('unavailable', `${name} in the data folder can't be ${verb}: ${reason}`, {
     cause,
   });
 }

@@ -7,6 +7,7 @@ import { LocalStore } from '../cluster/local-store.ts';
 import { Membership } from '../cluster/membership.ts';
 import { MetadataFile } from '../cluster/metadata-file.ts';
 import { NatsBus } from '../cluster/nats/bus.ts';
+import { CardBucket } from '../cluster/nats/card-bucket.ts';
 import { NatsStore } from '../cluster/nats/store.ts';
 import type { Peers } from '../cluster/peers.ts';
 import type { Store } from '../cluster/store.ts';
@@ -20,6 +21,8 @@ export interface ClusterHandle {
   readonly cluster: Cluster;
   /** The metadata that all brokers share. */
   readonly store: Store;
+  /** Returns the store of the registry, and opens it if necessary. */
+  readonly openCards: () => Promise<Store>;
   readonly links?: (gateway: LinkListener, owner: LinkListener) => Links;
   readonly peers?: Peers;
   /** Leaves the cluster, and closes the connections. */
@@ -50,8 +53,14 @@ export async function joinCluster(
   if (config.data.log !== 'jetstream') {
     const alone = { ...member, joinedAt: clock.now(), draining: false, pool: config.cluster.pool };
     const cluster = new LocalCluster(alone, clock);
-    const store = new LocalStore(config.data.log === 'file' ? new MetadataFile(config.data.dir) : undefined);
-    return { cluster, store, close: () => leave(cluster).then(() => store.close()) };
+    const { log, dir } = config.data;
+    const store = new LocalStore(log === 'file' ? new MetadataFile(dir) : undefined);
+    const cards = new LocalStore(log === 'file' ? new MetadataFile(dir, 'cards.json') : undefined);
+    const close = async (): Promise<void> => {
+      await leave(cluster);
+      await Promise.all([store.close(), cards.close()]);
+    };
+    return { cluster, store, openCards: () => Promise.resolve(cards), close };
   }
   const { nats, shards } = config;
   const { pulseMs, deadAfterMs, pool, poolShards } = config.cluster;
@@ -59,6 +68,7 @@ export async function joinCluster(
   const bus = await NatsBus.open(access);
   try {
     const store = await NatsStore.open({ ...access, pool });
+    const cards = new CardBucket(access);
     const parts = { bus, clock, random, logger, self: id };
     const cluster = new Membership({
       ...parts,
@@ -74,11 +84,12 @@ export async function joinCluster(
     return {
       cluster,
       store,
+      openCards: () => cards.open(),
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
       peers: new BusPeers(parts),
       close: async () => {
         await leave(cluster);
-        await store.close();
+        await Promise.all([store.close(), cards.close()]);
         await bus.close();
       },
     };

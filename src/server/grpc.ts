@@ -4,6 +4,7 @@ import type { Config } from '../config/schema.ts';
 import { eventBusService } from '../frontend/eventbus/service.ts';
 import { adminService } from '../frontend/native/admin-service.ts';
 import { brokerService } from '../frontend/native/broker-service.ts';
+import { registryService } from '../frontend/native/registry-service.ts';
 import { grpcHealth } from '../frontend/ops/grpc-health.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger } from '../std/logger.ts';
@@ -14,6 +15,7 @@ import { GrpcServer } from '../transport/grpc/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { Registry } from '../wire/gen/agenthub/v1/registry_pb.ts';
 import { EventBus } from '../wire/gen/eventbus/eventbus_pb.ts';
 import { Health } from '../wire/gen/health/v1/health_pb.ts';
 
@@ -47,8 +49,9 @@ function servicesOf(api: Api): Service[] {
   return [
     brokerService(api),
     adminService(api),
+    registryService(api),
     eventBusService(api),
-    ...grpcHealth(api, [Broker.typeName, EventBus.typeName, Admin.typeName]),
-    ...reflection([Broker, EventBus, Admin, Health]),
+    ...grpcHealth(api, [Broker.typeName, EventBus.typeName, Admin.typeName, Registry.typeName]),
+    ...reflection([Broker, EventBus, Admin, Registry, Health]),
   ];
 }

@@ -173,6 +173,7 @@ export async function startBroker(
     broker,
     access,
     store: backend.clusterHandle.store,
+    openCards: backend.clusterHandle.openCards,
     status,
     latencies,
     clock,

@@ -18,10 +18,12 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
   const log =
     shards === undefined ? ['*'] : Array.from({ length: shards }, (_, shard) => `${prefix}-${shard}`);
   const streams =
-    shards === undefined ? log : [...log, `KV_${prefix}-cluster`, `${prefix}-records`, `${prefix}-summaries`];
+    shards === undefined
+      ? log
+      : [...log, `KV_${prefix}-cluster`, `${prefix}-records`, `${prefix}-summaries`, `${prefix}-cards`];
   return {
     publish: [
-      // Tasks and decisions by shard, messages between brokers and for the history, and the documents of the cluster.
+      // Tasks and decisions by shard, messages between brokers and for the history and cards, and the documents of the cluster.
       `${prefix}.q.*`,
       `${prefix}.o.*`,
       `${prefix}.b.>`,

@@ -3,10 +3,15 @@ import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 
+/** A cluster has one bucket for membership and placement, and one for the cards of the registry. */
+export type BucketKind = 'cluster' | 'cards';
+
 /** Configuration of a cluster's bucket. */
 export interface BucketPlan {
   /** Prefix of its name, so that several clusters can share one NATS. */
   readonly prefix: string;
+  /** Default: `cluster`. */
+  readonly bucket?: BucketKind;
   readonly replicas: number;
   readonly storage: 'file' | 'memory';
   /** The maximum size of a shard's stream in bytes; 0 leaves it to NATS. */
@@ -14,25 +19,28 @@ export interface BucketPlan {
 }
 
 /**
- * The maximum size of the bucket, far more than its documents need. Some accounts require a limit on every stream. The
- * bucket has one only if the shards do.
+ * The maximum size of the cluster's bucket, far more than its documents need. Some accounts require a limit on every
+ * stream. The bucket has one only if the shards do.
  */
 const MAX_BYTES = 16 * 2 ** 20;
 
+/** Twice what the registry accepts, which leaves room for tombstones and concurrent writes. */
+const MAX_CARDS_BYTES = 32 * 2 ** 20;
+
 const FORMAT = 'agenthub.format';
 
-/** The stream behind the bucket, named as NATS names those of key-value buckets. */
-export function bucketStream(prefix: string): string {
-  return `KV_${prefix}-cluster`;
+/** The stream behind a bucket. That of the cluster is named as NATS names those of key-value buckets. */
+export function bucketStream(prefix: string, bucket: BucketKind = 'cluster'): string {
+  return bucket === 'cluster' ? `KV_${prefix}-cluster` : `${prefix}-cards`;
 }
 
-/** Prefix of the subjects of its keys. */
-export function bucketSubjects(prefix: string): string {
-  return `$KV.${prefix}-cluster.`;
+/** Prefix of the subjects of its keys. Those of cards are among the subjects that every broker may already publish to. */
+export function bucketSubjects(prefix: string, bucket: BucketKind = 'cluster'): string {
+  return bucket === 'cluster' ? `$KV.${prefix}-cluster.` : `${prefix}.b.cards.`;
 }
 
 /**
- * Opens or creates the bucket, which `nats kv` can read, and adds replicas if it has fewer than planned. Reads are
+ * Opens or creates a bucket, and adds replicas if it has fewer than planned. Reads are
  * served by its leader.
  *
  * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of a
@@ -46,14 +54,14 @@ export async function openBucket(
   now: number,
   checkReplication?: ReplicationCheck,
 ): Promise<void> {
-  const name = bucketStream(plan.prefix);
+  const name = bucketStream(plan.prefix, plan.bucket);
   const found = await find(jsm, name);
   if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
   const { config } = found ?? (await createBucket(jsm, plan, now));
   if (config.metadata?.[FORMAT] !== '1') {
     throw new HubError(
       'precondition',
-      `the bucket ${plan.prefix}-cluster on NATS was not created by this version of AgentHub; choose another ` +
+      `the bucket ${plan.prefix}-${plan.bucket ?? 'cluster'} on NATS was not created by this version of AgentHub; choose another ` +
         'nats.streamPrefix',
       { field: 'nats.streamPrefix' },
     );
@@ -76,12 +84,17 @@ async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | u
   }
 }
 
+function maxBytesOf({ bucket, maxBytesPerShard }: BucketPlan): number {
+  if (bucket === 'cards') return MAX_CARDS_BYTES;
+  return maxBytesPerShard > 0 ? Math.min(maxBytesPerShard, MAX_BYTES) : -1;
+}
+
 async function createBucket(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<StreamInfo> {
-  const name = bucketStream(plan.prefix);
+  const name = bucketStream(plan.prefix, plan.bucket);
   try {
     return await jsm.streams.add({
       name,
-      subjects: [`${bucketSubjects(plan.prefix)}>`],
+      subjects: [`${bucketSubjects(plan.prefix, plan.bucket)}>`],
       storage: plan.storage as StreamConfig['storage'],
       retention: 'limits' as StreamConfig['retention'],
       discard: 'new' as StreamConfig['discard'],
@@ -89,7 +102,7 @@ async function createBucket(jsm: JetStreamManager, plan: BucketPlan, now: number
       max_msgs_per_subject: 1,
       max_age: 0,
       max_msgs: -1,
-      max_bytes: plan.maxBytesPerShard > 0 ? Math.min(plan.maxBytesPerShard, MAX_BYTES) : -1,
+      max_bytes: maxBytesOf(plan),
       max_msg_size: -1,
       allow_rollup_hdrs: true,
       deny_delete: true,

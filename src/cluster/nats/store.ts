@@ -60,20 +60,25 @@ export class NatsStore implements Store {
    * servers, or a bucket with an unknown format), `exhausted`.
    */
   static async open(options: NatsStoreOptions): Promise<NatsStore> {
-    const nats = await connectNats(options, `${options.name} (cluster)`, 'documents');
+    const { bucket = 'cluster' } = options;
+    const nats = await connectNats(options, `${options.name} (${bucket})`, 'documents');
     try {
       const jsm = await nats.jetstreamManager({ checkAPI: false, timeout: OPEN_MS });
       const { checkReplication } = new ServerVersions(options, nats);
       await openBucket(jsm, options, options.clock.now(), checkReplication);
       await checkNewPool(jsm, options, checkReplication);
-      await probeWatch(jsm, options.prefix);
+      await probeWatch(jsm, options);
       return new NatsStore(
         options,
         nats,
         await nats.jetstreamManager({ checkAPI: false, timeout: REQUEST_TIMEOUT_MS }),
       );
     } catch (error) {
-      const fault = fromOpenError(error, 'opening the documents of the cluster', nats.info);
+      const fault = fromOpenError(
+        error,
+        `opening the documents of the ${bucket === 'cards' ? 'registry' : bucket}`,
+        nats.info,
+      );
       await nats.close();
       throw fault;
     }
@@ -83,8 +88,8 @@ export class NatsStore implements Store {
     this.options = options;
     this.nats = nats;
     this.jsm = jsm;
-    this.stream = bucketStream(options.prefix);
-    this.subjects = bucketSubjects(options.prefix);
+    this.stream = bucketStream(options.prefix, options.bucket);
+    this.subjects = bucketSubjects(options.prefix, options.bucket);
     void watchConnection(nats, {
       lost: () => {},
       restored: () => {
@@ -101,7 +106,7 @@ export class NatsStore implements Store {
   }
 
   get(key: string, done: Parameters<Store['get']>[1]): void {
-    lastMessage(this.jsm, this.options.prefix, key).then(
+    lastMessage(this.jsm, this.options, key).then(
       (last) => done(undefined, last && !last.removed ? last : undefined),
       (error: unknown) => done(fault(error, `reading ${key}`), undefined),
     );
@@ -157,7 +162,7 @@ export class NatsStore implements Store {
   private async write(key: string, value: string, revision: number): Promise<number> {
     if (revision > 0) return this.publish(key, value, revision);
     // A removed key still has a last message: its tombstone.
-    const last = await lastMessage(this.jsm, this.options.prefix, key);
+    const last = await lastMessage(this.jsm, this.options, key);
     if (last && !last.removed)
       throw new HubError('conflict', `${key} exists, with revision ${last.revision}`);
     return this.publish(key, value, last?.revision ?? 0);
@@ -204,7 +209,7 @@ async function checkNewPool(
   checkReplication: ReplicationCheck,
 ): Promise<void> {
   if (pool === DEFAULT_POOL || replicas === 1) return;
-  const pools = await lastMessage(jsm, prefix, POOLS);
+  const pools = await lastMessage(jsm, { prefix }, POOLS);
   if (pools && listsPool(pools.value, pool)) return;
   await checkReplication(replicas, `creating the streams of the pool ${pool}`);
 }
@@ -221,13 +226,13 @@ function listsPool(document: string, pool: string): boolean {
 /** The last message of a key, from the leader. */
 async function lastMessage(
   jsm: JetStreamManager,
-  prefix: string,
+  { prefix, bucket }: Pick<BucketPlan, 'prefix' | 'bucket'>,
   key: string,
 ): Promise<(StoredDocument & { readonly removed: boolean }) | undefined> {
   let message: StoredMsg;
   try {
-    message = await jsm.streams.getMessage(bucketStream(prefix), {
-      last_by_subj: bucketSubjects(prefix) + key,
+    message = await jsm.streams.getMessage(bucketStream(prefix, bucket), {
+      last_by_subj: bucketSubjects(prefix, bucket) + key,
     });
   } catch (error) {
     if (apiCode(error) === API.noMessage) return undefined;
@@ -237,8 +242,8 @@ async function lastMessage(
 }
 
 /** Checks that this user may watch the bucket, because a watch would retry forever. @throws HubError `permission` */
-async function probeWatch(jsm: JetStreamManager, prefix: string): Promise<void> {
-  const stream = bucketStream(prefix);
+async function probeWatch(jsm: JetStreamManager, { prefix, bucket }: BucketPlan): Promise<void> {
+  const stream = bucketStream(prefix, bucket);
   try {
     const { name } = await jsm.consumers.add(stream, pushConsumer(createInbox(inboxOf(prefix))));
     await jsm.consumers.delete(stream, name);

@@ -9,6 +9,7 @@ import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
 import { checkAddress, CheckedText } from './task-scan.ts';
 import { file_agenthub_v1_admin } from '../gen/agenthub/v1/admin_pb.ts';
 import { file_agenthub_v1_broker } from '../gen/agenthub/v1/broker_pb.ts';
+import { file_agenthub_v1_registry } from '../gen/agenthub/v1/registry_pb.ts';
 import { file_agenthub_v1_session } from '../gen/agenthub/v1/session_pb.ts';
 import { file_agenthub_v1_stream } from '../gen/agenthub/v1/stream_pb.ts';
 import { file_agenthub_v1_task } from '../gen/agenthub/v1/task_pb.ts';
@@ -34,6 +35,10 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.SendInputRequest': { mailbox: 'name' },
   'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
   'agenthub.v1.LocateRequest': { mailbox: 'name' },
+  'agenthub.v1.CardView': { mailbox: 'name' },
+  'agenthub.v1.PutCardRequest': { mailbox: 'name' },
+  'agenthub.v1.GetCardRequest': { mailbox: 'name' },
+  'agenthub.v1.DeleteCardRequest': { mailbox: 'name' },
   'agenthub.v1.MailboxPart': { mailbox: 'name' },
   'agenthub.v1.TaskWait': { mailbox: 'name', error: 'words' },
   'agenthub.v1.Refusal': { message: 'words' },
@@ -60,12 +65,14 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ReplayDeadLettersResponse ServerFrame SetPlacementRequest SetPlacementResponse Settle SettleAck Settlement
   ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window
   AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
-  SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch`.split(/\s+/),
+  SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch
+  Card DeleteCardResponse GetCardResponse ListCardsRequest ListCardsResponse PutCardResponse`.split(/\s+/),
 );
 
 const FILES = [
   file_agenthub_v1_admin,
   file_agenthub_v1_broker,
+  file_agenthub_v1_registry,
   file_agenthub_v1_session,
   file_agenthub_v1_stream,
   file_agenthub_v1_task,

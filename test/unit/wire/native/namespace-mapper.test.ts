@@ -11,6 +11,7 @@ import {
   GetTaskRequestSchema,
   GetTaskResponseSchema,
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Registry } from '../../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { MAPPED_FIELDS, NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
@@ -47,13 +48,15 @@ Content.text Content.json Content.content_type Input.id AttemptStarted.executor 
 SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type SearchTasksRequest.context_id
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
 SearchTasksResponse.next_page_token
+Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
+ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
 `;
 
 describe('mapping of messages', () => {
   test('every string field is either mapped or listed as containing no names', () => {
     const unknown: string[] = [];
     const others = new Set(OTHER_TEXTS.trim().split(/\s+/));
-    for (const message of messagesOf([Broker, Admin])) {
+    for (const message of messagesOf([Broker, Admin, Registry])) {
       for (const field of message.fields) {
         const isText =
           (field.fieldKind === 'scalar' && field.scalar === ScalarType.STRING) ||
@@ -114,7 +117,7 @@ describe('mapping of messages', () => {
 });
 
 test('the mapping covers every message type of the native services', () => {
-  for (const schema of messagesOf([Broker, Admin]))
+  for (const schema of messagesOf([Broker, Admin, Registry]))
     expect(acme.unqualifyMessage(create(schema))).toEqual(create(schema));
 });
 

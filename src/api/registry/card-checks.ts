@@ -1,0 +1,58 @@
+import { toBinary } from '@bufbuild/protobuf';
+import { checkName, parseMailbox } from '../../core/mailbox-name.ts';
+import { bareName, checkQualified } from '../../core/namespace.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
+import { invalid, messageOf } from '../../std/errors.ts';
+import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+
+const MAX_CARD_BYTES = 32 * 1024;
+/** Every client that lists cards parses their schemas, and some parsers overflow their stack on deep ones. */
+const MAX_SCHEMA_DEPTH = 64;
+
+/** Validates a card. @throws HubError `invalid`, naming the field. */
+export function checkCard(card: Card | undefined): asserts card is Card {
+  if (!card) throw invalid('card', 'is required');
+  const { length } = toBinary(CardSchema, card);
+  if (length > MAX_CARD_BYTES)
+    throw invalid('card', `has ${length} bytes, but at most ${MAX_CARD_BYTES} are allowed`);
+  if (![card.description, ...card.examples].every((text) => text.isWellFormed()))
+    throw invalid('card', 'has text with an unpaired surrogate');
+  for (const tag of card.tags) checkName(tag, 'card.tags');
+  checkSchema(card.inputSchema, 'card.input_schema');
+  checkSchema(card.outputSchema, 'card.output_schema');
+}
+
+/** @throws HubError `invalid` unless the qualified mailbox is that of an agent or of a whole capability. */
+export function checkCardMailbox(mailbox: string): void {
+  checkQualified(mailbox, 'mailbox');
+  const name = bareName(mailbox);
+  const { kind } = parseMailbox(name);
+  if ((kind !== 'agent' && kind !== 'capability') || parsePartition(name))
+    throw invalid('mailbox', 'must be an agent or type:<capability>; no other mailbox has a card');
+}
+
+function checkSchema(text: string, field: string): void {
+  if (text === '') return;
+  let schema: unknown;
+  try {
+    schema = JSON.parse(text);
+  } catch (error) {
+    throw invalid(field, `is not JSON: ${messageOf(error)}`);
+  }
+  if (typeof schema !== 'object' || schema === null || Array.isArray(schema))
+    throw invalid(field, 'must be a JSON object');
+  if (depthOf(text) > MAX_SCHEMA_DEPTH)
+    throw invalid(field, `is nested more than ${MAX_SCHEMA_DEPTH} levels deep`);
+}
+
+/** The nesting depth of valid JSON. The parsed value would lack the members with duplicate names. */
+function depthOf(json: string): number {
+  let depth = 0;
+  let deepest = 0;
+  for (const [token] of json.matchAll(/"(?:[^"\\]|\\.)*"|[[\]{}]/g)) {
+    if (token === '{' || token === '[') deepest = Math.max(deepest, ++depth);
+    else if (token === '}' || token === ']') depth--;
+  }
+  return deepest;
+}

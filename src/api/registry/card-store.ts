@@ -1,0 +1,187 @@
+import { hash } from 'node:crypto';
+import { equals } from '@bufbuild/protobuf';
+import type { Store, StoredDocument } from '../../cluster/store.ts';
+import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import { promised, succeeded } from '../../std/done.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { StoredCard } from '../../wire/documents/card-document.ts';
+import { readCard, writeCard } from '../../wire/documents/card-document.ts';
+import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+
+const MIB = 2 ** 20;
+/** The size of all cards, and of those in one namespace other than the default one. */
+const MAX_TOTAL_BYTES = 16 * MIB;
+const MAX_TENANT_BYTES = MIB;
+/** A smaller card counts as this size, which bounds the number of cards. */
+const MIN_CARD_BYTES = 1024;
+/** How long and how often an operation checks whether the cache has caught up, in milliseconds. */
+const CATCH_UP_MS = 2000;
+const POLL_MS = 5;
+const MAX_TRIES = 10;
+
+/**
+ * The cards of a cluster, by qualified mailbox, with a cache for listing. The store is opened at the first use, so a
+ * cluster without cards needs nothing for them. All methods reject with a HubError.
+ */
+export class CardStore {
+  readonly #options: CardStoreOptions;
+  /** Only the watch changes the cache, so that changes apply in the order of the store. */
+  readonly #cache = new Map<string, CachedCard>();
+  #isCacheComplete = false;
+  #opening: Promise<Store> | undefined;
+
+  constructor(options: CardStoreOptions) {
+    this.#options = options;
+  }
+
+  /** Reads the current card from the store. */
+  async get(mailbox: string): Promise<StoredCard | undefined> {
+    const document = await this.#read(keyOf(mailbox));
+    return document && readCard(document.value);
+  }
+
+  /** Whether the mailbox has exactly this card. */
+  async has(mailbox: string, card: Card): Promise<boolean> {
+    const stored = await this.get(mailbox);
+    return stored !== undefined && equals(CardSchema, stored.card, card);
+  }
+
+  /** All cards, from the cache, which includes the completed changes of this broker. */
+  async all(): Promise<CachedCard[]> {
+    await this.#store();
+    if (!(await this.#catchUp(() => this.#isCacheComplete)))
+      throw new HubError('unavailable', 'the cards are still being loaded; try again', { retryAfterMs: 500 });
+    return [...this.#cache.values()];
+  }
+
+  /** Creates or replaces a card. The last writer wins. */
+  async put(mailbox: string, card: Card): Promise<void> {
+    const key = keyOf(mailbox);
+    const value = writeCard({ mailbox, card, updatedAtMs: this.#options.clock.now() });
+    checkRoom(await this.all(), mailbox, sizeOf(value));
+    const store = await this.#store();
+    const written = await retryingConflicts(async () => {
+      const before = await this.#read(key);
+      // Replicas that start together all put the same card.
+      const current = before && readCard(before.value);
+      if (current && equals(CardSchema, current.card, card)) return before.revision;
+      return promised<number>((done) =>
+        store.put(key, value, before?.revision ?? 0, (error, revision) =>
+          error ? done(error, undefined) : done(undefined, revision),
+        ),
+      );
+    });
+    await this.#catchUp(() => (this.#cache.get(key)?.revision ?? 0) >= written);
+  }
+
+  /** Deletes a card. Resolves with whether there was one. */
+  async delete(mailbox: string): Promise<boolean> {
+    const key = keyOf(mailbox);
+    const store = await this.#store();
+    const removed = await retryingConflicts(async () => {
+      const before = await this.#read(key);
+      if (before) await succeeded((done) => store.remove(key, before.revision, done));
+      return before;
+    });
+    if (removed) await this.#catchUp(() => (this.#cache.get(key)?.revision ?? Infinity) > removed.revision);
+    return removed !== undefined;
+  }
+
+  async #read(key: string): Promise<StoredDocument | undefined> {
+    return read(await this.#store(), key);
+  }
+
+  /** After a failure, the next call opens the store again. */
+  #store(): Promise<Store> {
+    return (this.#opening ??= this.#open().catch((error: unknown) => {
+      this.#opening = undefined;
+      throw error;
+    }));
+  }
+
+  async #open(): Promise<Store> {
+    const store = await this.#options.open();
+    // A watch would not report that the store is unreadable.
+    await read(store, keyOf(''));
+    store.watch(
+      (key, document) => this.#changed(key, document),
+      () => (this.#isCacheComplete = true),
+    );
+    return store;
+  }
+
+  #changed(key: string, document: StoredDocument | undefined): void {
+    this.#cache.delete(key);
+    if (!document) return;
+    const stored = readCard(document.value);
+    if (stored)
+      this.#cache.set(key, { ...stored, revision: document.revision, bytes: sizeOf(document.value) });
+    else this.#options.logger.warn({ key }, 'a document in the registry is not a card, and is ignored');
+  }
+
+  /** Waits a limited time for a condition on the cache. Resolves with whether the condition holds. */
+  async #catchUp(holds: () => boolean): Promise<boolean> {
+    const { clock } = this.#options;
+    const deadline = clock.elapsed() + CATCH_UP_MS;
+    while (!holds() && clock.elapsed() < deadline) await sleep(clock, POLL_MS);
+    return holds();
+  }
+}
+
+/** The dependencies of a {@link CardStore}. */
+export interface CardStoreOptions {
+  /** Returns the store, and opens it if necessary. Its owner closes it. */
+  readonly open: () => Promise<Store>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** A card with its revision, and the size that counts against the limits. */
+export interface CachedCard extends StoredCard {
+  readonly revision: number;
+  readonly bytes: number;
+}
+
+/** A hash, because a mailbox may contain characters that the subjects of NATS must not. */
+function keyOf(mailbox: string): string {
+  return hash('sha256', mailbox);
+}
+
+function sizeOf(document: string): number {
+  return Math.max(MIN_CARD_BYTES, Buffer.byteLength(document));
+}
+
+function read(store: Store, key: string): Promise<StoredDocument | undefined> {
+  return promised((done) =>
+    store.get(key, (error, found) => (error ? done(error, undefined) : done(undefined, found))),
+  );
+}
+
+/** A card that does not grow is always accepted. */
+function checkRoom(cards: readonly CachedCard[], mailbox: string, bytes: number): void {
+  const growth = bytes - (cards.find((card) => card.mailbox === mailbox)?.bytes ?? 0);
+  const check = (counted: readonly CachedCard[], maxBytes: number, whose: string): void => {
+    if (growth <= 0 || counted.reduce((sum, card) => sum + card.bytes, growth) <= maxBytes) return;
+    const message = `the cards of ${whose} may have at most ${maxBytes / MIB} MiB; delete unused cards`;
+    throw new HubError('exhausted', message);
+  };
+  const namespace = namespaceOf(mailbox);
+  const own = cards.filter((card) => namespaceOf(card.mailbox) === namespace);
+  if (namespace !== DEFAULT_NAMESPACE) check(own, MAX_TENANT_BYTES, 'a namespace');
+  check(cards, MAX_TOTAL_BYTES, 'a cluster');
+}
+
+async function retryingConflicts<T>(change: () => Promise<T>): Promise<T> {
+  for (let tries = 0; tries < MAX_TRIES; tries++) {
+    try {
+      return await change();
+    } catch (error) {
+      if (toHubError(error).code !== 'conflict') throw error;
+    }
+  }
+  throw new HubError('unavailable', 'others keep changing the card; try again', { retryAfterMs: 500 });
+}

@@ -1,0 +1,135 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
+import { bareName, namespaceOf } from '../../core/namespace.ts';
+import { HubError } from '../../std/errors.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import type { StoredCard } from '../../wire/documents/card-document.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import {
+  DeleteCardResponseSchema,
+  GetCardResponseSchema,
+  ListCardsResponseSchema,
+  PutCardResponseSchema,
+} from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { Page } from '../page.ts';
+import { checkCard, checkCardMailbox } from './card-checks.ts';
+import type { CachedCard, CardStore } from './card-store.ts';
+import type { MailboxCounts } from './mailbox-counts.ts';
+
+/** A page ends when its cards have this many bytes. */
+const PAGE_BYTES = 1024 * 1024;
+
+/** The operations of `agenthub.v1.Registry` for one caller; `registry.proto` documents each. Every change is audited. */
+export class RegistryClient {
+  readonly #services: RegistryServices;
+  readonly #caller: Caller;
+
+  constructor(services: RegistryServices, caller: Caller) {
+    this.#services = services;
+    this.#caller = caller;
+  }
+
+  put(request: pb.PutCardRequest): Promise<pb.PutCardResponse> {
+    const caller = this.#caller;
+    return caller.names.call(request, async ({ mailbox, card }) => {
+      checkCardMailbox(mailbox);
+      caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
+      checkCard(card);
+      const cards = this.#cards();
+      // Each replica of a worker puts the same card when it starts.
+      if (!(await cards.has(mailbox, card)))
+        await caller.audited('putCard', bareName(mailbox), () => cards.put(mailbox, card));
+      return create(PutCardResponseSchema);
+    });
+  }
+
+  get(request: pb.GetCardRequest): Promise<pb.GetCardResponse> {
+    return this.#caller.names.call(request, async ({ mailbox }) => {
+      checkCardMailbox(mailbox);
+      if (!this.#maySee(mailbox)) this.#caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
+      const stored = await this.#cards().get(mailbox);
+      if (!stored) throw new HubError('not_found', `${mailbox} has no card`);
+      const { views } = await this.#viewsOf([stored]);
+      return create(GetCardResponseSchema, { view: views[0]! });
+    });
+  }
+
+  list(request: pb.ListCardsRequest): Promise<pb.ListCardsResponse> {
+    const { names } = this.#caller;
+    return names.call(request, async () => {
+      const visible = (await this.#cards().all()).filter(
+        ({ mailbox }) =>
+          namespaceOf(mailbox) === names.namespace &&
+          bareName(mailbox).startsWith(request.prefix) &&
+          this.#maySee(mailbox),
+      );
+      const { items, nextPageToken } = pageOf(visible, request);
+      return create(ListCardsResponseSchema, { ...(await this.#viewsOf(items)), nextPageToken });
+    });
+  }
+
+  delete(request: pb.DeleteCardRequest): Promise<pb.DeleteCardResponse> {
+    const caller = this.#caller;
+    return caller.names.call(request, async ({ mailbox }) => {
+      checkCardMailbox(mailbox);
+      if (!caller.permissions.may({ verb: 'manage', resource: mailbox }))
+        caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
+      const cards = this.#cards();
+      const deleted = await caller.audited('deleteCard', bareName(mailbox), () => cards.delete(mailbox));
+      return create(DeleteCardResponseSchema, { deleted });
+    });
+  }
+
+  /** @throws HubError while the cluster has brokers that can't count the tasks of a card's mailbox. */
+  #cards(): CardStore {
+    requireFeature(this.#services.broker.cluster.level, STREAMS_VERSION);
+    return this.#services.cards;
+  }
+
+  #maySee(mailbox: string): boolean {
+    const { permissions } = this.#caller;
+    return (
+      permissions.mayPublishTo(mailbox) ||
+      permissions.may({ verb: 'read', resource: mailbox }) ||
+      permissions.may({ verb: 'manage', resource: mailbox }) ||
+      permissions.may({ verb: 'admin', resource: 'listAgents' })
+    );
+  }
+
+  async #viewsOf(
+    cards: readonly StoredCard[],
+  ): Promise<Pick<pb.ListCardsResponse, 'views' | 'missingPools'>> {
+    const { views, missingPools } = await this.#services.counts.of(cards.map(({ mailbox }) => mailbox));
+    return {
+      views: cards.map(({ card, updatedAtMs }, index) => ({
+        ...views[index]!,
+        card,
+        updatedAtMs: milliseconds(updatedAtMs),
+      })),
+      missingPools,
+    };
+  }
+}
+
+/** What all registry clients of a broker share. */
+export interface RegistryServices {
+  readonly broker: Broker;
+  readonly cards: CardStore;
+  readonly counts: MailboxCounts;
+}
+
+/** The requested page, or a shorter one if its cards exceed {@link PAGE_BYTES}. */
+function pageOf(
+  cards: readonly CachedCard[],
+  request: Pick<pb.ListCardsRequest, 'pageSize' | 'pageToken'>,
+): ReturnType<Page<CachedCard>['finish']> {
+  const page = new Page<CachedCard>(request);
+  for (const card of cards) page.offer(bareName(card.mailbox), () => card);
+  const full = page.finish();
+  let total = 0;
+  const fitting = full.items.findIndex(({ bytes }) => (total += bytes) > PAGE_BYTES);
+  return fitting > 0 ? pageOf(full.items, { ...request, pageSize: fitting }) : full;
+}
