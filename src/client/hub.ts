@@ -12,6 +12,8 @@ import type { AnswerOptions, AnswerOutcome } from './answer.ts';
 import { sendInput } from './answer.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
+import type { AgentCard } from './card.ts';
+import { cardOf } from './card.ts';
 import type { TaskQuery } from './task-query.ts';
 import { listAllTasks, QUERY, TaskInfo } from './task-query.ts';
 import {
@@ -36,6 +38,8 @@ import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, Task
 import { cancellationOf, durabilityNumber, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publisher.ts';
 import { QuestionResponder } from './question-responder.ts';
+import { RegistryClient } from './registry.ts';
+import type { JsonSchema, Schema } from './schema.ts';
 import type { SessionOptions, SessionState } from './session.ts';
 import { Session } from './session.ts';
 import type { PublishOptions, RequestOptions } from './request.ts';
@@ -46,6 +50,8 @@ import { TaskSearch } from './task-search.ts';
 import type { EventsOptions, StreamOptions } from './task-stream.ts';
 import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './task-stream.ts';
 import type { ClientTraces } from './traces.ts';
+import type { TypedHandler } from './typed-handler.ts';
+import { withValidation } from './typed-handler.ts';
 import { Semaphore } from './semaphore.ts';
 import type { TaskEvent } from './watcher.ts';
 import { Watcher } from './watcher.ts';
@@ -61,6 +67,8 @@ const MAX_REQUESTERS = 1_000;
 /** A mailbox by its name, such as `planner`, or that of a capability, such as `{ capability: 'summarize' }`. */
 export type Mailbox = string | { readonly capability: string };
 
+type BatchOptions = Pick<WorkOptions, 'window' | 'types' | 'agent'>;
+
 const PUBLISH = new Set(['durability', 'retry']);
 const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
 const REQUEST = optionNames<RequestOptions>({
@@ -70,7 +78,7 @@ const REQUEST = optionNames<RequestOptions>({
   onProgress: true,
   onQuestion: true,
 });
-const WORK_BATCH = optionNames<Omit<WorkOptions, 'concurrency'>>({ window: true, types: true, agent: true });
+const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true });
 const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
 const CAPABILITY = new Set(['capability']);
@@ -113,6 +121,7 @@ export class Hub implements AsyncDisposable {
   private readonly options: HubOptions;
   private readonly session: Session;
   private readonly streamDeps: StreamDependencies;
+  private readonly registry: RegistryClient;
   private readonly inboxes = new Map<string, Inbox>();
   private readonly workers = new Set<Worker | BatchWorker | Watcher>();
   /** Makes task ids unique to this connection. */
@@ -150,6 +159,7 @@ export class Hub implements AsyncDisposable {
       onTakenOver: () => (this.prefix = newPrefix()),
     });
     this.streamDeps = { ...options, session: this.session };
+    this.registry = new RegistryClient(this.session, options);
   }
 
   /** State of the connection. */
@@ -157,7 +167,7 @@ export class Hub implements AsyncDisposable {
     return this.session.state;
   }
 
-  /** The feature level of the broker that was connected last. Streams, suspension and history need level 3. */
+  /** The feature level of the broker that was connected last. Streams, suspension, history and cards need level 3. */
   get featureLevel(): number {
     return this.session.featureLevel;
   }
@@ -410,30 +420,39 @@ export class Hub implements AsyncDisposable {
 
   // ── Workers ──────────────────────────────────────────────────────────
 
-  /** Works on a mailbox: that of an agent, or that of a capability, whose tasks are shared among its workers. */
-  async work(mailbox: Mailbox, handler: Handler, options: WorkOptions = {}): Promise<Worker> {
+  /**
+   * Works on a mailbox: that of an agent, or that of a capability, whose tasks are shared among its workers. Options
+   * that describe the worker replace the card of the mailbox first.
+   *
+   * @throws HubError `invalid` or `permission`, also for the card. If the card can't be stored for another reason, the
+   * worker logs a warning and works without it.
+   */
+  async work<In extends Schema = JsonSchema, Out extends Schema = JsonSchema>(
+    mailbox: Mailbox,
+    handler: NoInfer<TypedHandler<In, Out>>,
+    options: WorkOptions<In, Out> = {},
+  ): Promise<Worker> {
     const { clock, logger } = this.options;
     checkHandler(handler);
     checkOptionNames(options, WORK_OPTION_NAMES);
     const { concurrency, window, prefetch } = sizesOf(options);
-    const worker = new TaskWorker(this.session, taskMailboxName(mailbox), handler, {
+    const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
+    const validating = withValidation(handler as Handler, options);
+    const worker = new TaskWorker(this.session, taskMailboxName(mailbox), validating, {
       concurrency,
       prefetch,
       clock,
       logger,
       traces: this.options.traces,
     });
-    await worker.attach(window, typesOf(options), this.agentFor(options));
+    if (card !== undefined) await this.registry.register(worker.mailbox, card);
+    await worker.attach(window, types, agent);
     this.track(worker);
     return worker;
   }
 
   /** Works on a mailbox in batches of raw bytes, for the highest throughput. */
-  async workBatch(
-    mailbox: Mailbox,
-    handler: BatchHandler,
-    options: Omit<WorkOptions, 'concurrency'> = {},
-  ): Promise<BatchWorker> {
+  async workBatch(mailbox: Mailbox, handler: BatchHandler, options: BatchOptions = {}): Promise<BatchWorker> {
     checkHandler(handler);
     checkOptionNames(options, WORK_BATCH);
     const { window } = sizesOf({ window: options.window ?? 0 });
@@ -476,6 +495,26 @@ export class Hub implements AsyncDisposable {
     await watcher.open();
     this.track(watcher);
     return watcher;
+  }
+
+  // ── Registry ──────────────────────────────────────────────────────────
+
+  /**
+   * The cards whose mailboxes start with `prefix`, sorted by mailbox and loaded page by page. If a pool has no broker,
+   * its workers and tasks are not counted, and a warning is logged.
+   */
+  cards(prefix = ''): AsyncIterableIterator<AgentCard> {
+    return this.registry.list(name(prefix, 'prefix'));
+  }
+
+  /** The card of a mailbox; undefined if there is none. */
+  async getCard(mailbox: Mailbox): Promise<AgentCard | undefined> {
+    return this.registry.get(nameOf(mailbox));
+  }
+
+  /** Deletes the card of a mailbox, and returns whether there was one. Tasks and workers are not affected. */
+  async deleteCard(mailbox: Mailbox): Promise<boolean> {
+    return this.registry.delete(nameOf(mailbox));
   }
 
   // ── Unary calls and shutdown ──────────────────────────────────────────────────────────

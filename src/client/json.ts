@@ -55,6 +55,11 @@ export function parseJson(text: string): unknown {
   return LONG_INTEGER.test(text) ? JSON.parse(text, exactInteger) : JSON.parse(text);
 }
 
+/** The part of a path that selects a property: `.name`, or `["first name"]`. */
+export function pathStep(key: string): string {
+  return IDENTIFIER.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+}
+
 function exactInteger(_key: string, value: unknown, context?: { readonly source?: string }): unknown {
   if (typeof value !== 'number' || Number.isSafeInteger(value)) return value;
   const source = context?.source ?? '';
@@ -109,8 +114,7 @@ function lossInObject(object: object, ancestors: object[]): Loss | undefined {
     const found = lossIn(part, key, ancestors);
     // Beside data, a function is a method and has no content. Without data, it is probably a forgotten call.
     if (found === undefined || (typeof part === 'function' && hasData(object))) continue;
-    const step = IDENTIFIER.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
-    return { ...found, path: step + found.path };
+    return { ...found, path: pathStep(key) + found.path };
   }
   return undefined;
 }

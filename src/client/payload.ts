@@ -9,12 +9,23 @@ const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 /** Encodes the return value of a handler; undefined if there is none. */
 export function outputOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
-  const { payload, contentType } = encodePayload(value, 'result');
+  const { payload, contentType } = value instanceof JsonResult ? value : encodePayload(value, 'result');
   return {
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
     contentType,
     headers: undefined,
   };
+}
+
+/** A result that is sent as JSON, even if it is a string. */
+export class JsonResult {
+  readonly contentType = 'application/json';
+  readonly payload: string;
+
+  /** @throws HubError `invalid`, with the path, if content would be lost. */
+  constructor(value: unknown) {
+    this.payload = stringifyJson(value, 'result');
+  }
 }
 
 /** Encodes a payload, and derives its media type. @throws HubError `invalid`, with the path, if content would be lost. */

@@ -4,9 +4,10 @@ import type { Clock, Timer } from '../std/clock.ts';
 import type { Suspension } from '../wire/native/client-batch.ts';
 import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
+import type { CardOptions } from './card.ts';
 import { count, optionNames } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
-import { emitAll, isGenerator } from './generator-handler.ts';
+import { runHandler } from './generator-handler.ts';
 import { isThenable } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { TaskContext } from './job.ts';
@@ -15,6 +16,7 @@ import type { Logger } from './logger.ts';
 import { ReceivedTask } from './messages.ts';
 import { outputOf } from './payload.ts';
 import { Prefetch } from './prefetch.ts';
+import type { Schema } from './schema.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
 import type { ClientTraces } from './traces.ts';
@@ -31,7 +33,10 @@ import { withTimeout } from './timeout.ts';
 export type Handler = (task: ReceivedTask, context: TaskContext) => unknown;
 
 /** Options of `Hub.work`. */
-export interface WorkOptions {
+export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Schema> extends CardOptions<
+  In,
+  Out
+> {
   /**
    * Handlers that run at a time. Default: the window (no limit if that is 0), or 10. A handler that ignores its
    * aborted signal for 10 s no longer counts, so it can't block others.
@@ -55,6 +60,11 @@ export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
   window: true,
   types: true,
   agent: true,
+  description: true,
+  examples: true,
+  tags: true,
+  input: true,
+  output: true,
 });
 
 /** A running worker. */
@@ -303,8 +313,7 @@ export class TaskWorker implements Worker, Receiver {
   }
 
   private callHandler(task: ReceivedTask, job: Job): unknown {
-    const value = this.handler(task, job);
-    return isGenerator(value) ? emitAll(value, job.emit) : value;
+    return runHandler(this.handler, task, job);
   }
 
   /**
