@@ -22,11 +22,13 @@ test('schemathesis finds no response that contradicts the OpenAPI document', asy
     if (id === 'failed') throw new Error('no');
     return { done: true };
   });
-  // The configuration names these tasks, so that requests also reach responses other than 404.
+  // The configuration names these tasks and the card, so that requests also reach responses other than 404.
   for (const id of ['ended', 'asking', 'failed'])
     await new HttpClient(httpPort).post('/v1/mailboxes/type:chat/tasks?wait=1m&maxAttempts=1', '', {
       'idempotency-key': id,
     });
+  const body = JSON.stringify({ description: 'Chats', tags: ['chat'], inputSchema: { type: 'string' } });
+  await new HttpClient(httpPort).get('/v1/mailboxes/type:chat/card', { method: 'PUT', body });
 
   const url = `http://127.0.0.1:${httpPort}/v1/openapi.json`;
   const args = ['--config-file', CONFIG, 'run', url, '--header', `Authorization: Bearer ${TOKEN}`];

@@ -160,7 +160,9 @@ describe('who is served', () => {
     expect(await statuses(httpPort, admin)).toEqual(admin.map(() => 404));
     expect(await statuses(privateHttpPort!, admin)).toEqual(admin.map(() => 200));
     for (const port of [httpPort, privateHttpPort!])
-      expect(await statuses(port, [`POST ${TASKS}`, 'GET /v1/tasks'])).toEqual([202, 200]);
+      expect(await statuses(port, [`POST ${TASKS}`, 'GET /v1/tasks', 'GET /v1/cards'])).toEqual([
+        202, 200, 200,
+      ]);
   });
 
   test('where gRPC requires a client certificate, the API does too, and health checks do not', async () => {

@@ -11,6 +11,7 @@ import { sendProblem } from '../../transport/http/api/problem.ts';
 import type { App } from './context.ts';
 import { parameterError } from './parameters.ts';
 import { addAdminRoutes } from './routes/admin.ts';
+import { addCardRoutes } from './routes/cards.ts';
 import { addDeadLetterRoutes } from './routes/dead-letters.ts';
 import { addOpenApiRoute } from './routes/openapi.ts';
 import { addPublishRoute } from './routes/publish.ts';
@@ -56,6 +57,7 @@ function createApp(logger: Logger): App {
   addTaskRoutes(app);
   addTokenRoute(app);
   addSearchRoute(app);
+  addCardRoutes(app);
   addAdminRoutes(app);
   addDeadLetterRoutes(app);
   addOpenApiRoute(app);

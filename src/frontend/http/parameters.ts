@@ -35,6 +35,9 @@ export const paging = {
   pageToken: z.string().default('').describe('`nextPageToken` of the previous page, with the same filters.'),
 };
 
+/** The query parameter that filters a list by name. */
+export const prefix = z.string().default('').describe('Only names that start with this.');
+
 /** `true` or `false`. */
 export const boolean = z.preprocess(
   (value) => (value === 'true' || value === 'false' ? value === 'true' : value),

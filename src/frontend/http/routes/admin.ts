@@ -15,7 +15,7 @@ import {
   mailboxDocument,
   mailboxSchema,
 } from '../documents/cluster.ts';
-import { boolean, commonHeaders, paging } from '../parameters.ts';
+import { boolean, commonHeaders, paging, prefix } from '../parameters.ts';
 import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
 
 /** Adds the routes that describe mailboxes, agents and the cluster. */
@@ -45,8 +45,6 @@ export function addAdminRoutes(app: App): void {
     return json(context, 200, clusterDocument(cluster));
   });
 }
-
-const prefix = z.string().default('').describe('Only names that start with this.');
 
 const mailboxesRoute = createRoute({
   method: 'get',

@@ -15,7 +15,7 @@ export function addOpenApiRoute(app: App): void {
         info: {
           title: 'AgentHub',
           version: packageVersion(),
-          description: 'Tasks, their events, and administration.',
+          description: 'Tasks, their events, agent cards, and administration.',
         },
         // A broker may also accept local callers, client certificates, or everybody.
         security: [{ bearer: [] }, {}],

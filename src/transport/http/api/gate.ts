@@ -111,7 +111,7 @@ const RESPONSE_HEADERS = new Map([
 ]);
 
 const PREFLIGHT_HEADERS = {
-  'access-control-allow-methods': 'GET, POST, DELETE',
+  'access-control-allow-methods': 'GET, POST, PUT, DELETE',
   // The wildcard does not cover `authorization`.
   'access-control-allow-headers': 'authorization, *',
   'access-control-max-age': '600',

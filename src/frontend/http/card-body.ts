@@ -1,0 +1,46 @@
+import { create } from '@bufbuild/protobuf';
+import { z } from '@hono/zod-openapi';
+import type { HubError } from '../../std/errors.ts';
+import { invalid, messageOf } from '../../std/errors.ts';
+import { parseExactJson } from '../../std/exact-json.ts';
+import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { decodeUtf8 } from './body.ts';
+import { cardContentSchema } from './documents/card.ts';
+
+/**
+ * The card in a request body. The numbers in its schemas keep all their digits. The registry checks the card's limits.
+ *
+ * @throws HubError `invalid`, which names the field.
+ */
+export function parseCard(body: Buffer): Card {
+  if (body.length > MAX_BODY_BYTES)
+    throw invalid('body', `has more than ${MAX_BODY_BYTES} bytes, which is too large for a card`);
+  const text = decodeUtf8(body, 'body');
+  try {
+    const { description, examples, tags } = cardContentSchema.parse(JSON.parse(text));
+    const { inputSchema, outputSchema } = parseExactJson(text) as Partial<Record<SchemaField, object>>;
+    return create(CardSchema, {
+      description,
+      examples,
+      tags,
+      inputSchema: inputSchema ? JSON.stringify(inputSchema) : '',
+      outputSchema: outputSchema ? JSON.stringify(outputSchema) : '',
+    });
+  } catch (error) {
+    if (error instanceof z.ZodError) throw fieldError(error.issues[0]!);
+    if (error instanceof RangeError) throw invalid('body', 'is nested too deeply');
+    throw invalid('body', `is not JSON: ${messageOf(error)}`);
+  }
+}
+
+type SchemaField = 'inputSchema' | 'outputSchema';
+
+/** Bounds the time for parsing. The largest card fits, even if each of its characters is escaped. */
+const MAX_BODY_BYTES = 256 * 1024;
+
+function fieldError(issue: z.core.$ZodIssue): HubError {
+  if (issue.code === 'unrecognized_keys')
+    return invalid(issue.keys[0]!, `unknown field; use ${Object.keys(cardContentSchema.shape).join(', ')}`);
+  return invalid(z.core.toDotPath(issue.path) || 'body', issue.message);
+}

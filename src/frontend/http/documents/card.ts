@@ -1,0 +1,56 @@
+import { z } from '@hono/zod-openapi';
+import { JsonText } from '../../../transport/http/api/json.ts';
+import type { CardView } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import { formatTime, timeSchema } from './time.ts';
+
+/** Protobuf would replace half of a surrogate pair, and so change the text. */
+const unicode = z.string().refine((value) => value.isWellFormed(), 'has an unpaired surrogate');
+
+const jsonSchema = z.looseObject({}).optional();
+
+/** The part of a card that its author writes. */
+export const cardContentSchema = z.strictObject({
+  description: unicode.default('').describe('What the agent does, for people and models.'),
+  examples: z.array(unicode).default([]).describe('Typical payloads or requests.'),
+  tags: z.array(unicode).default([]).describe('Keywords.'),
+  inputSchema: jsonSchema.describe('The JSON Schema of the payload. The broker does not enforce it.'),
+  outputSchema: jsonSchema.describe('The JSON Schema of the result. The broker does not enforce it.'),
+});
+
+/** A card, and the current state of its mailbox. */
+export const cardSchema = z
+  .object({
+    mailbox: z.string(),
+    ...cardContentSchema.shape,
+    updatedAt: timeSchema,
+    online: z.boolean().describe('At least one worker is attached.'),
+    workers: z.int(),
+    queued: z.int().describe('Tasks that wait to be delivered, including delayed ones.'),
+    running: z.int(),
+    suspended: z.int(),
+  })
+  .required({ description: true, examples: true, tags: true })
+  .openapi('Card');
+
+/** The document for a card. */
+export function cardDocument(view: CardView) {
+  const { description, examples, tags, inputSchema, outputSchema } = view.card!;
+  return {
+    mailbox: view.mailbox,
+    description,
+    examples,
+    tags,
+    inputSchema: embedded(inputSchema),
+    outputSchema: embedded(outputSchema),
+    updatedAt: formatTime(view.updatedAtMs),
+    online: view.workers > 0,
+    workers: view.workers,
+    queued: Number(view.queued),
+    running: Number(view.running),
+    suspended: Number(view.suspended),
+  } satisfies Record<keyof z.infer<typeof cardSchema>, unknown>;
+}
+
+function embedded(schema: string): JsonText | undefined {
+  return schema === '' ? undefined : new JsonText(schema);
+}
