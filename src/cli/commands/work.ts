@@ -17,6 +17,7 @@ interface Flags {
   readonly concurrency?: number;
   readonly type?: readonly string[];
   readonly agent?: string;
+  readonly description?: string;
   readonly limit?: number;
   readonly grace: number;
 }
@@ -41,6 +42,7 @@ export function addWork(program: Command, cli: Cli): void {
     )
     .option('--type <type...>', 'only tasks of these types')
     .option('--agent <id>', 'name of this worker in results (default: the mailbox)')
+    .option('--description <text>', "what this worker does; replaces the mailbox's card in the registry")
     .option('--limit <number>', 'exit after this many tasks', integerParser(1))
     .addOption(durationOption('--grace', 'time for running commands to finish on exit', '30s'))
     .addHelpText(
@@ -52,6 +54,10 @@ export function addWork(program: Command, cli: Cli): void {
           'share the tasks of a capability with other workers',
         ],
         ["agenthub work type:build --exec 'make 2>&1' --stream", 'let others follow the output'],
+        [
+          "agenthub work type:sort --exec sort --description 'Sorts lines'",
+          'describe the worker in agenthub agents',
+        ],
         ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
         ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
       ),
@@ -60,7 +66,7 @@ export function addWork(program: Command, cli: Cli): void {
 }
 
 async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): Promise<void> {
-  const { exec, stream = false, type, agent, limit = Infinity } = flags;
+  const { exec, stream = false, type, agent, description, limit = Infinity } = flags;
   const { terminal, clock } = cli;
   if (stream && exec === undefined)
     throw new HubError('invalid', '--stream needs --exec <command>', { field: '--stream' });
@@ -121,6 +127,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
       concurrency: Math.min(concurrency, limit),
       types: type,
       agent,
+      description,
     },
   );
   // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
