@@ -48,7 +48,8 @@ print(google.protobuf.__version__, grpc.__version__)
     const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
     const project = readFileSync('packages/python/pyproject.toml', 'utf8');
     expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
-    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
+    const parts = ['broker/test_browse.py', 'broker/test_cards.py', 'broker/test_handlers.py'];
+    expect(await pytestFailures(oldest, ...parts)).toBe('');
   });
 
   test('has the license of the project', () => {
@@ -90,6 +91,26 @@ os.environ["AGENTHUB_CLIENT_SERVER_NAME"] = "not-in-the-certificate"
 connect(1)
 `);
     expect(stdout).toBe('UNAUTHENTICATED\nconnected\nUNAVAILABLE\n');
+  });
+
+  test('describes a worker without Pydantic, and keeps working after a card is denied', async () => {
+    const policyFile = join((await start()).dir, 'policy.yaml');
+    writeFileSync(policyFile, `rules: [{ who: [loopback], be: ['*'], publish: ['*'], work: [type:echo] }]`);
+    const { grpcPort } = (await start({ auth: { policyFile } })).embedded;
+    const { stdout } = await python.evaluate(`
+import sys
+sys.modules["pydantic"] = None
+from agenthub import Hub, HubError
+
+with Hub("127.0.0.1:${grpcPort}") as hub:
+    hub.work("type:echo", lambda task, job: task.text(), input={"type": "string"})
+    try:
+        hub.work("type:other", print, description="Not allowed.")
+    except HubError as error:
+        print(error.code.name)
+    print(hub.request("type:echo", "hello").result(40).text(), [card.mailbox for card in hub.cards()])
+`);
+    expect(stdout).toBe("PERMISSION_DENIED\nhello ['type:echo']\n");
   });
 
   test('works and looks up tasks in the namespace that it is given', async () => {

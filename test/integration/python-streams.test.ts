@@ -140,11 +140,11 @@ with Hub("localhost:${embedded.grpcPort}", token="${token}", tls=tls) as hub:
     await using sandbox = new Sandbox();
     const release = RELEASES.find(({ name }) => name === 'release 0.1.0')!;
     const { grpc } = await sandbox.serve(release.cli, '--data-log', 'memory');
-    const { stdout } = await python.evaluate(`
+    const { stdout, stderr } = await python.evaluate(`
 from agenthub import Hub, HubError, TaskFailedError
 
 with Hub("${grpc}") as hub:
-    hub.work("echo", lambda task, job: task.text())
+    hub.work("echo", lambda task, job: task.text(), description="Echoes.")
     hub.work("user", lambda task, job: getattr(job, task.text())("content"))
     print(hub.request("echo", "plain").result(20).text())
     for use in (
@@ -158,6 +158,9 @@ with Hub("${grpc}") as hub:
         lambda: hub.answer("nobody", "a", "yes").result(20),
         lambda: hub.get_task("nobody", "a", include_history=True).result(20),
         lambda: list(hub.search()),
+        lambda: list(hub.cards()),
+        lambda: hub.get_card("echo").result(20),
+        lambda: hub.delete_card("echo").result(20),
     ):
         try:
             use()
@@ -165,6 +168,7 @@ with Hub("${grpc}") as hub:
             print(str(error).rpartition(": ")[2])
     print(list(hub.list_tasks("nobody")))
 `);
-    expect(stdout).toBe(`plain\n${'upgrade the broker\n'.repeat(10)}[]\n`);
+    expect(stdout).toBe(`plain\n${'upgrade the broker\n'.repeat(13)}[]\n`);
+    expect(stderr.match(/working on echo without storing its card: .*upgrade the broker/g)).toHaveLength(1);
   });
 });

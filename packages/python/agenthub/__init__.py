@@ -4,6 +4,7 @@
 """
 
 from agenthub.browse import AgentInfo, Listing, SearchResults, TaskInfo
+from agenthub.cards import Card
 from agenthub.content import Content
 from agenthub.errors import HubError, PermanentError, RetryLater, Suspended, TaskFailedError
 from agenthub.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
@@ -23,6 +24,7 @@ __all__ = [
     "AgentInfo",
     "Answer",
     "AttemptEvent",
+    "Card",
     "Content",
     "EndEvent",
     "HistoryGap",

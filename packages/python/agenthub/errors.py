@@ -28,6 +28,10 @@ class RetryLater(Exception):
         self.ms = max(1, int(min(seconds if seconds > 0 else 1, 1e6) * 1000))
 
 
+class InvalidOutput(Exception):
+    """The result of a typed handler does not match its output model. The task is retried."""
+
+
 class Suspended(BaseException):
     """Raised by `Job.suspend` to end the handler. As with `asyncio.CancelledError`, `except Exception` lets it pass."""
 

@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from agenthub.errors import PermanentError, RetryLater, Suspended, TaskFailedError
+from agenthub.errors import InvalidOutput, PermanentError, RetryLater, Suspended, TaskFailedError
 
 MAX_DEPTH = 16
 ERROR_CHARS = 4096
@@ -82,8 +82,8 @@ def is_cancellation(error: BaseException) -> bool:
 
 def describe_chain(error: BaseException, ancestors: Ancestors) -> str:
     text = "".join(traceback.format_exception_only(error)).strip()
-    if type(error) is PermanentError:
-        # The name of this class tells the requester nothing.
+    if type(error) in (PermanentError, InvalidOutput):
+        # The name of the class tells the requester nothing.
         text = text.partition(": ")[2] or text
     inner = "; ".join(describe_chain(each, (*ancestors, error)) for each in inner_errors(error, ancestors))
     return f"{text}: {inner}" if inner else text

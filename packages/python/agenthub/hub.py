@@ -3,33 +3,38 @@
 import asyncio
 import os
 import uuid
-from collections.abc import Iterable, Mapping
-from concurrent.futures import Future
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future, wait
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, get_args
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
 
-from agenthub import browse
+from agenthub import browse, cards
 from agenthub.abort import Aborted, current_abort
 from agenthub.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
+from agenthub.cards import Card
 from agenthub.content import encode_content
 from agenthub.futures import Answer
-from agenthub.handling import Handler, Threads, is_async, threaded
+from agenthub.handling import Handler, Threads, is_async
+from agenthub.job import Job
 from agenthub.messages import TaskFields, checked_text, task
 from agenthub.publishing import PublishAck, Publisher, log_failure
 from agenthub.questions import InputAck, OnQuestion, QuestionCallback, send_input
 from agenthub.reader_pool import ReaderPool
 from agenthub.request import OnProgress, ProgressCallback, Request
 from agenthub.requester import Requester
+from agenthub.schemas import Schema, typed
 from agenthub.session import Session
 from agenthub.settings import Tls, Token, resolve_settings
 from agenthub.stream import Stream
 from agenthub.tracing import create_traces
-from agenthub.v1 import admin_pb2, broker_pb2, session_pb2, task_pb2
+from agenthub.v1 import admin_pb2, broker_pb2, registry_pb2, session_pb2, task_pb2
 from agenthub.watch import Watch
 from agenthub.worker import Worker
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Tracer
+
+Model = TypeVar("Model")
 
 
 class Hub(Session):
@@ -75,6 +80,8 @@ class Hub(Session):
         self._readers = ReaderPool(self)
         # By attachment number.
         self._workers: dict[int, Worker] = {}
+        # By mailbox: the latest card that is being stored in the background.
+        self._pending_cards: dict[str, Answer[None]] = {}
         # Reads the results of requests, even while the session is closing.
         self._replies: Worker | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -99,8 +106,51 @@ class Hub(Session):
         # Async handlers need the event loop to finish.
         await asyncio.to_thread(self.close)
 
+    @overload
     def work(
-        self, mailbox: str, handler: Handler, concurrency: int = 10, agent: str = "", types: Iterable[str] = ()
+        self,
+        mailbox: str,
+        handler: Handler,
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: Mapping[str, Any] | None = None,
+        output: Schema | None = None,
+    ) -> Worker: ...
+
+    @overload
+    def work(
+        self,
+        mailbox: str,
+        handler: Callable[[Model, Job], object],
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: type[Model],
+        output: Schema | None = None,
+    ) -> Worker: ...
+
+    def work(
+        self,
+        mailbox: str,
+        handler: Callable[[Any, Job], object],
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: Schema | None = None,
+        output: Schema | None = None,
     ) -> Worker:
         """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
 
@@ -112,50 +162,100 @@ class Hub(Session):
 
         `agent` names the worker; the default is the hub's agent. With `types`, tasks of other types stay in the
         mailbox. A second call with the same mailbox, agent and types replaces the handler.
+
+        With `description`, `examples`, `tags`, `input` or `output`, the mailbox's card is stored before the worker takes
+        tasks. The call waits for that, and raises HubError if the card is invalid or denied. On an event loop it returns
+        at once, and such a refusal ends the session. After any other failure, the worker runs without the card.
+
+        `input` and `output` are Pydantic models, or JSON Schemas that only describe. With an input model, the handler
+        gets an instance instead of the task, and an invalid payload fails the task permanently. With an output model,
+        an invalid result fails the attempt.
         """
         if mailbox.startswith("reply:"):
             raise ValueError(f"{mailbox} has no tasks: use `results`")
-        return self._attach(
-            handler, mailbox=mailbox, window=concurrency, agent=agent or self._agent, types=tuple(types)
-        )
+        card = cards.build_card(description, examples, tags, input, output)
+        attach = session_pb2.Attach(mailbox=mailbox, window=concurrency, agent=agent or self._agent, types=tuple(types))
+        handle = self._prepare(handler, input, output)
+        if card is None:
+            return self._attach(handle, attach)
+        if asyncio._get_running_loop():
+            return self._attach_after_card(handle, attach, card)
+        cards.put_card(self, mailbox, card)
+        return self._attach(handle, attach)
 
     def results(self, requester: str, handler: Handler) -> Worker:
         """Calls `handler(result, job)` for each result of the tasks that were published with this requester.
 
         A result stays at the broker until the handler has returned.
         """
-        return self._attach(handler, mailbox=f"reply:{requester}", window=10, agent=requester)
+        return self._read_results(requester, handler, window=10)
 
-    def _attach(self, handler: Handler, mailbox: str, window: int, agent: str, types: tuple[str, ...] = ()) -> Worker:
+    def _read_results(self, requester: str, handler: Handler, window: int) -> Worker:
+        attach = session_pb2.Attach(mailbox=f"reply:{requester}", window=window, agent=requester)
+        return self._attach(self._prepare(handler), attach)
+
+    def _prepare(
+        self, handler: Callable[[Any, Job], object], input: Schema | None = None, output: Schema | None = None
+    ) -> Handler:
+        """Checks a handler, and wraps it for a worker's threads."""
         self._check_process()
         if is_async(handler):
             self._loop = asyncio._get_running_loop()
             if not self._loop:
                 raise RuntimeError("an async handler runs on the event loop: call `work` in a coroutine")
-        handler = threaded(handler)
+        return typed(handler, input, output)
+
+    def _attach(self, handler: Handler, attach: session_pb2.Attach) -> Worker:
         with self._lock:
-            if self._terminated.is_set():
-                raise self._error or RuntimeError("the session has ended")
-            if mailbox.startswith("reply:") and mailbox in [each.mailbox for each in self._attachments.values()]:
-                # Two readers would each get only some of the results.
-                raise ValueError(
-                    f"{mailbox} already has a reader, perhaps for requests: use another agent for one of them"
-                )
+            worker = self._add_worker(handler, attach)
+            self._send_attach(worker)
+            return worker
+
+    def _attach_after_card(self, handler: Handler, attach: session_pb2.Attach, card: registry_pb2.Card) -> Worker:
+        """Returns the worker at once. A thread stores the card, and then attaches the worker."""
+
+        def store_and_attach() -> None:
+            # The card of the latest call must be stored last.
+            wait([previous] if previous else [])
+            try:
+                cards.put_card(self, attach.mailbox, card)
+            except Exception as error:  # noqa: BLE001 - `wait_closed` raises it.
+                self._fail(error)
+            with self._lock:
+                if self._pending_cards[attach.mailbox] is pending:
+                    del self._pending_cards[attach.mailbox]
+                # The worker may have been closed in the meantime.
+                if attach.attachment in self._workers:
+                    self._send_attach(worker)
+
+        with self._lock:
+            worker = self._add_worker(handler, attach)
+            previous = self._pending_cards.get(attach.mailbox)
+            pending = self._pending_cards[attach.mailbox] = self._threads.submit(store_and_attach)
+            return worker
+
+    def _add_worker(self, handler: Handler, attach: session_pb2.Attach) -> Worker:
+        """Numbers the attachment, and creates its worker or replaces the handler. Called with the lock held."""
+        if self._terminated.is_set():
+            raise self._error or RuntimeError("the session has ended")
+        mailbox = attach.mailbox
+        if mailbox.startswith("reply:") and mailbox in [each.mailbox for each in self._attachments.values()]:
+            # Two readers would each get only some of the results.
+            raise ValueError(f"{mailbox} already has a reader, perhaps for requests: use another agent for one of them")
+        for number, worker in self._workers.items():
+            known = worker._attach
             # Running a notebook cell again should replace the handler.
-            same = (
-                number
-                for number, each in self._attachments.items()
-                if (each.mailbox, each.agent, tuple(each.types)) == (mailbox, agent, types)
-            )
-            number = next(same, 0) or next(self._numbers)
-            attach = session_pb2.Attach(attachment=number, mailbox=mailbox, window=window, agent=agent, types=types)
-            self._attachments[number] = attach
-            self._send_frame(attach=[attach])
-            if worker := self._workers.get(number):
+            if (known.mailbox, known.agent, known.types) == (mailbox, attach.agent, attach.types):
+                attach.attachment = number
                 worker._replace(handler, attach)
                 return worker
-            worker = self._workers[number] = Worker(self, self._threads, self._traces, handler, attach)
-            return worker
+        attach.attachment = next(self._numbers)
+        worker = self._workers[attach.attachment] = Worker(self, self._threads, self._traces, handler, attach)
+        return worker
+
+    def _send_attach(self, worker: Worker) -> None:
+        self._attachments[worker._attach.attachment] = worker._attach
+        self._send_frame(attach=[worker._attach])
 
     def _detach(self, attachment: int) -> None:
         super()._detach(attachment)
@@ -217,7 +317,7 @@ class Hub(Session):
         request.loop = asyncio.get_running_loop() if needs_loop else self._loop
         with self._lock:
             if not self._replies:
-                self._replies = self._attach(self._requester.answered, f"reply:{self._agent}", 100, self._agent)
+                self._replies = self._read_results(self._agent, self._requester.answered, window=100)
                 self._requester.start()
         published = self._requester.submit(message, request, "questions" if questions else "")
         if questions:
@@ -359,6 +459,26 @@ class Hub(Session):
     def list_agents(self, prefix: str = "", *, page_size: int = 0) -> Listing[AgentInfo]:
         """Iterates over the attached agents whose names begin with `prefix`, with one entry for each mailbox."""
         return browse.list_agents(self, admin_pb2.ListAgentsRequest(prefix=prefix, page_size=page_size))
+
+    def cards(self, prefix: str = "", *, page_size: int = 0) -> Listing[Card]:
+        """Iterates over the cards of the mailboxes whose names begin with `prefix`, with `for` or `async for`."""
+        query = registry_pb2.ListCardsRequest(prefix=checked_text(prefix, "prefix"), page_size=page_size)
+        return cards.list_cards(self, query)
+
+    def get_card(self, mailbox: str) -> Answer[Card | None]:
+        """Looks up the card of a mailbox, with its workers and backlog. The answer is None if there is no card."""
+        self._check_process()
+        query = registry_pb2.GetCardRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._threads.submit(lambda: cards.get_card(self, query))
+
+    def delete_card(self, mailbox: str) -> Answer[bool]:
+        """Deletes the card of a mailbox, but no task. The answer says whether there was a card."""
+        self._check_process()
+        request = registry_pb2.DeleteCardRequest(mailbox=checked_text(mailbox, "mailbox"))
+        deleted = self._threads.submit(lambda: cards.delete_card(self, request))
+        deleted.add_done_callback(partial(log_failure, "the deletion of a card"))
+        self._finish_before_close(deleted)
+        return deleted
 
     def _stop_workers(self) -> None:
         for worker in list(self._workers.values()):

@@ -11,7 +11,7 @@ from agenthub.content import Content, encode_content
 from agenthub.errors import HubError, PermanentError, Suspended
 from agenthub.futures import Answer
 from agenthub.logs import log
-from agenthub.messages import checked_text
+from agenthub.messages import Message, checked_text
 from agenthub.output import Output
 from agenthub.session import Session
 from agenthub.v1 import session_pb2, task_pb2
@@ -28,6 +28,8 @@ class Job:
     """What a handler can do while it works on a task."""
 
     def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
+        self.task = Message(delivery.result if delivery.HasField("result") else delivery.task)
+        """The task, for a typed handler, whose first argument is the parsed payload. For `Hub.results`, the result."""
         self.attempt: int = delivery.attempt
         """The attempt number, from 1."""
         continuation = delivery.task.continuation

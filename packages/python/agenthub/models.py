@@ -8,11 +8,21 @@ from agenthub.paths import Unencodable, descend
 
 def dump_model(model: Any) -> Any:
     """The model as JSON data, with the keys that its validation expects. Raises Unencodable if content is lost."""
+    return reconcile(model, dump(model))
+
+
+def dump_by_alias(model: Any) -> Any:
+    """Like `dump_model`, but with the keys that the model's serialization schema names."""
+    dumped = dump(model, by_alias=True)
+    reconcile(model, dumped)
+    return dumped
+
+
+def dump(model: Any, **options: bool) -> Any:
     try:
-        dumped = model.model_dump(mode="json")
+        return model.model_dump(mode="json", **options)
     except (AttributeError, TypeError, ValueError) as error:
         raise Unencodable(str(error)) from error
-    return reconcile(model, dumped)
 
 
 def input_key(instance: object, key: str) -> str:

@@ -16,6 +16,10 @@ def descend(step: str | int, visit: Callable[[Any, Any], Any], value: object, ar
     try:
         return visit(value, argument)
     except Unencodable as error:
-        segment = f".{step}" if isinstance(step, str) and step.isidentifier() else f"[{json.dumps(step)}]"
-        error.path = segment + error.path
+        error.path = segment(step) + error.path
         raise
+
+
+def segment(step: str | int) -> str:
+    """A key or an index as part of a path: `.name`, `[2]` or `["two words"]`."""
+    return f".{step}" if isinstance(step, str) and step.isidentifier() else f"[{json.dumps(step)}]"

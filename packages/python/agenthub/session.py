@@ -28,7 +28,7 @@ from agenthub.proxy_cuts import ProxyCutDetector
 from agenthub.route import Route
 from agenthub.settings import Settings
 from agenthub.shutdown import cancel_close_at_exit, close_at_exit
-from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
+from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, registry_pb2_grpc, session_pb2, task_pb2
 
 # Status codes that a retry can't fix.
 FATAL_CODES = {
@@ -42,7 +42,7 @@ PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 # How often to retry an attachment that a policy has denied, in milliseconds.
 DENIED_RETRY_MS = 5000
 
-# The feature level from which a broker has task events, suspension and history.
+# The feature level from which a broker has task events, suspension, history and the registry.
 STREAMS_LEVEL = 3
 
 # The maximum size of a frame that combines several batches.
@@ -110,7 +110,7 @@ class Session:
         # Otherwise a program that publishes and exits would lose its unacknowledged tasks.
         close_at_exit(self.close)
 
-    def _wait_connected(self, timeout_s: float) -> None:
+    def _wait_connected(self, timeout_s: float | None) -> None:
         """Returns when a broker has welcomed the session. Raises HubError if none does in time, or one refuses it."""
         with self._lock:
             self._lock.wait_for(lambda: self._welcomed or self._terminated.is_set(), timeout_s)
@@ -195,6 +195,15 @@ class Session:
             self._outgoing.put(None)
         self._thread.join(5)
         self._channel.close()
+
+    def _fail(self, error: Exception) -> None:
+        """Closes the session, so that `wait` and all requests raise the error. A closing session ignores the error."""
+        with self._lock:
+            if self._closing or self._terminated.is_set():
+                return
+            self._error = error
+        log.error("%s", error)
+        self.close()
 
     def _is_idle(self) -> bool:
         return self._terminated.is_set() or not (self._held or self._batches or self._unfinished)
@@ -401,6 +410,7 @@ class Session:
             self._redirect, self._drain_deadline = "", math.inf
             self._broker = broker_pb2_grpc.BrokerStub(self._channel)
             self._admin = admin_pb2_grpc.AdminStub(self._channel)
+            self._registry = registry_pb2_grpc.RegistryStub(self._channel)
             stream: Iterable[session_pb2.ServerFrame]
             stream = self._broker.Connect(self._frames(self._outgoing), metadata=self._metadata)
             return stream

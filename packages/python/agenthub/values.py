@@ -18,7 +18,7 @@ from agenthub.paths import Unencodable, descend
 def encode(content: object, name: str = "payload") -> tuple[bytes, str]:
     """The content in bytes, and its content type. Raises TypeError with a path that begins with `name`."""
     if content is None or isinstance(content, (bytes, bytearray, memoryview)):
-        return bytes(content or b""), ""
+        return bytes(content or b""), "application/json" if isinstance(content, EncodedJson) else ""
     try:
         if isinstance(content, str):
             return content.encode(), "text/plain"
@@ -29,6 +29,10 @@ def encode(content: object, name: str = "payload") -> tuple[bytes, str]:
         raise TypeError(f"{name} is not valid Unicode: lone surrogate at index {error.start}") from None
     except (RecursionError, ValueError) as error:
         raise TypeError(f"{name} is not JSON-serializable: {error}") from None
+
+
+class EncodedJson(bytes):
+    """JSON text, which `encode` passes on with its content type."""
 
 
 def to_json(value: Any, parents: set[int]) -> Any:

@@ -147,9 +147,9 @@ class Worker:
     def _handle(self, handler: Handler, attempt: Attempt) -> session_pb2.Settlement:
         delivery = attempt.delivery
         is_task = not delivery.HasField("result")
-        message = Message(delivery.task if is_task else delivery.result)
         span = self._traces.process(delivery.task, delivery.attempt) if is_task else Span()
         job = Job(self._session, delivery, attempt.aborted)
+        message = job.task
         settlement = session_pb2.Settlement(lease=delivery.lease)
         try:
             with span.activate():

@@ -1,0 +1,78 @@
+import datetime
+import json
+
+import pytest
+from pydantic import BaseModel, ConfigDict, Field, RootModel, SecretStr, computed_field
+
+from agenthub import PermanentError
+from agenthub.errors import InvalidOutput
+from agenthub.schemas import dump_output, parse_input, schema_text
+
+
+class Booking(BaseModel):
+    model_config = ConfigDict(strict=True, extra="forbid")
+    day: datetime.date
+    seats: dict[str, int] = {}
+
+
+class Report(BaseModel):
+    model_config = ConfigDict(populate_by_name=True)
+    word_count: int = Field(alias="wordCount")
+    score: float = Field(0, serialization_alias="rating")
+    key: SecretStr | None = None
+
+    @computed_field
+    def pages(self) -> int:
+        return self.word_count // 300
+
+
+def input_error(model, payload):
+    with pytest.raises(PermanentError) as raised:
+        parse_input(model, payload)
+    return str(raised.value)
+
+
+def test_input_is_validated_as_json_so_that_a_strict_model_takes_dates():
+    assert parse_input(Booking, b'{"day": "2026-05-01"}').day == datetime.date(2026, 5, 1)
+
+
+def test_an_empty_payload_is_null():
+    assert parse_input(RootModel[int | None], b"").root is None
+    assert input_error(Booking, b"") == "invalid input: Input should be an object"
+
+
+def test_an_input_error_names_each_field_without_its_value():
+    assert input_error(Booking, b'{"seats": {"row a": "secret"}}') == (
+        'invalid input: day: Field required; seats["row a"]: Input should be a valid integer'
+    )
+
+
+@pytest.mark.parametrize("payload", [b"\xff", b"[" * 100_000, b'{"day": }'], ids=["binary", "deep", "malformed"])
+def test_a_payload_that_is_not_json_is_invalid_input(payload):
+    assert input_error(Booking, payload).startswith("invalid input: Invalid JSON")
+
+
+def test_an_input_error_has_a_bounded_length():
+    error = input_error(Booking, json.dumps({"k" * 5000 + str(n): n for n in range(99)}).encode())
+    assert error.endswith("; and 90 more")
+    assert len(error) < 4000
+
+
+def test_the_output_has_the_keys_of_the_output_schema():
+    dumped = json.loads(dump_output(Report, {"word_count": 600}))
+    assert dumped == {"wordCount": 600, "rating": 0, "key": None, "pages": 2}
+    assert dumped.keys() == json.loads(schema_text(Report, "output"))["properties"].keys()
+    assert list(json.loads(schema_text(Report, "input"))["properties"]) == ["wordCount", "score", "key"]
+
+
+@pytest.mark.parametrize(
+    ("result", "message"),
+    [
+        (None, "Input should be a valid dictionary"),
+        ({"wordCount": 1, "score": float("nan")}, "rating: nan is not a finite number"),
+        ({"wordCount": 1, "key": "secret"}, "key: a secret would arrive as asterisks"),
+    ],
+)
+def test_a_result_that_is_invalid_or_would_lose_content_is_invalid_output(result, message):
+    with pytest.raises(InvalidOutput, match=f"^invalid output: {message}"):
+        dump_output(Report, result)
