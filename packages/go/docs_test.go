@@ -57,7 +57,7 @@ func TestReadmeExampleWorks(t *testing.T) {
 
 func TestManualExamplesWork(t *testing.T) {
 	shown := programs(t, "../../docs/go.md")
-	if len(shown) != 5 {
+	if len(shown) != 6 {
 		t.Fatalf("%d programs", len(shown))
 	}
 	worker := exec.Command(shown[0])
@@ -65,7 +65,13 @@ func TestManualExamplesWork(t *testing.T) {
 	if err := worker.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for i, expected := range []string{"counting\ncounter {\"words\":3}\n", "Hello, Ann!\n", "counter type:count-words\n"} {
+	outputs := []string{
+		"counting\ncounter {\"words\":3}\n",
+		"type:shout: Converts text to upper case. (online: true, queued: 0)\n",
+		"Hello, Ann!\n",
+		"counter type:count-words\n",
+	}
+	for i, expected := range outputs {
 		output, err := exec.Command(shown[i+1]).CombinedOutput()
 		if err != nil || !strings.Contains(string(output), expected) {
 			t.Errorf("%s, %v", output, err)
@@ -80,7 +86,7 @@ func TestManualExamplesWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", root+":"+os.Getenv("PATH"))
-	if output, err := exec.Command(shown[4]).CombinedOutput(); err != nil {
+	if output, err := exec.Command(shown[5]).CombinedOutput(); err != nil {
 		t.Errorf("%s, %v", output, err)
 	}
 }

@@ -17,7 +17,9 @@ import (
 // It accepts sessions and attachments by itself.
 type scriptedBroker struct {
 	pb.UnimplementedBrokerServer
+	pb.UnimplementedRegistryServer
 	t        *testing.T
+	address  string
 	received chan *pb.ClientFrame
 	// A nil frame ends the connection.
 	outgoing chan *pb.ServerFrame
@@ -29,6 +31,10 @@ type scriptedBroker struct {
 	level atomic.Uint32
 	// The calls of ReadEvents.
 	reads chan scriptedRead
+	// The answers to PutCard. A call waits for the next one.
+	puts chan error
+	// The answers to ListCards.
+	cards chan *pb.ListCardsResponse
 }
 
 // scriptedRead is a call of ReadEvents, which lasts until the test sends its status to end, or the client leaves.
@@ -52,17 +58,21 @@ func startScriptedAt(t *testing.T, level uint32) (*scriptedBroker, *Client) {
 		views:    make(chan *pb.GetTaskResponse),
 		pages:    make(chan *pb.SearchTasksResponse, 10),
 		reads:    make(chan scriptedRead, 10),
+		puts:     make(chan error),
+		cards:    make(chan *pb.ListCardsResponse, 10),
 	}
 	b.level.Store(level)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	b.address = listener.Addr().String()
 	server := grpc.NewServer()
 	pb.RegisterBrokerServer(server, b)
+	pb.RegisterRegistryServer(server, b)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client := connectAgent(t, listener.Addr().String(), "scripted")
+	client := connectAgent(t, b.address, "scripted")
 	// Close would wait for answers that the script does not give.
 	t.Cleanup(client.abort)
 	return b, client
@@ -124,6 +134,19 @@ func (b *scriptedBroker) ReadEvents(request *pb.ReadEventsRequest, stream pb.Bro
 	case <-stream.Context().Done():
 		return nil
 	}
+}
+
+func (b *scriptedBroker) PutCard(ctx context.Context, _ *pb.PutCardRequest) (*pb.PutCardResponse, error) {
+	select {
+	case err := <-b.puts:
+		return &pb.PutCardResponse{}, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (b *scriptedBroker) ListCards(_ context.Context, _ *pb.ListCardsRequest) (*pb.ListCardsResponse, error) {
+	return <-b.cards, nil
 }
 
 // next skips frames until one matches.

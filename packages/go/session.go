@@ -469,6 +469,13 @@ func (s *session) connected(ctx context.Context) (*link, error) {
 	return s.link, err
 }
 
+// isClosing reports whether the session has ended, or is about to.
+func (s *session) isClosing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closing || s.err != nil
+}
+
 // end ends the session, and fails its leases, calls and attachments with err.
 func (s *session) end(err error) {
 	s.mu.Lock()

@@ -3,6 +3,7 @@ package agenthub
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
@@ -42,6 +43,17 @@ type WorkOptions struct {
 	// Grace is how long running handlers may continue after the ctx of Work is done. Default: 10 seconds. Negative: no
 	// time.
 	Grace time.Duration
+
+	// Description says what the worker does, for people and models. If it or one of the following fields is set, Work
+	// replaces the [Card] of the mailbox before it takes tasks.
+	Description string
+	// Examples are typical payloads or requests.
+	Examples []string
+	// Tags are keywords.
+	Tags []string
+	// InputSchema and OutputSchema are the JSON Schemas of the payload and the result, each a JSON object. They inform
+	// callers; tasks and results are not validated against them.
+	InputSchema, OutputSchema json.RawMessage
 }
 
 // Work calls the handler for each task of a mailbox: that of an agent (planner), or of a capability (type:summarize),
@@ -49,6 +61,9 @@ type WorkOptions struct {
 //
 // It returns nil when ctx is done and all handlers have returned, [ErrClosed] if the client was closed, or the broker's
 // refusal. Running handlers get time to finish; see [WorkOptions].
+//
+// Work fails if the card in the options is invalid or forbidden. If the card can't be stored for another reason, Work logs
+// a warning and continues without it.
 func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, options *WorkOptions) error {
 	if strings.HasPrefix(mailbox, "reply:") {
 		return fmt.Errorf("agenthub: %s has no tasks: use Results", mailbox)
@@ -113,6 +128,9 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 		grace = defaultGrace
 	}
 	if err := cmp.Or(checkText("mailbox", mailbox), checkText("Agent", agent), checkText("Types", options.Types...)); err != nil {
+		return err
+	}
+	if err := c.register(ctx, mailbox, options); err != nil {
 		return err
 	}
 	// Handlers outlive ctx by the grace period.
