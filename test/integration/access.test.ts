@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Registry } from '../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { pathOf } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
@@ -61,6 +62,10 @@ const TABLE = `
 /agenthub.v1.Admin/SetPlacement                         401   401    401      403    ok       ok     403     403          403      403
 /agenthub.v1.Admin/Drain                                401   401    401      403    ok       ok     403     403          403      403
 /agenthub.v1.Admin/Stats                                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Registry/PutCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Registry/GetCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Registry/ListCards (those it may see)      401   401    401      ok     ok       ok     ok      ok           403      ok
+/agenthub.v1.Registry/DeleteCard (of mine)              401   401    401      403    ok       ok     ok      ok           403      ok
 /eventbus.EventBus/PublishTask (to mine)                401   401    401      403    ok       ok     ok      ok           403      429
 /eventbus.EventBus/PublishTaskResult (as mine)          401   401    401      403    ok       ok     ok      ok           403      ok
 /eventbus.EventBus/PublishTaskProgress (as mine)        401   401    401      403    ok       ok     ok      ok           403      ok
@@ -98,6 +103,10 @@ GET /v1/cluster                                         401   401    401      40
 GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/cards (those it may see)                        401   401    401      ok     ok       ok     ok      ok           403      ok
+PUT /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok
+DELETE /v1/mailboxes/{mailbox}/card                     401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/openapi.json                                    ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
 MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429
 MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429
@@ -323,6 +332,11 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Admin.method.setPlacement, { version: 9999n }),
   ...unary(Admin.method.drain, { status: true }),
   ...unary(Admin.method.stats, {}),
+  ...unary(Registry.method.putCard, { mailbox: 'mine', card: {} }),
+  ...unary(Registry.method.getCard, { mailbox: 'mine' }),
+  ...unary(Registry.method.listCards, {}),
+  ...unary(Registry.method.deleteCard, { mailbox: 'mine' }),
+  'PUT /v1/mailboxes/{mailbox}/card': http('PUT /v1/mailboxes/mine/card', '{}'),
   ...unary(EventBus.method.publishTask, { task: message }),
   ...unary(EventBus.method.publishTaskResult, {
     result: { taskId: 'seed', executorAgentId: 'mine', status: TaskStatus.IN_PROGRESS },
@@ -442,13 +456,14 @@ function standard(path: string): Readonly<Record<string, Call>> {
   };
 }
 
-function http(of: string): Call {
+function http(of: string, content?: string): Call {
   return async (token) => {
     const [method = '', path = ''] = of.split(' ');
     const { status } = await httpCall(
       method,
       path.replace('{mailbox}', 'mine').replace('{id}', 'any'),
       token,
+      content,
     );
     return (['401', '403', '429'] as const).find((outcome) => outcome === String(status)) ?? 'ok';
   };
@@ -458,6 +473,7 @@ function httpCall(
   method: string,
   path: string,
   token: string | undefined,
+  content?: string,
 ): Promise<{ status: number; body: string; allow: string[] }> {
   return new Promise((resolve, reject) => {
     const outgoing = request(
@@ -472,7 +488,7 @@ function httpCall(
       },
     );
     outgoing.on('error', reject);
-    outgoing.end();
+    outgoing.end(content);
   });
 }
 
