@@ -60,5 +60,5 @@ function payloadOf(task: ReceivedTask): unknown {
 
 /** Stays synchronous if it can: the worker paces handlers that block by the time that their calls take. */
 function andThen<T>(value: T | PromiseLike<T>, next: (value: T) => unknown): unknown {
-  return isThenable(value) ? Promise.resolve(value as PromiseLike<T>).then(next) : next(value);
+  return isThenable(value) ? Promise.resolve(value).then(next) : next(value);
 }

@@ -1,14 +1,16 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { brokers } from '../support/broker.ts';
+import { manualProgram } from '../support/manual.ts';
 
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
+const HANDLER_TYPES = join(ROOT, 'test/support/handler-types/main.ts');
 
 describe.each([
   {
@@ -18,8 +20,7 @@ describe.each([
   },
   {
     page: 'docs/sdk.md',
-    program: ([connection, ...examples]: readonly string[]) =>
-      [connection, ...examples.map((example) => `{\n${example}}\n`)].join(''),
+    program: manualProgram,
     says: (outputs: readonly string[]) => outputs.join(''),
   },
 ])('the program in $page', ({ page, program, says: expectedOutput }) => {
@@ -28,15 +29,18 @@ describe.each([
   const text = readFileSync(join(ROOT, page), 'utf8');
   const { start } = brokers();
 
-  beforeAll(() => write('localhost:50051'));
+  beforeAll(() => {
+    symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
+    write('localhost:50051');
+  });
   afterAll(() => rmSync(folder, { recursive: true }));
 
-  test('the program passes the type check', async () => {
+  test('the program and the checks of inferred handler types compile', async () => {
     const compilerOptions = {
       typeRoots: [join(ROOT, 'node_modules/@types')],
       rewriteRelativeImportExtensions: false,
     };
-    const project = { extends: join(ROOT, 'tsconfig.json'), compilerOptions, include: ['.'] };
+    const project = { extends: join(ROOT, 'tsconfig.json'), compilerOptions, include: ['.', HANDLER_TYPES] };
     writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(project));
     const tsc = join(ROOT, 'node_modules/.bin/tsc');
     const { stdout } = await run(tsc, ['-p', folder]).catch((failure: { stdout: string }) => failure);

@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { manualProgram } from '../support/manual.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
 import { CURRENT, mixedVersions, RELEASES } from './versions.ts';
@@ -77,8 +78,10 @@ function exportedTypes(version: Version): string[] {
 /** The examples in a release's docs/sdk.md as one program that imports `sdk`, and the output that the page shows. */
 function manual(release: Version, sdk: Version, address: string): { program: string; output: string } {
   const page = release.read('docs/sdk.md');
-  const [connection = '', ...examples] = page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? [];
-  const program = [connection, ...examples.map((example) => `{\n${example}}\n`)].join('');
+  const program = manualProgram(page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? []).replace(
+    "from 'zod'",
+    () => `from '${release.path('node_modules/zod/index.js')}'`,
+  );
   return {
     program: program.replaceAll('agenthub/client', sdk.sdk).replaceAll('localhost:50051', address),
     output: (page.match(/(?<=^```text\n).*?(?=^```)/gms) ?? []).join(''),
