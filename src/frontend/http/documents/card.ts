@@ -17,11 +17,18 @@ export const cardContentSchema = z.strictObject({
   outputSchema: jsonSchema.describe('The JSON Schema of the result. The broker does not enforce it.'),
 });
 
+/** In a response, a schema is a {@link JsonText}. */
+const embeddedSchema = z.unknown().optional().openapi({ type: 'object' });
+
 /** A card, and the current state of its mailbox. */
 export const cardSchema = z
   .object({
     mailbox: z.string(),
-    ...cardContentSchema.shape,
+    description: z.string(),
+    examples: z.array(z.string()),
+    tags: z.array(z.string()),
+    inputSchema: embeddedSchema.describe('The JSON Schema of the payload, if known.'),
+    outputSchema: embeddedSchema.describe('The JSON Schema of the result, if known.'),
     updatedAt: timeSchema,
     online: z.boolean().describe('At least one worker is attached.'),
     workers: z.int(),
@@ -29,11 +36,10 @@ export const cardSchema = z
     running: z.int(),
     suspended: z.int(),
   })
-  .required({ description: true, examples: true, tags: true })
   .openapi('Card');
 
 /** The document for a card. */
-export function cardDocument(view: CardView) {
+export function cardDocument(view: CardView): z.infer<typeof cardSchema> {
   const { description, examples, tags, inputSchema, outputSchema } = view.card!;
   return {
     mailbox: view.mailbox,
@@ -48,7 +54,7 @@ export function cardDocument(view: CardView) {
     queued: Number(view.queued),
     running: Number(view.running),
     suspended: Number(view.suspended),
-  } satisfies Record<keyof z.infer<typeof cardSchema>, unknown>;
+  };
 }
 
 function embedded(schema: string): JsonText | undefined {
