@@ -122,7 +122,9 @@ func TestCardsWarnsOfMissingPools(t *testing.T) {
 }
 
 func TestCardCallsNameAnOldBrokerOrInvalidTextAsTheCause(t *testing.T) {
-	_, client := startScriptedAt(t, registryLevel-1)
+	b, client := startScriptedAt(t, registryLevel-1)
+	// A call that reaches the broker must fail the test, not block it.
+	b.cards <- &pb.ListCardsResponse{}
 	for mailbox, cause := range map[string]string{"a": "upgrade the broker", "\xff": "is not UTF-8"} {
 		errs := map[string]error{"Cards": nil}
 		_, errs["GetCard"] = client.GetCard(t.Context(), mailbox)
