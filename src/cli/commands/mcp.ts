@@ -48,10 +48,15 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
   });
   const { mcpServer } = await import('../../frontend/mcp/tools.ts');
   const { McpTasks } = await import('../../frontend/mcp/tasks.ts');
+  const { listCardTools } = await import('../../frontend/mcp/card-tools.ts');
+  const { ToolWatch } = await import('../../frontend/mcp/tool-watch.ts');
   const { serveStdio, StdioServerTransport } = await import('@modelcontextprotocol/server/stdio');
   const transport = new StdioServerTransport(terminal.stdin, terminal.stdout);
+  using cardTools = new ToolWatch(async () => listCardTools(await connection.get()), clock);
   const options = { connection: () => connection.get(), tasks: new McpTasks(clock), clock, version, waitMs };
-  const served = serveStdio(() => mcpServer(options), { transport });
+  const served = serveStdio(() => cardTools.ready.then(() => mcpServer({ ...options, cardTools })), {
+    transport,
+  });
   await ended.finally(() => served.close());
 }
 

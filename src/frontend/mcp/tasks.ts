@@ -1,5 +1,5 @@
 import { TaskFailedError } from '../../client/failures.ts';
-import type { TaskInfo, TaskInput, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
+import type { TaskInfo, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
@@ -7,6 +7,7 @@ import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { systemRandom } from '../../std/system.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import type { BrokerClient } from './broker-client.ts';
+import type { ToolTask } from './card-tool.ts';
 
 /** Interval at which a task that another process has published is polled, in milliseconds. */
 const POLL_MS = 250;
@@ -56,8 +57,8 @@ export class McpTasks {
   }
 
   /** Publishes a task, and returns its id. If an identical task was recently abandoned, returns its id instead. */
-  publish(broker: BrokerClient, to: string, payload: TaskInput['payload']): string {
-    const key = JSON.stringify([to, payload]);
+  publish(broker: BrokerClient, { to, payload, contentType }: ToolTask): string {
+    const key = JSON.stringify([to, payload, contentType]);
     for (const [id, task] of this.open) {
       if (task.key !== key || task.retryUntilMs <= this.clock.now()) continue;
       task.retryUntilMs = 0;
@@ -70,7 +71,7 @@ export class McpTasks {
       for (const waiter of task.waiters) waiter.onProgress(progress);
     };
     const result = broker
-      .request({ to, id, payload, keepResult: true }, { signal: request.signal, onProgress })
+      .request({ to, id, payload, contentType, keepResult: true }, { signal: request.signal, onProgress })
       .catch((error: unknown) => {
         if (error instanceof TaskFailedError) return error.result;
         this.open.delete(id);

@@ -10,8 +10,12 @@ import { reasonOf, withoutResults } from '../../client/task-summary.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { BrokerClient } from './broker-client.ts';
+import type { CardTool, ToolTask } from './card-tool.ts';
+import { TASK } from './card-tool.ts';
 import { contentOf, text } from './content.ts';
 import type { McpTasks, Waiter } from './tasks.ts';
+import { toolSetter } from './tool-set.ts';
+import type { ToolWatch } from './tool-watch.ts';
 
 /** Maximum number of listed agents. A model can't choose among more. */
 const MAX_AGENTS = 1000;
@@ -25,18 +29,18 @@ const HINT_MS = 1000;
 const AGENT = z
   .string()
   .describe('An agent, such as planner, or type:<capability> for any agent that has the capability');
-const TASK = z
-  .union([z.string(), z.record(z.string(), z.unknown()), z.array(z.unknown())])
-  .describe('The input for the agent: a string, or an object or array if it expects JSON');
 
 const INSTRUCTIONS = `Other agents can do work for you. list_agents lists them; ask_agent gives one of them a \
-task. If a task takes long, you get its id, and get_result waits for the result. You can run several tasks concurrently.`;
+task. Each tool whose name starts with "type" gives a task to one kind of agent. \
+If a task takes long, you get its id, and get_result waits for the result. You can run several tasks concurrently.`;
 
 /** Options of {@link mcpServer}. */
 export interface McpOptions {
   /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
   readonly connection: () => Promise<BrokerClient>;
   readonly tasks: McpTasks;
+  /** The tools for cards: a fixed list, or one that changes. Default: none. */
+  readonly cardTools?: readonly CardTool[] | ToolWatch;
   readonly clock: Clock;
   readonly version: string;
   /** How long a call waits for a result, in milliseconds. */
@@ -47,8 +51,23 @@ export interface McpOptions {
  * A server of the Model Context Protocol that lets a model give tasks to agents
  * (https://modelcontextprotocol.io/specification).
  */
-export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOptions): McpServer {
-  const server = new McpServer({ name: 'agenthub', version }, { instructions: INSTRUCTIONS });
+export function mcpServer({
+  connection,
+  tasks,
+  cardTools = [],
+  clock,
+  version,
+  waitMs,
+}: McpOptions): McpServer {
+  const listChanged = 'follow' in cardTools;
+  const server = new McpServer(
+    { name: 'agenthub', version },
+    {
+      instructions: INSTRUCTIONS,
+      capabilities: { tools: { listChanged } },
+      debouncedNotificationMethods: ['notifications/tools/list_changed'],
+    },
+  );
 
   server.registerTool(
     'list_agents',
@@ -92,14 +111,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
         'Give an agent a task, and wait for its result. If this call times out, the task keeps running: repeat the call with the same arguments to wait for it again.',
       inputSchema: z.object({ agent: AGENT, task: TASK }),
     },
-    async ({ agent, task }, context) => {
-      const broker = await connection();
-      const { signal } = context.mcpReq;
-      signal.throwIfAborted();
-      const id = tasks.publish(broker, agent, task);
-      signal.addEventListener('abort', () => tasks.abandon(id));
-      return outcome(broker, { id, mailbox: agent, offset: 0 }, context);
-    },
+    ({ agent, task }, context) => ask({ to: agent, payload: task }, context),
   );
 
   server.registerTool(
@@ -172,6 +184,19 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       return text(`Task ${id} is cancelled.`);
     },
   );
+
+  const setCardTools = toolSetter(server, ask);
+  if (listChanged) server.server.onclose = cardTools.follow(setCardTools);
+  else setCardTools(cardTools);
+
+  async function ask(task: ToolTask, context: ServerContext): Promise<CallToolResult> {
+    const broker = await connection();
+    const { signal } = context.mcpReq;
+    signal.throwIfAborted();
+    const id = tasks.publish(broker, task);
+    signal.addEventListener('abort', () => tasks.abandon(id));
+    return outcome(broker, { id, mailbox: task.to, offset: 0 }, context);
+  }
 
   /** The result of a task or, if it takes long, how to get it later. A cancelled call leaves the task running. */
   async function outcome(
