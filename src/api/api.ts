@@ -144,6 +144,7 @@ function createServices(options: ApiOptions): ClientServices {
     cluster: new ClusterInfo(broker, status, options.logKind),
     registry: {
       broker,
+      clock,
       cards: new CardStore({ open: options.openCards, clock, logger }),
       counts: new MailboxCounts(broker),
     },

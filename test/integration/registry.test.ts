@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/permissions.ts';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
@@ -55,6 +55,17 @@ describe('the registry of one broker', () => {
     const { views } = await broker.call(listCards, { prefix: mailbox });
     expect(views).toMatchObject([{ card: { description: 'other', tags: [], inputSchema: '' } }]);
     expect(views[0]!.updatedAtMs).toBeGreaterThan(first.updatedAtMs);
+  });
+
+  test('a card that is put before a new cluster has its feature level is stored', async () => {
+    const { broker } = shared;
+    const level = jest.spyOn(broker.broker.cluster, 'level', 'get').mockReturnValue(0);
+    const putting = broker.call(putCard, { mailbox: 'early', card: CARD });
+    await Promise.race([putting, until(() => level.mock.calls.length > 0)]).finally(() =>
+      level.mockRestore(),
+    );
+    await putting;
+    expect(await listed(broker, 'early')).toEqual(['early']);
   });
 
   test('a view counts the workers and the queued, running and suspended tasks', async () => {
@@ -175,6 +186,18 @@ test('a caller lists only the cards of mailboxes that it may use, and a publishe
     broker.call(deleteCard, { mailbox: 'type:open' }, user),
   ]);
   expect(refused).toMatchObject(Array(4).fill({ reason: { code: status.PERMISSION_DENIED } }));
+});
+
+test('a tenant that puts many cards at once gets no more than its share', async () => {
+  const broker = await start({ data: { log: 'file' } });
+  const card = { description: 'x'.repeat(32_000) };
+  await Promise.allSettled(
+    Array.from({ length: 48 }, (_, index) =>
+      broker.call(putCard, { mailbox: `type:t${index}`, card }, inNamespace('acme')),
+    ),
+  );
+  const { views, nextPageToken } = await broker.call(listCards, {}, inNamespace('acme'));
+  expect([views.length, nextPageToken]).toEqual([32, '']);
 });
 
 test('cards survive a restart, and a damaged file stops only the registry and is not overwritten', async () => {

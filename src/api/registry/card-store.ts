@@ -3,7 +3,6 @@ import { equals } from '@bufbuild/protobuf';
 import type { Store, StoredDocument } from '../../cluster/store.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
-import { sleep } from '../../std/clock.ts';
 import { promised, succeeded } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
@@ -11,6 +10,7 @@ import type { StoredCard } from '../../wire/documents/card-document.ts';
 import { readCard, writeCard } from '../../wire/documents/card-document.ts';
 import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
+import { waitFor } from './wait-for.ts';
 
 const MIB = 2 ** 20;
 /** The size of all cards, and of those in one namespace other than the default one. */
@@ -18,9 +18,6 @@ const MAX_TOTAL_BYTES = 16 * MIB;
 const MAX_TENANT_BYTES = MIB;
 /** A smaller card counts as this size, which bounds the number of cards. */
 const MIN_CARD_BYTES = 1024;
-/** How long and how often an operation checks whether the cache has caught up, in milliseconds. */
-const CATCH_UP_MS = 2000;
-const POLL_MS = 5;
 const MAX_TRIES = 10;
 
 /**
@@ -31,6 +28,8 @@ export class CardStore {
   readonly #options: CardStoreOptions;
   /** Only the watch changes the cache, so that changes apply in the order of the store. */
   readonly #cache = new Map<string, CachedCard>();
+  /** The cards that are being written. They count against the limits, although the cache lacks them. */
+  readonly #pending = new Set<CardSize>();
   #isCacheComplete = false;
   #opening: Promise<Store> | undefined;
 
@@ -52,17 +51,48 @@ export class CardStore {
 
   /** All cards, from the cache, which includes the completed changes of this broker. */
   async all(): Promise<CachedCard[]> {
-    await this.#store();
-    if (!(await this.#catchUp(() => this.#isCacheComplete)))
-      throw new HubError('unavailable', 'the cards are still being loaded; try again', { retryAfterMs: 500 });
+    await this.#loadCache();
     return [...this.#cache.values()];
   }
 
   /** Creates or replaces a card. The last writer wins. */
   async put(mailbox: string, card: Card): Promise<void> {
-    const key = keyOf(mailbox);
     const value = writeCard({ mailbox, card, updatedAtMs: this.#options.clock.now() });
-    checkRoom(await this.all(), mailbox, sizeOf(value));
+    const size = { mailbox, bytes: sizeOf(value) };
+    await this.#loadCache();
+    checkRoom([...this.#cache.values(), ...this.#pending], size);
+    this.#pending.add(size);
+    try {
+      await this.#write(keyOf(mailbox), value, card);
+    } finally {
+      this.#pending.delete(size);
+    }
+  }
+
+  /** Deletes a card. Resolves with whether there was one. */
+  async delete(mailbox: string): Promise<boolean> {
+    const key = keyOf(mailbox);
+    const store = await this.#store();
+    const removed = await retryingConflicts(async () => {
+      const before = await this.#read(key);
+      if (before) await succeeded((done) => store.remove(key, before.revision, done));
+      return before;
+    });
+    if (removed)
+      await waitFor(
+        this.#options.clock,
+        () => (this.#cache.get(key)?.revision ?? Infinity) > removed.revision,
+      );
+    return removed !== undefined;
+  }
+
+  async #loadCache(): Promise<void> {
+    await this.#store();
+    if (!(await waitFor(this.#options.clock, () => this.#isCacheComplete)))
+      throw new HubError('unavailable', 'the cards are still being loaded; try again', { retryAfterMs: 500 });
+  }
+
+  async #write(key: string, value: string, card: Card): Promise<void> {
     const store = await this.#store();
     const written = await retryingConflicts(async () => {
       const before = await this.#read(key);
@@ -75,20 +105,7 @@ export class CardStore {
         ),
       );
     });
-    await this.#catchUp(() => (this.#cache.get(key)?.revision ?? 0) >= written);
-  }
-
-  /** Deletes a card. Resolves with whether there was one. */
-  async delete(mailbox: string): Promise<boolean> {
-    const key = keyOf(mailbox);
-    const store = await this.#store();
-    const removed = await retryingConflicts(async () => {
-      const before = await this.#read(key);
-      if (before) await succeeded((done) => store.remove(key, before.revision, done));
-      return before;
-    });
-    if (removed) await this.#catchUp(() => (this.#cache.get(key)?.revision ?? Infinity) > removed.revision);
-    return removed !== undefined;
+    await waitFor(this.#options.clock, () => (this.#cache.get(key)?.revision ?? 0) >= written);
   }
 
   async #read(key: string): Promise<StoredDocument | undefined> {
@@ -122,14 +139,6 @@ export class CardStore {
       this.#cache.set(key, { ...stored, revision: document.revision, bytes: sizeOf(document.value) });
     else this.#options.logger.warn({ key }, 'a document in the registry is not a card, and is ignored');
   }
-
-  /** Waits a limited time for a condition on the cache. Resolves with whether the condition holds. */
-  async #catchUp(holds: () => boolean): Promise<boolean> {
-    const { clock } = this.#options;
-    const deadline = clock.elapsed() + CATCH_UP_MS;
-    while (!holds() && clock.elapsed() < deadline) await sleep(clock, POLL_MS);
-    return holds();
-  }
 }
 
 /** The dependencies of a {@link CardStore}. */
@@ -146,6 +155,8 @@ export interface CachedCard extends StoredCard {
   readonly bytes: number;
 }
 
+type CardSize = Pick<CachedCard, 'mailbox' | 'bytes'>;
+
 /** A hash, because a mailbox may contain characters that the subjects of NATS must not. */
 function keyOf(mailbox: string): string {
   return hash('sha256', mailbox);
@@ -161,10 +172,14 @@ function read(store: Store, key: string): Promise<StoredDocument | undefined> {
   );
 }
 
-/** A card that does not grow is always accepted. */
-function checkRoom(cards: readonly CachedCard[], mailbox: string, bytes: number): void {
-  const growth = bytes - (cards.find((card) => card.mailbox === mailbox)?.bytes ?? 0);
-  const check = (counted: readonly CachedCard[], maxBytes: number, whose: string): void => {
+/** A card that does not grow is always accepted. Of several versions of a card, the largest counts. */
+function checkRoom(versions: readonly CardSize[], { mailbox, bytes }: CardSize): void {
+  const largest = new Map<string, CardSize>();
+  for (const card of versions)
+    if (card.bytes > (largest.get(card.mailbox)?.bytes ?? 0)) largest.set(card.mailbox, card);
+  const cards = [...largest.values()];
+  const growth = bytes - (largest.get(mailbox)?.bytes ?? 0);
+  const check = (counted: readonly CardSize[], maxBytes: number, whose: string): void => {
     if (growth <= 0 || counted.reduce((sum, card) => sum + card.bytes, growth) <= maxBytes) return;
     const message = `the cards of ${whose} may have at most ${maxBytes / MIB} MiB; delete unused cards`;
     throw new HubError('exhausted', message);

@@ -3,6 +3,7 @@ import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
 import { bareName, namespaceOf } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { StoredCard } from '../../wire/documents/card-document.ts';
@@ -18,6 +19,7 @@ import { Page } from '../page.ts';
 import { checkCard, checkCardMailbox } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
 import type { MailboxCounts } from './mailbox-counts.ts';
+import { waitFor } from './wait-for.ts';
 
 /** A page ends when its cards have this many bytes. */
 const PAGE_BYTES = 1024 * 1024;
@@ -38,7 +40,7 @@ export class RegistryClient {
       checkCardMailbox(mailbox);
       caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
       checkCard(card);
-      const cards = this.#cards();
+      const cards = await this.#cards();
       // Each replica of a worker puts the same card when it starts.
       if (!(await cards.has(mailbox, card)))
         await caller.audited('putCard', bareName(mailbox), () => cards.put(mailbox, card));
@@ -50,7 +52,8 @@ export class RegistryClient {
     return this.#caller.names.call(request, async ({ mailbox }) => {
       checkCardMailbox(mailbox);
       if (!this.#maySee(mailbox)) this.#caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
-      const stored = await this.#cards().get(mailbox);
+      const cards = await this.#cards();
+      const stored = await cards.get(mailbox);
       if (!stored) throw new HubError('not_found', `${mailbox} has no card`);
       const { views } = await this.#viewsOf([stored]);
       return create(GetCardResponseSchema, { view: views[0]! });
@@ -60,7 +63,8 @@ export class RegistryClient {
   list(request: pb.ListCardsRequest): Promise<pb.ListCardsResponse> {
     const { names } = this.#caller;
     return names.call(request, async () => {
-      const visible = (await this.#cards().all()).filter(
+      const cards = await this.#cards();
+      const visible = (await cards.all()).filter(
         ({ mailbox }) =>
           namespaceOf(mailbox) === names.namespace &&
           bareName(mailbox).startsWith(request.prefix) &&
@@ -77,16 +81,19 @@ export class RegistryClient {
       checkCardMailbox(mailbox);
       if (!caller.permissions.may({ verb: 'manage', resource: mailbox }))
         caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
-      const cards = this.#cards();
+      const cards = await this.#cards();
       const deleted = await caller.audited('deleteCard', bareName(mailbox), () => cards.delete(mailbox));
       return create(DeleteCardResponseSchema, { deleted });
     });
   }
 
   /** @throws HubError while the cluster has brokers that can't count the tasks of a card's mailbox. */
-  #cards(): CardStore {
-    requireFeature(this.#services.broker.cluster.level, STREAMS_VERSION);
-    return this.#services.cards;
+  async #cards(): Promise<CardStore> {
+    const { broker, cards, clock } = this.#services;
+    // A broker of a new cluster may be ready before it knows the level, and a worker puts its card only once.
+    await waitFor(clock, () => broker.cluster.level > 0);
+    requireFeature(broker.cluster.level, STREAMS_VERSION);
+    return cards;
   }
 
   #maySee(mailbox: string): boolean {
@@ -117,6 +124,7 @@ export class RegistryClient {
 /** What all registry clients of a broker share. */
 export interface RegistryServices {
   readonly broker: Broker;
+  readonly clock: Clock;
   readonly cards: CardStore;
   readonly counts: MailboxCounts;
 }
