@@ -5,12 +5,15 @@ import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@j
 import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/permissions.ts';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
+import { promised, succeeded } from '../../src/std/done.ts';
+import { systemClock } from '../../src/std/system.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { brokers, sharedBroker, TestBroker } from '../support/broker.ts';
 import { clusters } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
+import { NatsFixtures } from '../support/nats-fixtures.ts';
 import { NatsServer } from '../support/nats-server.ts';
 
 const { putCard, getCard, listCards, deleteCard } = Registry.method;
@@ -218,6 +221,7 @@ test('cards survive a restart, and a damaged file stops only the registry and is
 
 describe('the registry of a cluster', () => {
   const cluster = clusters();
+  const fixtures = new NatsFixtures();
   let server: NatsServer;
   beforeAll(async () => {
     server = await NatsServer.start();
@@ -255,10 +259,50 @@ describe('the registry of a cluster', () => {
     await until(async () => (await listed(b)).length === 0);
   });
 
+  test('a full stream refuses a new card with the cause, and lets a card be deleted', async () => {
+    const broker = await start({
+      shards: 1,
+      data: { log: 'jetstream' },
+      nats: { servers: server.url, streamPrefix: 'full' },
+    });
+    await broker.call(putCard, { mailbox: 'old', card: CARD });
+    const { streams } = await (await fixtures.client(server.url)).jetstreamManager();
+    await streams.update('full-cards', { max_bytes: (await streams.info('full-cards')).state.bytes + 1 });
+    await expect(broker.call(putCard, { mailbox: 'new', card: CARD })).rejects.toMatchObject({
+      code: status.RESOURCE_EXHAUSTED,
+      details: expect.stringContaining('no room in the stream full-cards'),
+    });
+    expect(await broker.call(deleteCard, { mailbox: 'old' })).toMatchObject({ deleted: true });
+  });
+
+  test('the tombstones of deleted cards are purged while the connection lasts', async () => {
+    const hours = 2 * 3_600_000;
+    let passed = 0;
+    const clock = {
+      ...systemClock,
+      now: () => systemClock.now() + hours,
+      elapsed: () => systemClock.elapsed() + passed,
+    };
+    const store = await fixtures.store(server.url, { bucket: 'cards', clock });
+    await new Promise<void>((resolve) => store.watch(() => {}, resolve));
+    const revision = await promised<number>((done) =>
+      store.put('key', '', 0, (error, written) =>
+        error ? done(error, undefined) : done(undefined, written),
+      ),
+    );
+    await succeeded((done) => store.remove('key', revision, done));
+    const { streams } = await (await fixtures.client(server.url)).jetstreamManager();
+    const stored = async () => (await streams.info('t-cards')).state.messages;
+    expect(await stored()).toBe(1);
+    passed = hours;
+    await until(async () => (await stored()) === 0);
+  });
+
   test.each([
     ['for any stream', natsPermissions('t'), /^$/, undefined],
     ['for each stream', natsPermissions('t', 1), /^$/, undefined],
     ['that omit the stream', natsPermissions('t', 1), /t-cards/, 'the registry needs the stream t-cards'],
+    ['that omit reading', natsPermissions('t', 1), /GET.t-cards/, 'the registry needs the stream t-cards'],
   ])('with NATS permissions %s, tasks are accepted', async (_, { publish, subscribe }, missing, refusal) => {
     const permissions = natsPermissionsText({
       subscribe,
@@ -275,7 +319,6 @@ describe('the registry of a cluster', () => {
     try {
       await broker.start();
       await (await hubAt(broker)).publish({ to: 'planner' });
-      await until(() => broker.broker.cluster.level > 0);
       const outcome = await broker.call(putCard, { mailbox: 'planner', card: CARD }).then(
         () => viewOf(broker, 'planner'),
         (error: unknown) => error,
@@ -285,6 +328,8 @@ describe('the registry of a cluster', () => {
           ? { card: CARD, queued: 1n }
           : { code: status.FAILED_PRECONDITION, details: expect.stringContaining(refusal) },
       );
+      const metrics = await fetch(`http://127.0.0.1:${broker.embedded.httpPort}/metrics`);
+      expect(await metrics.text()).toContain('agenthub_nats_connected{connection="documents"} 1');
     } finally {
       await broker.remove();
       await limited.remove();

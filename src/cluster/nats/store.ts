@@ -35,6 +35,8 @@ const REQUEST_TIMEOUT_MS = 2000;
 const OPEN_MS = 5000;
 /** Interval of checks for silent watches, in milliseconds. */
 const CHECK_INTERVAL_MS = 500;
+/** How often the watch of cards is renewed, in milliseconds. Only a new watch purges tombstones. */
+const PURGE_INTERVAL_MS = 3_600_000;
 /** Attempts for a write that NATS could not check because another one was in progress. */
 const UNDECIDED_TRIES = 20;
 /** Pause between these attempts, in milliseconds. */
@@ -52,6 +54,7 @@ export class NatsStore implements Store {
   private readonly subjects: string;
   private readonly watches = new Set<NatsWatch>();
   private timer: Timer | undefined;
+  private purgedAt: number;
 
   /**
    * Connects, and opens or creates the bucket.
@@ -88,6 +91,7 @@ export class NatsStore implements Store {
     this.options = options;
     this.nats = nats;
     this.jsm = jsm;
+    this.purgedAt = options.clock.elapsed();
     this.stream = bucketStream(options.prefix, options.bucket);
     this.subjects = bucketSubjects(options.prefix, options.bucket);
     void watchConnection(nats, {
@@ -195,8 +199,17 @@ export class NatsStore implements Store {
     this.timer = this.options.clock.after(CHECK_INTERVAL_MS, () => {
       const now = this.options.clock.now();
       for (const watch of this.watches) watch.check(now);
+      this.purgeIfDue();
       this.scheduleCheck();
     });
+  }
+
+  /** Clients can delete any number of cards, whose tombstones would fill the stream. */
+  private purgeIfDue(): void {
+    const { bucket, clock } = this.options;
+    if (bucket !== 'cards' || clock.elapsed() - this.purgedAt < PURGE_INTERVAL_MS) return;
+    this.purgedAt = clock.elapsed();
+    for (const watch of this.watches) watch.renew();
   }
 }
 
