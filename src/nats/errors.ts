@@ -50,7 +50,7 @@ const TRANSIENT = new Set([
 
 /** Errors for account limits, with their remedies. */
 const ACCOUNT_LIMITS = new Map([
-  [10027, 'allow the account a stream for each shard, and one more'],
+  [10027, 'allow the account a stream for each shard, and four more'],
   [10113, 'set nats.maxBytesPerShard'],
 ]);
 
