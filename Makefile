@@ -63,7 +63,7 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 	@echo 'All long suites pass.'
 
 e2e-suites: install nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
-  .tools/chat/installed .tools/schemathesis/installed $(KUBE_FOR_TESTS)
+  .tools/chat/installed .tools/schemathesis/installed .tools/mcp-client/installed $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 # The seeds that follow those of `make test`.
@@ -255,6 +255,12 @@ PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/
 
 .tools/schemathesis/installed: tools/schemathesis/requirements.txt
 	@echo 'Installing schemathesis.'
+	@python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+	@touch $@
+
+.tools/mcp-client/installed: tools/mcp-client/requirements.txt
+	@echo 'Installing the MCP client for Python.'
 	@python3 -m venv $(@D)
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	@touch $@

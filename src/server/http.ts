@@ -5,14 +5,15 @@ import type { Api } from '../api/api.ts';
 import type { OpsTarget } from '../api/admin/ops-target.ts';
 import { OpsApi } from '../api/ops.ts';
 import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';
+import { BufferBudget } from '../transport/http/api/buffer-budget.ts';
 import type { ExchangeHandler } from '../transport/http/api/exchange.ts';
-import { ApiGate } from '../transport/http/api/gate.ts';
+import { ApiGate, MCP_PATH } from '../transport/http/api/gate.ts';
 import { HttpServer } from '../transport/http/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
-import { capConnections, systemClock, systemRandom } from '../std/system.ts';
+import { capConnections, packageVersion, systemClock, systemRandom } from '../std/system.ts';
 
 /** The dependencies of the HTTP ports. */
 export interface HttpPortsParts {
@@ -91,13 +92,23 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
   };
 }
 
-/** Returns the HTTP API of a broker. Its framework takes 100 ms to load, so the first request loads it. */
-export function apiHandler({ http, limits }: Config, api: Api, logger: Logger): ExchangeHandler {
-  const load = async (): Promise<ExchangeHandler> => {
+/** Returns the HTTP API and the MCP endpoint of a broker. */
+export function apiHandler({ http, limits, service }: Config, api: Api, logger: Logger): ExchangeHandler {
+  const shared = { api, clock: systemClock, logger, taskBytes: limits.taskBytes };
+  const budget = new BufferBudget(http.apiMaxBufferBytes);
+  const rest = loadedOnDemand(async () => {
     const { httpApi } = await import('../frontend/http/app.ts');
-    const { taskBytes } = limits;
-    return httpApi({ api, clock: systemClock, logger, taskBytes, maxBufferBytes: http.apiMaxBufferBytes });
-  };
+    return httpApi({ ...shared, maxBufferBytes: http.apiMaxBufferBytes });
+  });
+  const mcp = loadedOnDemand(async () => {
+    const { mcpEndpoint } = await import('../frontend/mcp/http/endpoint.ts');
+    return mcpEndpoint({ ...shared, budget, version: service.version ?? packageVersion() });
+  });
+  return (exchange) => (exchange.request.url?.startsWith(MCP_PATH) ? mcp : rest)(exchange);
+}
+
+/** A framework takes 100 ms to load, so the first request loads it. */
+function loadedOnDemand(load: () => Promise<ExchangeHandler>): ExchangeHandler {
   let loaded: Promise<ExchangeHandler> | undefined;
   return async (exchange) => (await (loaded ??= load()))(exchange);
 }

@@ -18,7 +18,6 @@ import { Client as McpClient, InMemoryTransport } from '@modelcontextprotocol/cl
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { McpTasks } from '../../src/frontend/mcp/tasks.ts';
-import type { McpOptions } from '../../src/frontend/mcp/tools.ts';
 import { mcpServer } from '../../src/frontend/mcp/tools.ts';
 import { systemClock } from '../../src/std/system.ts';
 
@@ -114,6 +113,13 @@ MCP ask_agent (to mine)                                 401   401    401      40
 MCP get_result (from mine)                              401   401    401      403    ok       ok     ok      ok           403      429
 MCP repeat_task (to mine)                               401   401    401      403    ok       ok     ok      ok           403      429
 MCP cancel_task (in mine)                               401   401    401      403    ok       ok     ok      ok           403      429
+/mcp tools/list (those it may see)                      401   401    401      ok     ok       ok     ok      ok           403      ok
+/mcp list_agents                                        401   401    401      403    ok       ok     ok      ok           403      ok
+/mcp list_tasks (of mine)                               401   401    401      403    ok       ok     ok      ok           403      ok
+/mcp ask_agent (to mine)                                401   401    401      403    ok       ok     ok      ok           403      429
+/mcp get_result (from mine)                             401   401    401      403    ok       ok     ok      ok           403      ok
+/mcp repeat_task (to mine)                              401   401    401      403    ok       ok     ok      ok           403      429
+/mcp cancel_task (in mine)                              401   401    401      403    ok       ok     ok      ok           403      ok
 `;
 const CALLERS = TABLE.trim().split('\n')[0]!.split(/\s+/);
 
@@ -229,11 +235,15 @@ describe('the access table', () => {
     expect([...routes.flat(), ...operations, 'GET /v1/openapi.json'].sort()).toEqual([...known].sort());
   });
 
-  test('has a row for every MCP tool', async () => {
+  test('has a row for every MCP tool, on stdio and over HTTP', async () => {
     await using app = await mcpClient(() => Promise.reject(new Error('no tool is called')));
     const { tools } = await app.listTools();
-    const known = rows.map((row) => row.of).filter((of) => of.startsWith('MCP '));
-    expect(tools.map(({ name }) => `MCP ${name}`).sort()).toEqual(known.sort());
+    for (const prefix of ['MCP ', '/mcp ']) {
+      const known = rows
+        .map((row) => row.of)
+        .filter((of) => of.startsWith(prefix) && of !== '/mcp tools/list');
+      expect(tools.map(({ name }) => prefix + name).sort()).toEqual(known.sort());
+    }
   });
 });
 
@@ -350,6 +360,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...standard('/grpc.health.v1.Health/List'),
   ...standard('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'),
   ...standard('/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo'),
+  '/mcp tools/list': mcpOverHttp('tools/list', {}),
   ...tool('list_agents', {}),
   ...tool('list_tasks', { agent: 'mine' }),
   ...tool('ask_agent', { agent: 'mine', task: 'think' }),
@@ -368,6 +379,7 @@ const CALLS: Readonly<Record<string, Call>> = {
 /** An MCP tool reports an error only as text. */
 function tool(name: string, args: Record<string, unknown>): Readonly<Record<string, Call>> {
   return {
+    [`/mcp ${name}`]: mcpOverHttp('tools/call', { name, arguments: args }),
     [`MCP ${name}`]: async (credentials) => {
       await using app = await mcpClient(() => connectionOf(credentials));
       const { content } = await app.callTool({ name, arguments: args });
@@ -376,6 +388,26 @@ function tool(name: string, args: Record<string, unknown>): Readonly<Record<stri
       if (/sessions already/.test(text)) return '429';
       return /token/.test(text) ? '401' : 'ok';
     },
+  };
+}
+
+/** A refused caller gets a status; a refused tool call gets text. */
+function mcpOverHttp(method: string, params: object): Call {
+  return async (token) => {
+    const query = `wait=0&agent=${token === OTHER ? 'theirs' : 'mine'}`;
+    const response = await fetch(`http://127.0.0.1:${hub.embedded.httpPort}/mcp?${query}`, {
+      method: 'POST',
+      headers: {
+        ...headers(token),
+        'content-type': 'application/json',
+        accept: 'application/json, text/event-stream',
+      },
+      body: JSON.stringify({ jsonrpc: '2.0', id: 1, method, params }),
+    });
+    const text = await response.text();
+    if (!response.ok) return String(response.status) as Outcome;
+    if (/token:\w+ may not|not allowed/.test(text)) return '403';
+    return /per second|tasksPerSecond/.test(text) ? '429' : 'ok';
   };
 }
 
@@ -389,7 +421,7 @@ function connectionOf(credentials: string | undefined): Promise<Hub> {
   );
 }
 
-async function mcpClient(connection: McpOptions['connection']): Promise<McpClient & AsyncDisposable> {
+async function mcpClient(connection: () => Promise<Hub>): Promise<McpClient & AsyncDisposable> {
   const clock = systemClock;
   const server = mcpServer({ connection, tasks: new McpTasks(clock), clock, version: '1', waitMs: 500 });
   const [near, far] = InMemoryTransport.createLinkedPair();

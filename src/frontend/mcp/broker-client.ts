@@ -12,17 +12,22 @@ import type { UnaryCaller } from '../../client/mailbox-hints.ts';
 
 /** The operations that the MCP tools need from a broker. The SDK's `Hub` implements and documents them. */
 export interface BrokerClient extends UnaryCaller {
-  /** Absent if the client has no connection that it could lose. */
-  readonly state?: SessionState;
-  publish(task: TaskInput): Promise<TaskHandle>;
-  request(task: TaskInput, options: RequestOptions): Promise<TaskResult>;
+  readonly state: SessionState;
+  publish(task: TaskInput & { readonly id: string }): Promise<Pick<TaskHandle, 'duplicate'>>;
   cancel(task: TaskRef): Promise<Cancellation>;
-  getTask(task: TaskRef & { readonly includeResult?: boolean }): Promise<TaskInfo | undefined>;
+  getTask(
+    task: TaskRef & { readonly includeResult?: boolean; readonly includeHistory?: boolean },
+  ): Promise<TaskInfo | undefined>;
   listTasks(query: TaskQuery): AsyncIterable<TaskInfo>;
 }
 
+/** A client with a session, to which the broker sends results. */
+export interface SessionClient extends BrokerClient {
+  request(task: TaskInput, options: RequestOptions): Promise<TaskResult>;
+}
+
 /** Identifies a task. Without its mailbox, only an unfinished task can be found. */
-interface TaskRef {
+export interface TaskRef {
   readonly id: string;
   readonly mailbox: string | undefined;
 }

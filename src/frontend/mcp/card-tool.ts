@@ -52,6 +52,9 @@ export function taskOf({ mailbox: to, input }: CardTool, args: Readonly<Record<s
   return { to, payload: stringifyJson(value, 'arguments'), contentType: 'application/json' };
 }
 
+/** The start of the name of each tool for a card, and of no other tool. */
+export const TOOL_PREFIX = 'type';
+
 /** The argument for the payload of an agent that has no input schema. */
 export const TASK = z
   .union([z.string(), z.record(z.string(), z.unknown()), z.array(z.unknown())])
@@ -61,7 +64,7 @@ const TASK_SCHEMA: JsonSchema = z.toJSONSchema(z.object({ task: TASK }), { io: '
 
 /** Exact and shortened names have different prefixes, so no capability can take the name of another. */
 function nameOf(capability: string): string {
-  if (/^[\w-]{1,59}$/.test(capability)) return `type_${capability}`;
+  if (/^[\w-]{1,59}$/.test(capability)) return `${TOOL_PREFIX}_${capability}`;
   const readable = capability.replaceAll(/[^\w-]+/g, '_').slice(0, 42);
-  return `type-${readable}-${hash('sha256', capability).slice(0, 16)}`;
+  return `${TOOL_PREFIX}-${readable}-${hash('sha256', capability).slice(0, 16)}`;
 }

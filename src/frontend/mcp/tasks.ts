@@ -1,13 +1,13 @@
 import { TaskFailedError } from '../../client/failures.ts';
-import type { TaskInfo, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
+import type { TaskProgress, TaskResult } from '../../client/index.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
-import { HubError } from '../../std/errors.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
-import { systemRandom } from '../../std/system.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
-import type { BrokerClient } from './broker-client.ts';
+import type { SessionClient } from './broker-client.ts';
 import type { ToolTask } from './card-tool.ts';
+import { mailboxIn, newTaskId } from './task-id.ts';
+import type { TaskRunner, Waiter } from './task-runner.ts';
+import { noResult, notOpen, UNFINISHED } from './task-runner.ts';
 
 /** Interval at which a task that another process has published is polled, in milliseconds. */
 const POLL_MS = 250;
@@ -17,14 +17,6 @@ const CACHE_BYTES = 32 * 1024 * 1024;
 const ENTRY_BYTES = 4096;
 /** How long an identical call counts as a retry of a cancelled one. After that, the result may be stale. */
 const RETRY_MS = 10 * 60_000;
-const UNFINISHED = new Set<TaskState>(['queued', 'delayed', 'running', 'unknown']);
-
-/** One tool call that waits for a result. */
-export interface Waiter {
-  /** Aborted when the call stops waiting. The task keeps running. */
-  readonly signal: AbortSignal;
-  readonly onProgress: (progress: TaskProgress) => void;
-}
 
 /** A task that this process has published, and whose result the model does not have yet. */
 interface OpenTask {
@@ -41,10 +33,11 @@ interface OpenTask {
 }
 
 /**
- * The tasks of an MCP server. Their results are kept at the broker, and their ids contain their mailboxes, so a
+ * The tasks of `agenthub mcp`. Their results are kept at the broker, and their ids contain their mailboxes, so a
  * restarted server finds a result by the id alone.
  */
-export class McpTasks {
+export class McpTasks implements TaskRunner<SessionClient> {
+  readonly timeoutAdvice = 'repeat the call with the same arguments to wait for it again.';
   private readonly clock: Clock;
   private readonly open = new Map<string, OpenTask>();
   private readonly returned = new BoundedCache<TaskResult>(
@@ -57,14 +50,14 @@ export class McpTasks {
   }
 
   /** Publishes a task, and returns its id. If an identical task was recently abandoned, returns its id instead. */
-  publish(broker: BrokerClient, { to, payload, contentType }: ToolTask): string {
+  publish(broker: SessionClient, { to, payload, contentType }: ToolTask): string {
     const key = JSON.stringify([to, payload, contentType]);
     for (const [id, task] of this.open) {
       if (task.key !== key || task.retryUntilMs <= this.clock.now()) continue;
       task.retryUntilMs = 0;
       return id;
     }
-    const id = newId(to);
+    const id = newTaskId(to);
     const request = new AbortController();
     const onProgress = (progress: TaskProgress): void => {
       task.progress = progress;
@@ -91,30 +84,21 @@ export class McpTasks {
     return id;
   }
 
-  /** Records that the client has cancelled the call that published a task, so the model has not seen its id. */
   abandon(id: string): void {
     const task = this.open.get(id);
     if (task !== undefined) task.retryUntilMs = this.clock.now() + RETRY_MS;
   }
 
-  /** The tasks that have ended, but whose results the model has not fetched. */
   unread(): { readonly id: string; readonly to: string }[] {
     return [...this.open].filter(([, { hasEnded }]) => hasEnded).map(([id, { to }]) => ({ id, to }));
   }
 
-  /** The mailbox of a task; undefined if the id is not from {@link publish}. */
   mailboxOf(id: string): string | undefined {
-    const hex = /^[\da-f]{16}_((?:[\da-f]{2})+)$/.exec(id)?.[1];
-    return hex === undefined ? this.open.get(id)?.to : Buffer.from(hex, 'hex').toString();
+    return mailboxIn(id) ?? this.open.get(id)?.to;
   }
 
-  /**
-   * Waits for the result of a task, whatever its outcome. Resolves with undefined if the waiter's signal comes first.
-   *
-   * @throws HubError if the task was refused, is unknown, or has ended without a result that can be read.
-   */
   async result(
-    broker: BrokerClient,
+    broker: SessionClient,
     id: string,
     mailbox: string | undefined,
     waiter: Waiter,
@@ -135,8 +119,7 @@ export class McpTasks {
     return result;
   }
 
-  /** Cancels a task or a schedule. @throws HubError `not_found` if it is unknown or has ended. */
-  async cancel(broker: BrokerClient, id: string): Promise<void> {
+  async cancel(broker: SessionClient, id: string): Promise<void> {
     const task = this.open.get(id);
     const named = { id, mailbox: this.mailboxOf(id) };
     let outcome = await broker.cancel(named);
@@ -146,12 +129,11 @@ export class McpTasks {
       outcome = (await broker.cancel(named)) === 'too_late' ? 'too_late' : 'cancelled';
     }
     if (outcome === 'cancelled') return void this.open.delete(id);
-    const why = outcome === 'too_late' ? ': it has already ended' : '';
-    throw new HubError('not_found', `there is no open task ${id}${why}`);
+    throw notOpen(id, outcome);
   }
 
   private async poll(
-    broker: BrokerClient,
+    broker: SessionClient,
     id: string,
     given: string | undefined,
     { signal, onProgress }: Waiter,
@@ -172,26 +154,4 @@ export class McpTasks {
     }
     return undefined;
   }
-}
-
-/** A random id, followed by the mailbox in hexadecimal if that fits. */
-function newId(mailbox: string): string {
-  const random = systemRandom.token(8);
-  const id = `${random}_${Buffer.from(mailbox).toString('hex')}`;
-  return id.length <= MAX_ID_BYTES ? id : random;
-}
-
-function noResult(id: string, mailbox: string | undefined, info: TaskInfo | undefined): HubError {
-  if (info !== undefined) {
-    const why = 'it was not kept, its retention time is over, or you may not read it';
-    return new HubError(
-      'not_found',
-      `task ${id} has ended (${info.state}), but its result is not available: ${why}`,
-    );
-  }
-  const message =
-    mailbox === undefined
-      ? `there is no unfinished task ${id}; if it has ended, call get_result with its agent, too`
-      : `the broker knows no task ${id} for ${mailbox}: the id is wrong, the task was never accepted or has been deleted, or you may not read it`;
-  return new HubError('not_found', message);
 }

@@ -13,7 +13,7 @@ import type { BrokerClient } from './broker-client.ts';
 import type { CardTool, ToolTask } from './card-tool.ts';
 import { TASK } from './card-tool.ts';
 import { contentOf, text } from './content.ts';
-import type { McpTasks, Waiter } from './tasks.ts';
+import type { TaskRunner, Waiter } from './task-runner.ts';
 import { toolSetter } from './tool-set.ts';
 import type { ToolWatch } from './tool-watch.ts';
 
@@ -35,10 +35,10 @@ task. Each tool whose name starts with "type" gives a task to one kind of agent.
 If a task takes long, you get its id, and get_result waits for the result. You can run several tasks concurrently.`;
 
 /** Options of {@link mcpServer}. */
-export interface McpOptions {
+export interface McpOptions<Broker extends BrokerClient> {
   /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
-  readonly connection: () => Promise<BrokerClient>;
-  readonly tasks: McpTasks;
+  readonly connection: () => Promise<Broker>;
+  readonly tasks: TaskRunner<Broker>;
   /** The tools for cards: a fixed list, or one that changes. Default: none. */
   readonly cardTools?: readonly CardTool[] | ToolWatch;
   readonly clock: Clock;
@@ -51,14 +51,14 @@ export interface McpOptions {
  * A server of the Model Context Protocol that lets a model give tasks to agents
  * (https://modelcontextprotocol.io/specification).
  */
-export function mcpServer({
+export function mcpServer<Broker extends BrokerClient>({
   connection,
   tasks,
   cardTools = [],
   clock,
   version,
   waitMs,
-}: McpOptions): McpServer {
+}: McpOptions<Broker>): McpServer {
   const listChanged = 'follow' in cardTools;
   const server = new McpServer(
     { name: 'agenthub', version },
@@ -95,8 +95,7 @@ export function mcpServer({
       annotations: { readOnlyHint: true },
     },
     async ({ agent, state }) => {
-      const unread = tasks
-        .unread()
+      const unread = (tasks.unread?.() ?? [])
         .filter(({ to }) => state === undefined && (agent ?? to) === to)
         .map(({ id, to }) => `${id} for ${to}: ended, get_result has the result`);
       const others = await taskLines(await connection(), clock.now(), agent, state && [state]);
@@ -107,8 +106,7 @@ export function mcpServer({
   server.registerTool(
     'ask_agent',
     {
-      description:
-        'Give an agent a task, and wait for its result. If this call times out, the task keeps running: repeat the call with the same arguments to wait for it again.',
+      description: `Give an agent a task, and wait for its result. If this call times out, the task keeps running: ${tasks.timeoutAdvice}`,
       inputSchema: z.object({ agent: AGENT, task: TASK }),
     },
     ({ agent, task }, context) => ask({ to: agent, payload: task }, context),
@@ -193,14 +191,14 @@ export function mcpServer({
     const broker = await connection();
     const { signal } = context.mcpReq;
     signal.throwIfAborted();
-    const id = tasks.publish(broker, task);
-    signal.addEventListener('abort', () => tasks.abandon(id));
+    const id = await tasks.publish(broker, task);
+    signal.addEventListener('abort', () => tasks.abandon?.(id));
     return outcome(broker, { id, mailbox: task.to, offset: 0 }, context);
   }
 
   /** The result of a task or, if it takes long, how to get it later. A cancelled call leaves the task running. */
   async function outcome(
-    broker: BrokerClient,
+    broker: Broker,
     {
       id,
       mailbox,
@@ -247,7 +245,7 @@ async function describePending(
   progress: TaskProgress | undefined,
 ): Promise<string> {
   const advice = 'Call get_result with this task_id to wait for it.';
-  if (broker.state === 'reconnecting')
+  if (broker.state === 'reconnecting' || broker.state === 'closed')
     return `Task ${id} has an unknown state, because the broker can't be reached. ${advice}`;
   let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
   // Without a connection, the lookup would outlast the timeout of the MCP client.

@@ -8,13 +8,14 @@ export type Route = Readonly<Record<string, (request: HttpRequest) => Promise<Ht
 /** Routes by path. */
 export type Routes = ReadonlyMap<string, Route>;
 
-/** Serves all paths with a prefix, with its own limits and its own format of errors. */
+/** Serves a set of paths, with its own limits and its own format of errors. */
 export interface Mount {
-  readonly prefix: string;
   /** How many connections the mount admits. The port accepts them in addition to those of its routes. */
   readonly maxConnections: number;
   /** How long a request may take to arrive, in milliseconds. */
   readonly timeoutMs: number;
+  /** Whether a path belongs to the mount. */
+  serves(path: string): boolean;
   /** Responds to a request. `logger` names the request. */
   serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void;
   /** Ends the responses that would otherwise stay open, and resolves when they have closed. */

@@ -133,7 +133,7 @@ export class HttpServer {
       const ms = Math.round(clock.now() - began);
       requestLogger.debug({ status: response.statusCode, ms }, 'an HTTP request');
     });
-    if (mount && path.startsWith(mount.prefix)) {
+    if (mount?.serves(path)) {
       // Browsers and proxies reuse connections, and a stream must not keep the place of a health check.
       this.#connections.release(socket);
       this.#serveInTurn(response, () => mount.serve(request, response, requestLogger));

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { CallInfo } from '../../call-info.ts';
 import type { Peer } from '../peer.ts';
 
 /** A request to the API that the port has admitted, with its response. */
@@ -14,6 +15,17 @@ export interface Exchange {
 
 /** Responds to an exchange. A rejection becomes the response. */
 export type ExchangeHandler = (exchange: Exchange) => Promise<void>;
+
+/** What authenticates an exchange. `action` names the call in the audit log. */
+export function callInfoOf({ peer, request }: Exchange, action: string): CallInfo {
+  const { authorization, 'agenthub-namespace': namespace } = request.headers;
+  return {
+    ...peer,
+    authorization,
+    namespace: typeof namespace === 'string' && namespace !== '' ? namespace : undefined,
+    action,
+  };
+}
 
 /** Creates the signals of a server's exchanges. */
 export class ExchangeSignals {

@@ -18,7 +18,6 @@ import { sendProblem } from './problem.ts';
  * limits, client certificates, `Origin`, `Host` and CORS. So the handler may be in another process.
  */
 export class ApiGate implements Mount {
-  readonly prefix = '/v1/';
   readonly maxConnections: number;
   readonly timeoutMs: number;
   readonly #options: ApiGateOptions;
@@ -30,6 +29,10 @@ export class ApiGate implements Mount {
     this.timeoutMs = options.timeoutMs;
     this.#options = options;
     this.#connections = new ConnectionQuota(options.maxConnections);
+  }
+
+  serves(path: string): boolean {
+    return path.startsWith('/v1/') || path === MCP_PATH;
   }
 
   serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void {
@@ -86,6 +89,9 @@ export class ApiGate implements Mount {
       throw new HubError('unauthenticated', 'a valid client certificate is needed (tls.clientCertificates)');
   }
 }
+
+/** The path of MCP, which passes the same gate as the paths under `/v1/`. */
+export const MCP_PATH = '/mcp';
 
 /** The dependencies and limits of an {@link ApiGate}. */
 export interface ApiGateOptions {

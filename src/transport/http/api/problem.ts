@@ -47,14 +47,24 @@ export function sendProblem(response: ServerResponse, thrown: unknown, logger: L
     beginEventStream(response);
     return void response.end(reconnectFrame(detail, retryAfterMs));
   }
-  if (status === 401) response.setHeader('www-authenticate', 'Bearer');
-  if (status === 429 || status === 503) response.setHeader('retry-after', Math.ceil(retryAfterMs / 1000));
+  setAdviceHeaders(response, status, error);
   const body = JSON.stringify({ title: STATUS_CODES[status], status, detail, code, field, limit });
   response.writeHead(status, { 'content-type': PROBLEM_JSON, 'content-length': Buffer.byteLength(body) });
   response.end(body);
 }
 
-function statusOf({ code, limit = '' }: HubError): number {
+/** Sets the headers that tell a refused client how to authenticate, or when to try again. */
+export function setAdviceHeaders(
+  response: ServerResponse,
+  status: number,
+  { retryAfterMs = DEFAULT_RETRY_MS }: HubError,
+): void {
+  if (status === 401) response.setHeader('www-authenticate', 'Bearer');
+  if (status === 429 || status === 503) response.setHeader('retry-after', Math.ceil(retryAfterMs / 1000));
+}
+
+/** The HTTP status for an error. */
+export function statusOf({ code, limit = '' }: HubError): number {
   return code === 'exhausted' && SIZE_LIMITS.has(limit) ? 413 : STATUS[code];
 }
 

@@ -1,0 +1,111 @@
+import type { DescMessage, DescMethod, Message, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
+import type { Client } from '../../../api/client.ts';
+import type { PublishOutcome } from '../../../api/tasks/publisher.ts';
+import type { Cancellation, SessionState, TaskHandle, TaskInput, TaskQuery } from '../../../client/index.ts';
+import type { UnaryMethod } from '../../../client/link.ts';
+import { cancellationOf, fieldsOf } from '../../../client/messages.ts';
+import { listAllTasks, TaskInfo } from '../../../client/task-query.ts';
+import { HubError, toHubError } from '../../../std/errors.ts';
+import type { Exchange } from '../../../transport/http/api/exchange.ts';
+import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import {
+  CancelTaskRequestSchema,
+  GetTaskRequestSchema,
+  ListTasksRequestSchema,
+  ReadEventsRequestSchema,
+} from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { Registry } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import { Ranges } from '../../../wire/native/client-frame.ts';
+import type { EventPage } from '../../../wire/native/event-page.ts';
+import { writeTask } from '../../../wire/native/task.ts';
+import type { BrokerClient, TaskRef } from '../broker-client.ts';
+
+/** The operations of the MCP tools, on the API of this broker and with the rights of one caller. */
+export class ApiBroker implements BrokerClient {
+  readonly #client: Client;
+  readonly #requester: string;
+  readonly #exchange: Exchange;
+
+  constructor(client: Client, requester: string, exchange: Exchange) {
+    this.#client = client;
+    this.#requester = requester;
+    this.#exchange = exchange;
+  }
+
+  /** A broker that shuts down answers no more calls. */
+  get state(): SessionState {
+    return this.#exchange.signal.aborted ? 'closed' : 'connected';
+  }
+
+  /** Publishes a task whose result goes to no reply mailbox, because no session would take it from there. */
+  async publish(task: TaskInput & { readonly id: string }): Promise<Pick<TaskHandle, 'duplicate'>> {
+    const client = this.#client;
+    const fields = fieldsOf(task, task.id, this.#requester);
+    if (task.retain) client.requireOutputAccess(fields.to, fields.requester);
+    const writer = new ByteWriter();
+    writeTask(writer, { ...fields, noReply: true });
+    const bytes = writer.written();
+    const tasks = new Ranges();
+    tasks.add(0, bytes.length);
+    const checked = task.repeat && new Set([0]);
+    const { refused, details } = await new Promise<PublishOutcome>((resolve) =>
+      client.publish({ bytes, tasks, checked, durability: Durability.UNSPECIFIED }, resolve),
+    );
+    if (refused[0]) throw refused[0].error;
+    return { duplicate: details?.duplicates?.includes(0) };
+  }
+
+  async cancel({ id: taskId, mailbox = '' }: TaskRef): Promise<Cancellation> {
+    const { outcome } = await this.#client.cancelTask(create(CancelTaskRequestSchema, { taskId, mailbox }));
+    return cancellationOf(outcome);
+  }
+
+  async getTask(task: Parameters<BrokerClient['getTask']>[0]): Promise<TaskInfo | undefined> {
+    const { id: taskId, mailbox = '', includeResult = false, includeHistory = false } = task;
+    try {
+      const request = create(GetTaskRequestSchema, { taskId, mailbox, includeResult, includeHistory });
+      const { task: view, result, record } = await this.#client.getTask(request);
+      return view && new TaskInfo(view, result, record);
+    } catch (error) {
+      if (toHubError(error).code === 'not_found') return undefined;
+      throw error;
+    }
+  }
+
+  listTasks(query: TaskQuery): AsyncIterable<TaskInfo> {
+    const client = this.#administrator();
+    return listAllTasks(
+      (request) => client.listTasks(create(ListTasksRequestSchema, request)),
+      query,
+      () => {},
+    );
+  }
+
+  /** The events of a task, from the first one. */
+  events(mailbox: string, taskId: string, signal: AbortSignal): AsyncIterable<EventPage> {
+    return this.#client.events(create(ReadEventsRequestSchema, { mailbox, taskId }), signal);
+  }
+
+  async call<I extends DescMessage, O extends DescMessage>(
+    method: UnaryMethod<I, O>,
+    request: MessageInitShape<I>,
+  ): Promise<MessageShape<O>> {
+    const methods = new Map<DescMethod, (message: never) => Promise<Message>>([
+      [Registry.method.listCards, (message) => this.#client.registry.list(message)],
+      [Admin.method.listAgents, (message) => this.#administrator().admin.listAgents(message)],
+      [Admin.method.listMailboxes, (message) => this.#administrator().admin.listMailboxes(message)],
+    ]);
+    const handle = methods.get(method);
+    if (!handle) throw new HubError('unimplemented', `MCP over HTTP does not call ${method.name}`);
+    return (await handle(create(method.input, request) as never)) as MessageShape<O>;
+  }
+
+  /** Like the HTTP API, a public port lists neither agents nor tasks if there is a private one. */
+  #administrator(): Client {
+    if (this.#exchange.servesAdministration) return this.#client;
+    throw new HubError('not_found', 'agents and tasks are listed only at http.privatePort');
+  }
+}

@@ -1,0 +1,123 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { createMcpHandler, isJSONRPCRequest, ProtocolError } from '@modelcontextprotocol/server';
+import type { Api } from '../../../api/api.ts';
+import type { Client } from '../../../api/client.ts';
+import { advice, duration } from '../../../config/kinds.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { promised } from '../../../std/done.ts';
+import { HubError, invalid, toHubError } from '../../../std/errors.ts';
+import type { Logger } from '../../../std/logger.ts';
+import { readBody } from '../../../transport/http/api/body.ts';
+import type { BufferBudget, Reservation } from '../../../transport/http/api/buffer-budget.ts';
+import type { Exchange, ExchangeHandler } from '../../../transport/http/api/exchange.ts';
+import { callInfoOf } from '../../../transport/http/api/exchange.ts';
+import { setAdviceHeaders, statusOf } from '../../../transport/http/api/problem.ts';
+import type { CardTool } from '../card-tool.ts';
+import { TOOL_PREFIX } from '../card-tool.ts';
+import { listCardTools } from '../card-tools.ts';
+import { mcpServer } from '../tools.ts';
+import { ApiBroker } from './api-broker.ts';
+import { parseMessage } from './message.ts';
+import { StatelessTasks } from './stateless-tasks.ts';
+
+/** MCP over Streamable HTTP. Each request gets its own server, so nothing ties a client to this broker. */
+export function mcpEndpoint(options: McpEndpointOptions): ExchangeHandler {
+  return (exchange) =>
+    serve(exchange, options).catch((error: unknown) => sendError(exchange.response, error, options.logger));
+}
+
+/** The dependencies and limits of {@link mcpEndpoint}. */
+export interface McpEndpointOptions {
+  readonly api: Api;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly version: string;
+  /** The largest request body. */
+  readonly taskBytes: number;
+  /** The memory for request bodies and unread responses. */
+  readonly budget: BufferBudget;
+}
+
+const WAIT = duration(0, 3_600_000);
+const DEFAULT_WAIT = '45s';
+/** The JSON-RPC code with which the MCP SDK, too, refuses a request at the level of HTTP. */
+const REFUSED = -32000;
+/** The port decides about these headers of a response. */
+const PORT_HEADERS = new Set(['cache-control', 'connection']);
+
+async function serve(exchange: Exchange, options: McpEndpointOptions): Promise<void> {
+  const { api, clock, version, taskBytes, budget } = options;
+  const { request, response, signal } = exchange;
+  const call = callInfoOf(exchange, `${request.method} /mcp`);
+  const client = await promised<Client>((done) => api.authenticate(call, done));
+  if (request.method !== 'POST') {
+    response.setHeader('allow', 'POST');
+    throw new HubError('unimplemented', 'use POST; this server has no sessions');
+  }
+  const url = new URL(request.url ?? '', 'http://localhost');
+  const waitMs = WAIT.parse(url.searchParams.get('wait') ?? DEFAULT_WAIT);
+  if (waitMs === undefined) throw invalid('wait', advice(WAIT));
+  const requester = url.searchParams.get('agent') ?? client.defaultRequester;
+  const buffer = budget.reserve(signal);
+  const parsedBody = parseMessage(await readBody({ request, buffer, taskBytes }));
+  const broker = new ApiBroker(client, requester, exchange);
+  const cardTools = await cardToolsFor(parsedBody, broker);
+  const tasks = new StatelessTasks(clock, signal);
+  const connection = (): Promise<ApiBroker> => Promise.resolve(broker);
+  const handler = createMcpHandler(
+    () => mcpServer({ connection, tasks, cardTools, clock, version, waitMs }),
+    {
+      // This server sends no notifications outside of calls.
+      maxSubscriptions: 0,
+    },
+  );
+  await send(await handler.fetch(fetchRequestOf(url, request, response), { parsedBody }), response, buffer);
+}
+
+/** Reads the registry only for the messages that need it. A failure of the registry does not hide the other tools. */
+async function cardToolsFor(message: unknown, broker: ApiBroker): Promise<CardTool[]> {
+  if (!isJSONRPCRequest(message)) return [];
+  if (message.method === 'tools/list') return listCardTools(broker).catch(() => []);
+  const name = message.method === 'tools/call' && message.params?.['name'];
+  return typeof name === 'string' && name.startsWith(TOOL_PREFIX) ? listCardTools(broker) : [];
+}
+
+/** The request without its body. Its signal outlasts that of the exchange, after which a response is still sent. */
+function fetchRequestOf(url: URL, { headersDistinct }: IncomingMessage, response: ServerResponse): Request {
+  const closed = new AbortController();
+  if (response.closed) closed.abort();
+  response.once('close', () => closed.abort());
+  const headers = new Headers();
+  for (const [name, values = []] of Object.entries(headersDistinct)) headers.set(name, values.join(', '));
+  return new Request(url, { method: 'POST', headers, signal: closed.signal });
+}
+
+async function send(
+  { status, headers, body }: Response,
+  response: ServerResponse,
+  buffer: Reservation,
+): Promise<void> {
+  for (const [name, value] of headers) if (!PORT_HEADERS.has(name)) response.setHeader(name, value);
+  response.statusCode = status;
+  for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {
+    buffer.resize(response.writableLength + chunk.length);
+    response.write(chunk);
+  }
+  response.end();
+}
+
+/** Ends a response with a JSON-RPC error. A response that has already begun is cut off. */
+function sendError(response: ServerResponse, thrown: unknown, logger: Logger): void {
+  const error = toHubError(thrown);
+  const [status, code] = thrown instanceof ProtocolError ? [400, thrown.code] : [statusOf(error), REFUSED];
+  if (status === 500) logger.error({ error }, 'an MCP request failed');
+  if (response.headersSent) return void response.destroy();
+  setAdviceHeaders(response, status, error);
+  const { message } = thrown instanceof ProtocolError ? thrown : error;
+  const body = JSON.stringify({ jsonrpc: '2.0', id: null, error: { code, message } });
+  response.writeHead(status, {
+    'content-type': 'application/json',
+    'content-length': Buffer.byteLength(body),
+  });
+  response.end(body);
+}
