@@ -94,15 +94,15 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
 
 /** Returns the HTTP API and the MCP endpoint of a broker. */
 export function apiHandler({ http, limits, service }: Config, api: Api, logger: Logger): ExchangeHandler {
-  const shared = { api, clock: systemClock, logger, taskBytes: limits.taskBytes };
   const budget = new BufferBudget(http.apiMaxBufferBytes);
+  const shared = { api, clock: systemClock, logger, taskBytes: limits.taskBytes, budget };
   const rest = loadedOnDemand(async () => {
     const { httpApi } = await import('../frontend/http/app.ts');
-    return httpApi({ ...shared, maxBufferBytes: http.apiMaxBufferBytes });
+    return httpApi(shared);
   });
   const mcp = loadedOnDemand(async () => {
     const { mcpEndpoint } = await import('../frontend/mcp/http/endpoint.ts');
-    return mcpEndpoint({ ...shared, budget, version: service.version ?? packageVersion() });
+    return mcpEndpoint({ ...shared, version: service.version ?? packageVersion() });
   });
   return (exchange) => (exchange.request.url?.startsWith(MCP_PATH) ? mcp : rest)(exchange);
 }

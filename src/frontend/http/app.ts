@@ -5,7 +5,7 @@ import type { Api } from '../../api/api.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, invalid, messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { BufferBudget } from '../../transport/http/api/buffer-budget.ts';
+import type { BufferBudget } from '../../transport/http/api/buffer-budget.ts';
 import type { ExchangeHandler } from '../../transport/http/api/exchange.ts';
 import { sendProblem } from '../../transport/http/api/problem.ts';
 import type { App } from './context.ts';
@@ -20,10 +20,9 @@ import { addTaskRoutes } from './routes/task.ts';
 import { addTokenRoute } from './routes/tokens.ts';
 
 /** The HTTP API, as the handler for all paths under `/v1/`. */
-export function httpApi({ maxBufferBytes, ...services }: HttpApiOptions): ExchangeHandler {
+export function httpApi({ budget, ...services }: HttpApiOptions): ExchangeHandler {
   const { logger } = services;
   const app = createApp(logger);
-  const budget = new BufferBudget(maxBufferBytes);
   return async (exchange) => {
     const { request, response, signal } = exchange;
     checkEncoding(request.url ?? '');
@@ -44,7 +43,7 @@ export interface HttpApiOptions {
   /** The largest request body. */
   readonly taskBytes: number;
   /** The memory for all request bodies and unread responses. */
-  readonly maxBufferBytes: number;
+  readonly budget: BufferBudget;
 }
 
 function createApp(logger: Logger): App {

@@ -4,6 +4,7 @@ import type { Client, TaskClient } from '../../api/client.ts';
 import { promised } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { CallInfo } from '../../transport/call-info.ts';
+import { callInfoOf } from '../../transport/http/api/exchange.ts';
 import type { AppEnv } from './context.ts';
 
 /** Middleware that sets `context.var.client`. It runs before parameters are validated and the body is read. */
@@ -35,12 +36,5 @@ export const authenticateForAdministration: Authenticating<Client> = (context, n
 };
 
 function callOf<Env extends AppEnv>(context: Context<Env>): CallInfo {
-  const { peer, request }: AppEnv['Bindings'] = context.env;
-  const { authorization, 'agenthub-namespace': namespace } = request.headers;
-  return {
-    ...peer,
-    authorization,
-    namespace: typeof namespace === 'string' && namespace !== '' ? namespace : undefined,
-    action: `${context.req.method} ${routePath(context)}`,
-  };
+  return callInfoOf(context.env, `${context.req.method} ${routePath(context)}`);
 }

@@ -7,7 +7,7 @@ import {
   PutCardRequestSchema,
 } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { authenticate } from '../authentication.ts';
-import { readBody } from '../body.ts';
+import { readBody } from '../../../transport/http/api/body.ts';
 import { parseCard } from '../card-body.ts';
 import type { App } from '../context.ts';
 import { cardContentSchema, cardDocument, cardSchema } from '../documents/card.ts';

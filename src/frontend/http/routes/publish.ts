@@ -13,7 +13,7 @@ import { Priority, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Ranges } from '../../../wire/native/client-frame.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
 import { authenticate } from '../authentication.ts';
-import { readBody } from '../body.ts';
+import { readBody } from '../../../transport/http/api/body.ts';
 import type { App, Bindings } from '../context.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
 import { resultDocument, taskDocument, taskSchema } from '../documents/task.ts';

@@ -11,7 +11,8 @@ import {
 import { CancelOutcome } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { authenticateForTask } from '../authentication.ts';
-import { decodeUtf8, readBody } from '../body.ts';
+import { readBody } from '../../../transport/http/api/body.ts';
+import { decodeUtf8 } from '../body.ts';
 import type { App } from '../context.ts';
 import { mediaKind } from '../documents/content.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
