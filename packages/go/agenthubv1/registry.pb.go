@@ -37,7 +37,10 @@ type Card struct {
 	// against it.
 	InputSchema string `protobuf:"bytes,4,opt,name=input_schema,json=inputSchema,proto3" json:"input_schema,omitempty"`
 	// The JSON Schema of the result, likewise.
-	OutputSchema  string `protobuf:"bytes,5,opt,name=output_schema,json=outputSchema,proto3" json:"output_schema,omitempty"`
+	OutputSchema string `protobuf:"bytes,5,opt,name=output_schema,json=outputSchema,proto3" json:"output_schema,omitempty"`
+	// Declares that the workers speak A2A: they get every A2A request as `application/a2a+json`. The text of a JSON object
+	// with any fields of an A2A 1.0 agent card, such as `skills`, which the mailbox's A2A endpoint then serves.
+	A2ACard       string `protobuf:"bytes,6,opt,name=a2a_card,json=a2aCard,proto3" json:"a2a_card,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +106,13 @@ func (x *Card) GetInputSchema() string {
 func (x *Card) GetOutputSchema() string {
 	if x != nil {
 		return x.OutputSchema
+	}
+	return ""
+}
+
+func (x *Card) GetA2ACard() string {
+	if x != nil {
+		return x.A2ACard
 	}
 	return ""
 }
@@ -597,13 +607,14 @@ var File_agenthub_v1_registry_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aagenthub/v1/registry.proto\x12\vagenthub.v1\"\xa0\x01\n" +
+	"\x1aagenthub/v1/registry.proto\x12\vagenthub.v1\"\xbb\x01\n" +
 	"\x04Card\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x1a\n" +
 	"\bexamples\x18\x02 \x03(\tR\bexamples\x12\x12\n" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12!\n" +
 	"\finput_schema\x18\x04 \x01(\tR\vinputSchema\x12#\n" +
-	"\routput_schema\x18\x05 \x01(\tR\foutputSchema\"\xd9\x01\n" +
+	"\routput_schema\x18\x05 \x01(\tR\foutputSchema\x12\x19\n" +
+	"\ba2a_card\x18\x06 \x01(\tR\aa2aCard\"\xd9\x01\n" +
 	"\bCardView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12%\n" +
 	"\x04card\x18\x02 \x01(\v2\x11.agenthub.v1.CardR\x04card\x12\"\n" +
