@@ -135,6 +135,7 @@ function createServices(options: ApiOptions): ClientServices {
     subscriptions,
     sessions: new SessionAcceptor({ broker, clock, random, settings, quotas, publisher, lookup }),
     backpressure: new Backpressure(broker, clock),
+    localHubs: { clock, random, logger },
     events: new TaskEvents(broker, clock, options.limits.readers),
     history,
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),

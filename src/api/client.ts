@@ -1,10 +1,13 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../auth/access-control.ts';
+import type { Hub } from '../client/hub.ts';
 import { promised } from '../std/done.ts';
 import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
 import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelTaskResponseSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
+import type { StreamEvent } from '../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
@@ -12,6 +15,7 @@ import type { RegistryServices } from './registry/registry.ts';
 import { RegistryClient } from './registry/registry.ts';
 import type { SessionAcceptor } from './sessions/acceptor.ts';
 import type { Backpressure, PausableTransport, SessionStream } from './sessions/backpressure.ts';
+import type { LocalHubDependencies, LocalHubOptions } from './sessions/local-hub.ts';
 import type { StreamSink } from './sessions/subscription.ts';
 import type { SubscriptionRequest, Subscriptions } from './sessions/subscriptions.ts';
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
@@ -19,6 +23,8 @@ import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
 import { requireOutputAccess } from './tasks/output-access.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
+import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts';
+import { publishTask } from './tasks/publish-task.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskWatch } from './tasks/watch.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
@@ -70,6 +76,21 @@ export class Client {
     this.#services.publisher.publish(this.#caller, batch, done);
   }
 
+  /** Publishes one task. Resolves when the task is durable, and rejects with its refusal. */
+  publishTask(task: Task, options: PublishTaskOptions = {}): Promise<PublishedTask> {
+    return publishTask((batch, done) => this.publish(batch, done), task, options);
+  }
+
+  /**
+   * Opens a session inside this broker, for a front end that holds leases. The hub can work, publish and cancel, but
+   * not look tasks up or read events. The caller must close it.
+   */
+  async connect(options: LocalHubOptions): Promise<Hub> {
+    // Most brokers never need the SDK.
+    const { connectLocally } = await import('./sessions/local-hub.ts');
+    return connectLocally((transport) => this.openSession(transport), options, this.#services.localHubs);
+  }
+
   /** Accepts a connection whose first frame opens or resumes a session. */
   openSession(transport: PausableTransport): SessionStream {
     const { sessions, backpressure } = this.#services;
@@ -119,6 +140,12 @@ export class Client {
    */
   events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
     return this.#services.events.read(request, this.#caller, signal);
+  }
+
+  /** Returns the events after the request's cursor that exist now, without waiting. Rejects like {@link events}. */
+  async storedEvents(request: pb.ReadEventsRequest): Promise<StreamEvent[]> {
+    const pages = await Array.fromAsync(this.#services.events.read(request, this.#caller, undefined));
+    return pages.flatMap(({ events }) => events);
   }
 
   /** @throws HubError `permission` unless the caller could read the events of a new task with this requester. */
@@ -197,6 +224,7 @@ export interface ClientServices {
   readonly publisher: Publisher;
   readonly sessions: SessionAcceptor;
   readonly backpressure: Backpressure;
+  readonly localHubs: LocalHubDependencies;
   readonly subscriptions: Subscriptions;
   readonly lookup: TaskLookup;
   readonly events: TaskEvents;

@@ -32,6 +32,8 @@ const ALLOWED = {
     'obs',
     'broker',
     'auth',
+    'client/hub.ts',
+    'client/link.ts',
     'transport/call-info.ts',
   ],
   frontend: [...LOWER_LAYERS, 'api', 'transport', 'client', 'config/kinds.ts', 'obs/internal-errors.ts'],

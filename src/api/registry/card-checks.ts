@@ -8,7 +8,7 @@ import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 
 const MAX_CARD_BYTES = 32 * 1024;
 /** Every client that lists cards parses their schemas, and some parsers overflow their stack on deep ones. */
-const MAX_SCHEMA_DEPTH = 64;
+const MAX_JSON_DEPTH = 64;
 
 /** Validates a card. @throws HubError `invalid`, naming the field. */
 export function checkCard(card: Card | undefined): asserts card is Card {
@@ -19,8 +19,9 @@ export function checkCard(card: Card | undefined): asserts card is Card {
   if (![card.description, ...card.examples].every((text) => text.isWellFormed()))
     throw invalid('card', 'has text with an unpaired surrogate');
   for (const tag of card.tags) checkName(tag, 'card.tags');
-  checkSchema(card.inputSchema, 'card.input_schema');
-  checkSchema(card.outputSchema, 'card.output_schema');
+  checkJsonObject(card.inputSchema, 'card.input_schema');
+  checkJsonObject(card.outputSchema, 'card.output_schema');
+  checkJsonObject(card.a2aCard, 'card.a2a_card');
 }
 
 /** @throws HubError `invalid` unless the qualified mailbox is that of an agent or of a whole capability. */
@@ -32,18 +33,18 @@ export function checkCardMailbox(mailbox: string): void {
     throw invalid('mailbox', 'must be an agent or type:<capability>; no other mailbox has a card');
 }
 
-function checkSchema(text: string, field: string): void {
+function checkJsonObject(text: string, field: string): void {
   if (text === '') return;
-  let schema: unknown;
+  let value: unknown;
   try {
-    schema = JSON.parse(text);
+    value = JSON.parse(text);
   } catch (error) {
     throw invalid(field, `is not JSON: ${messageOf(error)}`);
   }
-  if (typeof schema !== 'object' || schema === null || Array.isArray(schema))
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw invalid(field, 'must be a JSON object');
-  if (depthOf(text) > MAX_SCHEMA_DEPTH)
-    throw invalid(field, `is nested more than ${MAX_SCHEMA_DEPTH} levels deep`);
+  if (depthOf(text) > MAX_JSON_DEPTH)
+    throw invalid(field, `is nested more than ${MAX_JSON_DEPTH} levels deep`);
 }
 
 /** The nesting depth of valid JSON. The parsed value would lack the members with duplicate names. */

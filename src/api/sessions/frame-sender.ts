@@ -24,6 +24,8 @@ export interface Transport {
   readonly peer: string;
   /** Whether a frame is still being sent. Afterwards, {@link FrameSender.drained} must be called. */
   readonly busy: boolean;
+  /** Whether the client can't move to another broker. */
+  readonly isPinned?: boolean;
   /**
    * Sends a frame, whose bytes the caller may then reuse. Returns false if further frames should wait for {@link
    * FrameSender.drained}.

@@ -95,7 +95,6 @@ interface Opening {
 export class Session implements LocalSession, ClientFrameVisitor {
   readonly session: string;
   readonly client: string;
-  readonly isPinned = false;
   readonly startedAt: number;
   /** The quota of the session's namespace. */
   readonly namespaceQuota: NamespaceQuota;
@@ -279,6 +278,10 @@ export class Session implements LocalSession, ClientFrameVisitor {
       const binding = this.attachments.get(number);
       if (binding) this.broker.binder.resume(binding);
     }
+  }
+
+  get isPinned(): boolean {
+    return this.sender.transport?.isPinned === true;
   }
 
   /** Asks the client to reconnect: to `address`, or to any broker if that is empty. */

@@ -34,8 +34,12 @@ export class TaskEvents {
     this.maxReaders = maxReaders;
   }
 
-  /** See `Client.events`. */
-  async *read(request: ReadEventsRequest, caller: Caller, signal: AbortSignal): AsyncGenerator<EventPage> {
+  /** See `Client.events`. Without a signal, the iteration ends instead of waiting for an event. */
+  async *read(
+    request: ReadEventsRequest,
+    caller: Caller,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<EventPage> {
     const { broker, clock } = this;
     const { names } = caller;
     const { taskId } = request;
@@ -43,14 +47,18 @@ export class TaskEvents {
     const leave = this.admit(names);
     let wake = (): void => {};
     const onAbort = (): void => wake();
-    signal.addEventListener('abort', onAbort);
+    signal?.addEventListener('abort', onAbort);
     try {
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
-      for (let { after } = request; !signal.aborted;) {
+      for (let { after } = request; !isAborted(signal);) {
         let read = await new Promise<EventsRead | undefined>((resolve, reject) => {
           wake = () => resolve(undefined);
-          broker.events.read(mailbox, taskId, after, checked !== undefined, (error, result) =>
-            error ? reject(error) : resolve(result),
+          broker.events.read(
+            mailbox,
+            taskId,
+            after,
+            signal !== undefined && checked !== undefined,
+            (error, result) => (error ? reject(error) : resolve(result)),
           );
         });
         if (isAborted(signal)) return;
@@ -64,14 +72,14 @@ export class TaskEvents {
           checked = { requester, at: clock.elapsed() };
         }
         if (page.count > 0 || !page.isLast) yield page.isLast ? unqualified(page, names) : page;
-        if (page.isLast) return;
+        if (page.isLast || (!signal && page.count === 0)) return;
         after += page.count;
       }
     } catch (error) {
       throw names.error(error);
     } finally {
       leave();
-      signal.removeEventListener('abort', onAbort);
+      signal?.removeEventListener('abort', onAbort);
     }
   }
 
@@ -113,8 +121,8 @@ export class TaskEvents {
 }
 
 /** A function, because the compiler assumes that `aborted` does not change across an `await`. */
-function isAborted(signal: AbortSignal): boolean {
-  return signal.aborted;
+function isAborted(signal: AbortSignal | undefined): boolean {
+  return signal?.aborted === true;
 }
 
 /** An unknown `requester` means that the page reveals only the outcome, as republishing the id would. */

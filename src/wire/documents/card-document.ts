@@ -20,12 +20,13 @@ const DOCUMENT = z.object({
   tags: z.array(z.string()),
   inputSchema: z.string(),
   outputSchema: z.string(),
+  a2aCard: z.string().default(''),
 });
 
 /** Serializes a card as JSON. */
 export function writeCard({ mailbox, card, updatedAtMs }: StoredCard): string {
-  const { description, examples, tags, inputSchema, outputSchema } = card;
-  const fields = { description, examples, tags, inputSchema, outputSchema };
+  const { description, examples, tags, inputSchema, outputSchema, a2aCard } = card;
+  const fields = { description, examples, tags, inputSchema, outputSchema, a2aCard };
   return JSON.stringify({ mailbox, updatedAtMs, ...fields } satisfies z.infer<typeof DOCUMENT>);
 }
 
