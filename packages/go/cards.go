@@ -21,6 +21,8 @@ type Card struct {
 	Tags        []string
 	// InputSchema and OutputSchema are the JSON Schemas of the payload and the result, or nil.
 	InputSchema, OutputSchema json.RawMessage
+	// A2ACard has fields of an A2A agent card. It is nil unless the workers speak A2A.
+	A2ACard json.RawMessage
 	// UpdatedAt is when the card last changed.
 	UpdatedAt time.Time
 	// Online is true if at least one worker is attached.
@@ -101,6 +103,7 @@ func cardOf(view *pb.CardView) *Card {
 		Tags:         card.GetTags(),
 		InputSchema:  optionalJSON(card.GetInputSchema()),
 		OutputSchema: optionalJSON(card.GetOutputSchema()),
+		A2ACard:      optionalJSON(card.GetA2ACard()),
 		UpdatedAt:    optionalTime(view.GetUpdatedAtMs()),
 		Online:       view.GetWorkers() > 0,
 		Workers:      int(view.GetWorkers()),

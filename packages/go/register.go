@@ -48,6 +48,7 @@ func (o *WorkOptions) card() (*pb.Card, error) {
 		Tags:         o.Tags,
 		InputSchema:  string(o.InputSchema),
 		OutputSchema: string(o.OutputSchema),
+		A2ACard:      string(o.A2ACard),
 	}
 	return card, cmp.Or(
 		checkText("Description", card.Description),
@@ -55,5 +56,6 @@ func (o *WorkOptions) card() (*pb.Card, error) {
 		checkText("Tags", card.Tags...),
 		checkText("InputSchema", card.InputSchema),
 		checkText("OutputSchema", card.OutputSchema),
+		checkText("A2ACard", card.A2ACard),
 	)
 }

@@ -36,13 +36,14 @@ func TestAnyCardOptionReplacesTheCardAndNoOptionKeepsIt(t *testing.T) {
 		{WorkOptions{Tags: []string{"a"}}, Card{Tags: []string{"a"}}},
 		{WorkOptions{InputSchema: schema}, Card{InputSchema: schema}},
 		{WorkOptions{OutputSchema: schema}, Card{OutputSchema: schema}},
+		{WorkOptions{A2ACard: schema}, Card{A2ACard: schema}},
 	} {
 		mailbox := rand.Text()
 		mustPutCard(t, client, mailbox, "Old.")
 		startWorker(t, client, mailbox, echo, &each.options)
 		mustRequest(t, client, TaskInput{To: mailbox})
 		c := mustGetCard(t, client, mailbox)
-		got := Card{Description: c.Description, Examples: c.Examples, Tags: c.Tags, InputSchema: c.InputSchema, OutputSchema: c.OutputSchema}
+		got := Card{Description: c.Description, Examples: c.Examples, Tags: c.Tags, InputSchema: c.InputSchema, OutputSchema: c.OutputSchema, A2ACard: c.A2ACard}
 		if !reflect.DeepEqual(got, each.want) {
 			t.Errorf("got %+v, want %+v", got, each.want)
 		}
@@ -69,6 +70,7 @@ func TestWorkFailsForAnInvalidCardAndNamesTheField(t *testing.T) {
 		"Tags":         {Tags: []string{"\xff"}},
 		"InputSchema":  {InputSchema: json.RawMessage("\xff")},
 		"OutputSchema": {OutputSchema: json.RawMessage("\xff")},
+		"A2ACard":      {A2ACard: json.RawMessage("\xff")},
 	} {
 		if err := client.Work(ctx, mailbox, echo, options); err == nil || !strings.Contains(err.Error(), field+" is not UTF-8") {
 			t.Errorf("%s: %v", field, err)

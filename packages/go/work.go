@@ -54,6 +54,9 @@ type WorkOptions struct {
 	// InputSchema and OutputSchema are the JSON Schemas of the payload and the result, each a JSON object. They inform
 	// callers; tasks and results are not validated against them.
 	InputSchema, OutputSchema json.RawMessage
+	// A2ACard declares that the handler speaks A2A: it gets every A2A request whole, as application/a2a+json. It is a
+	// JSON object with any fields of an A2A 1.0 agent card, such as skills; {} only declares A2A.
+	A2ACard json.RawMessage
 }
 
 // Work calls the handler for each task of a mailbox: that of an agent (planner), or of a capability (type:summarize),

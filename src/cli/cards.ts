@@ -68,7 +68,7 @@ function explainOldBroker(error: unknown): never {
 }
 
 function rowOf(view: CardView) {
-  const { description, examples, tags, inputSchema, outputSchema } = view.card!;
+  const { description, examples, tags, inputSchema, outputSchema, a2aCard } = view.card!;
   return {
     mailbox: view.mailbox,
     description,
@@ -76,6 +76,7 @@ function rowOf(view: CardView) {
     tags,
     inputSchema: inputSchema === '' ? undefined : parseExactJson(inputSchema),
     outputSchema: outputSchema === '' ? undefined : parseExactJson(outputSchema),
+    a2aCard: a2aCard === '' ? undefined : parseExactJson(a2aCard),
     updatedAt: time(Number(view.updatedAtMs)),
     online: view.workers > 0,
     workers: view.workers,

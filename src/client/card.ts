@@ -2,9 +2,9 @@ import { create } from '@bufbuild/protobuf';
 import type { Card, CardView } from '../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../wire/gen/agenthub/v1/registry_pb.ts';
 import { invalidField, name } from './checks.ts';
-import { parseJson } from './json.ts';
+import { parseJson, stringifyJson } from './json.ts';
 import type { JsonSchema, Schema } from './schema.ts';
-import { jsonSchemaText } from './schema.ts';
+import { isPlainObject, jsonSchemaText } from './schema.ts';
 
 /** The description of a mailbox's workers, and the current state of the mailbox. */
 export interface AgentCard {
@@ -17,6 +17,8 @@ export interface AgentCard {
   readonly inputSchema: JsonSchema | undefined;
   /** The schema of the result; undefined if the card has none. */
   readonly outputSchema: JsonSchema | undefined;
+  /** Fields of an A2A agent card; undefined unless the workers speak A2A. */
+  readonly a2aCard: Readonly<Record<string, unknown>> | undefined;
   /** Unix milliseconds at which the card last changed. */
   readonly updatedAtMs: number;
   /** Whether at least one worker is attached. */
@@ -47,17 +49,31 @@ export interface CardOptions<In extends Schema = Schema, Out extends Schema = Sc
    * fails the attempt. A plain JSON Schema only describes.
    */
   readonly output?: Out | undefined;
+  /**
+   * Declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The object has
+   * any fields of an A2A 1.0 agent card, such as `skills`, for the mailbox's A2A endpoint; `{}` only declares A2A.
+   */
+  readonly a2aCard?: Readonly<Record<string, unknown>> | undefined;
 }
 
 /** The card for a worker's options; undefined if they describe nothing. @throws HubError `invalid`, naming the option. */
-export function cardOf({ description, examples, tags, input, output }: CardOptions): Card | undefined {
-  if ([description, examples, tags, input, output].every((option) => option === undefined)) return undefined;
+export function cardOf({
+  description,
+  examples,
+  tags,
+  input,
+  output,
+  a2aCard,
+}: CardOptions): Card | undefined {
+  if ([description, examples, tags, input, output, a2aCard].every((option) => option === undefined))
+    return undefined;
   return create(CardSchema, {
     description: description === undefined ? '' : name(description, 'description'),
     examples: texts(examples, 'examples'),
     tags: texts(tags, 'tags'),
     inputSchema: jsonSchemaText(input, 'input'),
     outputSchema: jsonSchemaText(output, 'output'),
+    a2aCard: a2aCardText(a2aCard),
   });
 }
 
@@ -68,8 +84,9 @@ export function agentCardOf({ card = create(CardSchema), ...view }: CardView): A
     description: card.description,
     examples: card.examples,
     tags: card.tags,
-    inputSchema: parseSchema(card.inputSchema),
-    outputSchema: parseSchema(card.outputSchema),
+    inputSchema: parseObject(card.inputSchema),
+    outputSchema: parseObject(card.outputSchema),
+    a2aCard: parseObject(card.a2aCard),
     updatedAtMs: Number(view.updatedAtMs),
     online: view.workers > 0,
     workers: view.workers,
@@ -85,6 +102,13 @@ function texts(list: readonly string[] | undefined, field: string): string[] {
   return Array.from(list, (item, index) => name(item, `${field}[${index}]`));
 }
 
-function parseSchema(text: string): JsonSchema | undefined {
-  return text === '' ? undefined : (parseJson(text) as JsonSchema);
+function a2aCardText(card: CardOptions['a2aCard']): string {
+  if (card === undefined) return '';
+  if (!isPlainObject(card))
+    throw invalidField('a2aCard', 'must be an object with fields of an A2A agent card, or {}');
+  return stringifyJson(card, 'a2aCard');
+}
+
+function parseObject(text: string): Record<string, unknown> | undefined {
+  return text === '' ? undefined : (parseJson(text) as Record<string, unknown>);
 }

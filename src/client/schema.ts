@@ -66,8 +66,8 @@ function convert({ '~standard': standard }: StandardSchema, side: Side): JsonSch
   }
 }
 
-/** Does not compare with `Object.prototype`, which differs between realms. */
-function isPlainObject(value: unknown): boolean {
+/** Whether a value is an object literal. Does not compare with `Object.prototype`, which differs between realms. */
+export function isPlainObject(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;

@@ -65,6 +65,7 @@ export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
   tags: true,
   input: true,
   output: true,
+  a2aCard: true,
 });
 
 /** A running worker. */

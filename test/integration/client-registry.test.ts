@@ -62,6 +62,16 @@ describe('cards', () => {
     expect(await hub.getCard('replaced')).toMatchObject({ description: '', inputSchema: undefined });
   });
 
+  test('an A2A card alone describes a worker, even if it is empty, and must be an object', async () => {
+    for (const a2aCard of [{}, { skills: [{ id: 'größe' }] }]) {
+      await hub.work('speaks', idle, { a2aCard });
+      expect((await hub.getCard('speaks'))?.a2aCard).toEqual(a2aCard);
+    }
+    await expect(hub.work('speaks', idle, { a2aCard: '{}' as never })).rejects.toMatchObject({
+      field: 'a2aCard',
+    });
+  });
+
   test('cards() lists the cards with a prefix across pages', async () => {
     const mailboxes = Array.from({ length: 101 }, (_, index) => `paged-${1_000 + index}`);
     const put = (mailbox: string) => hub.call(Registry.method.putCard, { mailbox, card: { tags: ['a'] } });

@@ -1,7 +1,7 @@
 """The registry: cards that describe what the workers of a mailbox do."""
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,7 @@ from agenthub.messages import checked_text
 from agenthub.schemas import Schema, schema_text
 from agenthub.session import Session
 from agenthub.v1 import registry_pb2
+from agenthub.values import encode
 
 FEATURE = "the registry"
 # How long storing a card is retried, in seconds. It is short, because the worker takes no tasks in the meantime.
@@ -43,6 +44,8 @@ class Card:
     running: int
     suspended: int
     """Tasks that wait for input."""
+    a2a_card: dict[str, Any] | None = None
+    """Fields of an A2A agent card, if the workers speak A2A."""
 
 
 def build_card(
@@ -51,9 +54,10 @@ def build_card(
     tags: Iterable[str] | None,
     input: Schema | None,
     output: Schema | None,
+    a2a_card: Mapping[str, Any] | None,
 ) -> registry_pb2.Card | None:
     """The card for the options of `Hub.work`, or None if none is given. Raises TypeError or ValueError for a bad one."""
-    if all(option is None for option in (description, examples, tags, input, output)):
+    if all(option is None for option in (description, examples, tags, input, output, a2a_card)):
         return None
     return registry_pb2.Card(
         description="" if description is None else checked_text(description, "description"),
@@ -61,7 +65,16 @@ def build_card(
         tags=checked_texts(tags, "tags"),
         input_schema=schema_text(input, "input"),
         output_schema=schema_text(output, "output"),
+        a2a_card=a2a_card_text(a2a_card),
     )
+
+
+def a2a_card_text(card: Mapping[str, Any] | None) -> str:
+    if card is None:
+        return ""
+    if not isinstance(card, Mapping):
+        raise TypeError(f"a2a_card must be a dict with fields of an A2A agent card, not {card!r}")
+    return encode(card, "a2a_card")[0].decode()
 
 
 def checked_texts(texts: Iterable[str] | None, name: str) -> list[str]:
@@ -128,21 +141,22 @@ def card_of(view: registry_pb2.CardView) -> Card:
         description=view.card.description,
         examples=tuple(view.card.examples),
         tags=tuple(view.card.tags),
-        input_schema=parse_schema(view.card.input_schema, view.mailbox),
-        output_schema=parse_schema(view.card.output_schema, view.mailbox),
+        input_schema=parse_object(view.card.input_schema, "a schema", view.mailbox),
+        output_schema=parse_object(view.card.output_schema, "a schema", view.mailbox),
         updated_at_ms=view.updated_at_ms,
         online=view.workers > 0,
         workers=view.workers,
         queued=view.queued,
         running=view.running,
         suspended=view.suspended,
+        a2a_card=parse_object(view.card.a2a_card, "the A2A card", view.mailbox),
     )
 
 
-def parse_schema(text: str, mailbox: str) -> dict[str, Any] | None:
+def parse_object(text: str, what: str, mailbox: str) -> dict[str, Any] | None:
     """Python refuses some valid JSON, such as very long integers. One such card must not end a listing."""
     try:
         return dict(json.loads(text)) if text else None
     except (RecursionError, ValueError) as error:
-        log.warning("a schema in the card of %s can't be read: %s", mailbox, error)
+        log.warning("%s in the card of %s can't be read: %s", what, mailbox, error)
         return None

@@ -120,6 +120,7 @@ class Hub(Session):
         tags: Iterable[str] | None = None,
         input: Mapping[str, Any] | None = None,
         output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
     ) -> Worker: ...
 
     @overload
@@ -136,6 +137,7 @@ class Hub(Session):
         tags: Iterable[str] | None = None,
         input: type[Model],
         output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
     ) -> Worker: ...
 
     def work(
@@ -151,6 +153,7 @@ class Hub(Session):
         tags: Iterable[str] | None = None,
         input: Schema | None = None,
         output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
     ) -> Worker:
         """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
 
@@ -163,17 +166,21 @@ class Hub(Session):
         `agent` names the worker; the default is the hub's agent. With `types`, tasks of other types stay in the
         mailbox. A second call with the same mailbox, agent and types replaces the handler.
 
-        With `description`, `examples`, `tags`, `input` or `output`, the mailbox's card is stored before the worker takes
-        tasks. The call waits for that, and raises HubError if the card is invalid or denied. On an event loop it returns
-        at once, and such a refusal ends the session. After any other failure, the worker runs without the card.
+        With `description`, `examples`, `tags`, `input`, `output` or `a2a_card`, the mailbox's card is stored before the
+        worker takes tasks. The call waits for that, and raises HubError if the card is invalid or denied. On an event
+        loop it returns at once, and such a refusal ends the session. After any other failure, the worker runs without
+        the card.
 
         `input` and `output` are Pydantic models, or JSON Schemas that only describe. With an input model, the handler
         gets an instance instead of the task, and an invalid payload fails the task permanently. With an output model,
         an invalid result fails the attempt.
+
+        `a2a_card` declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The
+        dict has any fields of an A2A 1.0 agent card, such as `skills`; `{}` only declares A2A.
         """
         if mailbox.startswith("reply:"):
             raise ValueError(f"{mailbox} has no tasks: use `results`")
-        card = cards.build_card(description, examples, tags, input, output)
+        card = cards.build_card(description, examples, tags, input, output, a2a_card)
         attach = session_pb2.Attach(mailbox=mailbox, window=concurrency, agent=agent or self._agent, types=tuple(types))
         handle = self._prepare(handler, input, output)
         if card is None:

@@ -64,6 +64,14 @@ def test_a_worker_without_options_neither_creates_nor_changes_a_card(hub, other,
     assert card_of(hub, mailbox).description == "Echoes."
 
 
+def test_an_a2a_card_alone_describes_a_worker_even_if_it_is_empty(hub, mailbox):
+    for a2a_card in {}, {"skills": [{"id": "größe"}]}:
+        hub.work(mailbox, echo, a2a_card=a2a_card)
+        assert card_of(hub, mailbox).a2a_card == a2a_card
+    with pytest.raises(TypeError, match="a2a_card must be a dict"):
+        hub.work(mailbox, echo, a2a_card="{}")
+
+
 def test_delete_card_says_whether_there_was_a_card(hub, mailbox):
     hub.work(mailbox, echo, description="Echoes.")
     assert [hub.delete_card(mailbox).result(TIMEOUT_S) for _ in range(2)] == [True, False]
