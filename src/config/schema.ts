@@ -25,6 +25,7 @@ import { requiredClaims } from './required-claims.ts';
 import { throttles } from './throttle.ts';
 import { formatDuration, formatSize } from './units.ts';
 import { DAY, GIB, HOUR, key, KIB, MIB, optional, SECOND, section, YEAR } from './sections/builders.ts';
+import { a2aSection } from './sections/a2a.ts';
 import { historySection } from './sections/history.ts';
 import { httpSection } from './sections/http.ts';
 
@@ -131,6 +132,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         ),
       }),
       http: httpSection(),
+      a2a: a2aSection(),
       tls: section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
         certFile: optional(text, 'Certificate chain, PEM.'),
         keyFile: optional(text, 'Private key of the certificate, PEM.'),

@@ -1,6 +1,7 @@
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import type { Api } from '../api/api.ts';
 import type { Config } from '../config/schema.ts';
+import { A2A_SERVICE, a2aService } from '../frontend/a2a/grpc/service.ts';
 import { eventBusService } from '../frontend/eventbus/service.ts';
 import { adminService } from '../frontend/native/admin-service.ts';
 import { brokerService } from '../frontend/native/broker-service.ts';
@@ -18,6 +19,7 @@ import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../wire/gen/agenthub/v1/registry_pb.ts';
 import { EventBus } from '../wire/gen/eventbus/eventbus_pb.ts';
 import { Health } from '../wire/gen/health/v1/health_pb.ts';
+import { agentOptions } from './a2a.ts';
 
 /** The dependencies of the gRPC port. */
 export interface GrpcPortParts {
@@ -42,16 +44,22 @@ export function createGrpc(
   };
   const maxConnections = capConnections(1 / 2, config.grpc.maxConnections);
   const options = { ...config.grpc, maxConnections, ownPort, tls };
-  return new GrpcServer(servicesOf(api), { clock, logger, counts }, options);
+  return new GrpcServer(servicesOf(api, config), { clock, logger, counts }, options);
 }
 
-function servicesOf(api: Api): Service[] {
+function servicesOf(api: Api, config: Config): Service[] {
+  const { a2a, limits } = config;
   return [
     brokerService(api),
     adminService(api),
     registryService(api),
     eventBusService(api),
-    ...grpcHealth(api, [Broker.typeName, EventBus.typeName, Admin.typeName, Registry.typeName]),
+    a2aService(api, {
+      ...agentOptions(config),
+      defaultMailbox: a2a.defaultMailbox,
+      taskBytes: limits.taskBytes,
+    }),
+    ...grpcHealth(api, [Broker.typeName, EventBus.typeName, Admin.typeName, Registry.typeName, A2A_SERVICE]),
     ...reflection([Broker, EventBus, Admin, Registry, Health]),
   ];
 }

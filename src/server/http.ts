@@ -7,13 +7,14 @@ import { OpsApi } from '../api/ops.ts';
 import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';
 import { BufferBudget } from '../transport/http/api/buffer-budget.ts';
 import type { ExchangeHandler } from '../transport/http/api/exchange.ts';
-import { ApiGate, MCP_PATH } from '../transport/http/api/gate.ts';
+import { A2A_PREFIX, ApiGate, MCP_PATH } from '../transport/http/api/gate.ts';
 import { HttpServer } from '../transport/http/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { capConnections, packageVersion, systemClock, systemRandom } from '../std/system.ts';
+import { agentOptions } from './a2a.ts';
 
 /** The dependencies of the HTTP ports. */
 export interface HttpPortsParts {
@@ -92,8 +93,9 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
   };
 }
 
-/** Returns the HTTP API and the MCP endpoint of a broker. */
-export function apiHandler({ http, limits, service }: Config, api: Api, logger: Logger): ExchangeHandler {
+/** Returns the HTTP API, and the A2A and MCP endpoints of a broker. */
+export function apiHandler(config: Config, api: Api, logger: Logger): ExchangeHandler {
+  const { http, limits, service, tls } = config;
   const budget = new BufferBudget(http.apiMaxBufferBytes);
   const shared = { api, clock: systemClock, logger, taskBytes: limits.taskBytes, budget };
   const rest = loadedOnDemand(async () => {
@@ -104,7 +106,15 @@ export function apiHandler({ http, limits, service }: Config, api: Api, logger: 
     const { mcpEndpoint } = await import('../frontend/mcp/http/endpoint.ts');
     return mcpEndpoint({ ...shared, version: service.version ?? packageVersion() });
   });
-  return (exchange) => (exchange.request.url?.startsWith(MCP_PATH) ? mcp : rest)(exchange);
+  const a2a = loadedOnDemand(async () => {
+    const { a2aEndpoint } = await import('../frontend/a2a/http/endpoint.ts');
+    return a2aEndpoint({ ...shared, ...agentOptions(config), hasTls: tls.certFile !== undefined });
+  });
+  return (exchange) => {
+    const { url = '' } = exchange.request;
+    if (url.startsWith(A2A_PREFIX)) return a2a(exchange);
+    return (url.startsWith(MCP_PATH) ? mcp : rest)(exchange);
+  };
 }
 
 /** A framework takes 100 ms to load, so the first request loads it. */

@@ -4,6 +4,9 @@ import { serialize } from './json.ts';
 /** The media type of server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
 export const EVENT_STREAM = 'text/event-stream';
 
+/** A comment, which keeps proxies and clients from closing a silent stream. */
+export const KEEP_ALIVE = ': keep-alive\n\n';
+
 /** Whether an `Accept` header names server-sent events. */
 export function acceptsEventStream(accept = ''): boolean {
   return /(^|,)\s*text\/event-stream\s*($|,|;(?!\s*q=0(\.0*)?\s*($|,)))/i.test(accept);

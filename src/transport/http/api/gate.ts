@@ -32,7 +32,7 @@ export class ApiGate implements Mount {
   }
 
   serves(path: string): boolean {
-    return path.startsWith('/v1/') || path === MCP_PATH;
+    return path.startsWith('/v1/') || path.startsWith(A2A_PREFIX) || path === MCP_PATH;
   }
 
   serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void {
@@ -92,6 +92,9 @@ export class ApiGate implements Mount {
 
 /** The path of MCP, which passes the same gate as the paths under `/v1/`. */
 export const MCP_PATH = '/mcp';
+
+/** The start of the paths of A2A, which pass that gate, too. */
+export const A2A_PREFIX = '/a2a/';
 
 /** The dependencies and limits of an {@link ApiGate}. */
 export interface ApiGateOptions {

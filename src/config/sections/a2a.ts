@@ -1,0 +1,44 @@
+import type { Kind } from '../kinds.ts';
+import { text } from '../kinds.ts';
+import { optional, section } from './builders.ts';
+
+/** The configuration keys `a2a.*`. */
+export function a2aSection() {
+  return section('The A2A agent of each mailbox.', {
+    publicUrl: optional(
+      baseUrl,
+      'URL of the HTTP port in agent cards, to which `/a2a/<mailbox>/` is appended. Default: the `Host` header of the request, with `https` if the port has TLS or `X-Forwarded-Proto` says so.',
+    ),
+    grpcAddress: optional(
+      hostAndPort,
+      'Address of the gRPC port in agent cards. Default: cards do not list gRPC, because Google ADK refuses such a card.',
+    ),
+    defaultMailbox: optional(
+      text,
+      'Mailbox for gRPC calls without a `tenant`. Default: such calls are refused.',
+    ),
+  });
+}
+
+/** An HTTP URL to which a path can be appended. It is parsed without its final slash. */
+const baseUrl: Kind<string> = {
+  ...text,
+  accepts: 'an HTTP URL without credentials, query or fragment',
+  hint: 'such as https://hub.example.org',
+  parse: (input) => {
+    const url = URL.parse(text.parse(input) ?? '');
+    const isPlain = url !== null && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
+    return isPlain ? url.href.replace(/\/+$/, '') : undefined;
+  },
+};
+
+const hostAndPort: Kind<string> = {
+  ...text,
+  accepts: '`host:port`',
+  hint: 'such as hub.example.org:50051',
+  parse: (input) => {
+    const address = text.parse(input) ?? '';
+    const isValid = /^[^/@?#\s]+:\d+$/.test(address) && URL.canParse(`http://${address}`);
+    return isValid ? address : undefined;
+  },
+};

@@ -1,0 +1,67 @@
+import type { AgentInterface } from '@a2a-js/sdk';
+import type { A2ARequestHandler } from '@a2a-js/sdk/server';
+import type { Client } from '../../../api/client.ts';
+import type { Clock, Random } from '../../../std/clock.ts';
+import { MailboxAgent } from '../inbound/agent.ts';
+
+/** Creates the agent that serves one call, whichever binding has carried the call. */
+export function agentFor(call: AgentCall, options: AgentOptions): A2ARequestHandler {
+  const { client, mailbox, signal, header } = call;
+  const { clock, random, requiresToken } = options;
+  const headers: Record<string, string> = {};
+  for (const name of TRACE_HEADERS) {
+    const value = header(name);
+    if (value !== undefined) headers[name] = value;
+  }
+  const interfaces = { urls: interfacesOf(call, options), requiresToken };
+  return new MailboxAgent({ client, mailbox, signal, clock, random, interfaces, headers });
+}
+
+/** One authenticated call to the agent of a mailbox. */
+export interface AgentCall {
+  readonly client: Client;
+  readonly mailbox: string;
+  /** Aborted when the caller has gone, or the broker stops. */
+  readonly signal: AbortSignal;
+  /** Returns a request header by its name in lower case. */
+  readonly header: (name: string) => string | undefined;
+  /** The origin at which the caller has reached the HTTP port, if it has. */
+  readonly origin?: string | undefined;
+}
+
+/** What the agents of all mailboxes share. */
+export interface AgentOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** The URL of the HTTP port in cards, without a final slash. Default: the origin of the call. */
+  readonly publicUrl?: string | undefined;
+  /** The address of the gRPC port in cards. Default: cards don't list gRPC. */
+  readonly grpcAddress?: string | undefined;
+  /** Whether cards tell clients to send a bearer token. */
+  readonly requiresToken: boolean;
+}
+
+const TRACE_HEADERS = ['traceparent', 'tracestate'];
+
+/** In the order of preference. */
+function interfacesOf({ mailbox, origin }: AgentCall, options: AgentOptions): AgentInterface[] {
+  const { publicUrl = origin, grpcAddress } = options;
+  const interfaces: AgentInterface[] = [];
+  if (publicUrl !== undefined) {
+    // Without the final slash, clients that resolve paths against the URL would drop the mailbox.
+    const url = `${publicUrl}/a2a/${pathSegmentOf(mailbox)}/`;
+    interfaces.push(
+      { url, protocolBinding: 'JSONRPC', protocolVersion: '1.0', tenant: '' },
+      { url, protocolBinding: 'HTTP+JSON', protocolVersion: '1.0', tenant: '' },
+      { url, protocolBinding: 'JSONRPC', protocolVersion: '0.3', tenant: '' },
+    );
+  }
+  if (grpcAddress !== undefined)
+    interfaces.push({ url: grpcAddress, protocolBinding: 'GRPC', protocolVersion: '1.0', tenant: mailbox });
+  return interfaces;
+}
+
+/** A path may contain colons, so `type:ocr` stays readable. */
+function pathSegmentOf(mailbox: string): string {
+  return encodeURIComponent(mailbox).replaceAll('%3A', ':');
+}

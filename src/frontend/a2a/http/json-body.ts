@@ -1,0 +1,59 @@
+import { isUtf8 } from 'node:buffer';
+import {
+  A2A_ERROR_CODE,
+  ContentTypeNotSupportedError,
+  JsonRpcRequestMalformedError,
+} from '@a2a-js/sdk/errors';
+import { invalid, messageOf } from '../../../std/errors.ts';
+import { checkValues } from '../binding/values.ts';
+import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
+
+/** The JSON body of a request. */
+export class JsonBody {
+  /** The parsed body. Call {@link check} before anything that recurses into it. */
+  readonly value: unknown;
+  readonly #text: string;
+
+  /** @throws A2AError if the body is not JSON, or its content type says so. */
+  constructor(bytes: Buffer, contentType = JSON_MEDIA_TYPE) {
+    if (![JSON_MEDIA_TYPE, A2A_MEDIA_TYPE].includes(contentType.replace(/;.*/, '').trim().toLowerCase()))
+      throw new ContentTypeNotSupportedError(
+        `the content type "${contentType}" is not supported; send ${JSON_MEDIA_TYPE}`,
+      );
+    if (!isUtf8(bytes)) throw parseError('the body is not UTF-8');
+    this.#text = bytes.toString();
+    try {
+      this.value = JSON.parse(this.#text);
+    } catch (error) {
+      throw parseError(`the body is not JSON: ${messageOf(error).toWellFormed()}`);
+    }
+  }
+
+  /** @throws HubError `invalid` if the body is nested too deeply, or if a value would change on its way to the worker. */
+  check(): void {
+    // A reviver is slow, so only the rare body that needs one is parsed again.
+    if (checkValues(this.value).hasLargeNumber) JSON.parse(this.#text, refuseRounding);
+  }
+}
+
+/** The media type of JSON-RPC and of cards. */
+export const JSON_MEDIA_TYPE = 'application/json';
+
+/** Whether a JSON value is an object, as opposed to a list or a scalar. */
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function refuseRounding(key: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
+  const isLargeInteger = /^-?\d+$/.test(source) && !Number.isSafeInteger(value);
+  if (isLargeInteger && source !== JSON.stringify(value))
+    throw invalid(
+      key.slice(0, 100).toWellFormed(),
+      `the integer ${source} would be rounded, because A2A's numbers are doubles; send it as a string`,
+    );
+  return value;
+}
+
+function parseError(message: string): Error {
+  return new JsonRpcRequestMalformedError({ message, envelopeCode: A2A_ERROR_CODE.PARSE_ERROR });
+}
