@@ -23,6 +23,7 @@ import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
 import { Quotas } from './quotas/quotas.ts';
 import { CardStore } from './registry/card-store.ts';
+import { KnownMailboxes } from './registry/known-mailboxes.ts';
 import { MailboxCounts } from './registry/mailbox-counts.ts';
 import { SessionAcceptor } from './sessions/acceptor.ts';
 import { Backpressure } from './sessions/backpressure.ts';
@@ -129,6 +130,7 @@ function createServices(options: ApiOptions): ClientServices {
   const history = new TaskHistory(broker, lookup, clock);
   const subscriptions = new Subscriptions({ broker, clock, random, logger, quotas });
   const shards = new ShardViews(broker, status);
+  const counts = new MailboxCounts(broker);
   return {
     publisher,
     lookup,
@@ -147,7 +149,8 @@ function createServices(options: ApiOptions): ClientServices {
       broker,
       clock,
       cards: new CardStore({ open: options.openCards, clock, logger }),
-      counts: new MailboxCounts(broker),
+      counts,
+      known: new KnownMailboxes(broker, counts, clock),
     },
     admin: {
       broker,

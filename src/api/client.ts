@@ -6,7 +6,6 @@ import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
 import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelTaskResponseSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
-import type { StreamEvent } from '../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
@@ -142,10 +141,9 @@ export class Client {
     return this.#services.events.read(request, this.#caller, signal);
   }
 
-  /** Returns the events after the request's cursor that exist now, without waiting. Rejects like {@link events}. */
-  async storedEvents(request: pb.ReadEventsRequest): Promise<StreamEvent[]> {
-    const pages = await Array.fromAsync(this.#services.events.read(request, this.#caller, undefined));
-    return pages.flatMap(({ events }) => events);
+  /** Returns the pages of events that exist now, without waiting. Rejects like {@link events}. */
+  storedEvents(request: pb.ReadEventsRequest): Promise<EventPage[]> {
+    return Array.fromAsync(this.#services.events.read(request, this.#caller, undefined));
   }
 
   /** @throws HubError `permission` unless the caller could read the events of a new task with this requester. */

@@ -589,8 +589,10 @@ func (x *ReplayDeadLettersRequest) GetTaskIds() []string {
 }
 
 type ReplayDeadLettersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Replayed      uint64                 `protobuf:"varint,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Replayed uint64                 `protobuf:"varint,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	// Dead letters that stay, because their tasks have `no_replay`.
+	Skipped       uint64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,6 +630,13 @@ func (*ReplayDeadLettersResponse) Descriptor() ([]byte, []int) {
 func (x *ReplayDeadLettersResponse) GetReplayed() uint64 {
 	if x != nil {
 		return x.Replayed
+	}
+	return 0
+}
+
+func (x *ReplayDeadLettersResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -2570,9 +2579,10 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"O\n" +
 	"\x18ReplayDeadLettersRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
-	"\btask_ids\x18\x02 \x03(\tR\ataskIds\"7\n" +
+	"\btask_ids\x18\x02 \x03(\tR\ataskIds\"Q\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
-	"\breplayed\x18\x01 \x01(\x04R\breplayed\"J\n" +
+	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
+	"\askipped\x18\x02 \x01(\x04R\askipped\"J\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\".\n" +

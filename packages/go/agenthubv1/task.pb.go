@@ -207,7 +207,9 @@ type Task struct {
 	// requester then only determines who may do so, and `keep_result` has no effect.
 	NoReply bool `protobuf:"varint,20,opt,name=no_reply,json=noReply,proto3" json:"no_reply,omitempty"`
 	// Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
-	Continuation  *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	Continuation *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	// The task's dead letter is never replayed, because its publisher's protocol promises that an end is final.
+	NoReplay      bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +389,13 @@ func (x *Task) GetContinuation() *Continuation {
 		return x.Continuation
 	}
 	return nil
+}
+
+func (x *Task) GetNoReplay() bool {
+	if x != nil {
+		return x.NoReplay
+	}
+	return false
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -937,7 +946,7 @@ var File_agenthub_v1_task_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xf4\x05\n" +
+	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\x91\x06\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -965,7 +974,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x06repeat\x18\x12 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\x12\x16\n" +
 	"\x06retain\x18\x13 \x01(\bR\x06retain\x12\x19\n" +
 	"\bno_reply\x18\x14 \x01(\bR\anoReply\x12=\n" +
-	"\fcontinuation\x18\x15 \x01(\v2\x19.agenthub.v1.ContinuationR\fcontinuation\x1a:\n" +
+	"\fcontinuation\x18\x15 \x01(\v2\x19.agenthub.v1.ContinuationR\fcontinuation\x12\x1b\n" +
+	"\tno_replay\x18\x16 \x01(\bR\bnoReplay\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +

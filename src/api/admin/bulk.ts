@@ -31,8 +31,11 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _shards, done) =>
-        replay(broker, clock, request, (replayed) =>
-          done(undefined, create(ReplayDeadLettersResponseSchema, { replayed: BigInt(replayed) })),
+        replay(broker, clock, request, (replayed, skipped) =>
+          done(
+            undefined,
+            create(ReplayDeadLettersResponseSchema, { replayed: BigInt(replayed), skipped: BigInt(skipped) }),
+          ),
         ),
     );
     this.purgeRpc = router.defineShardRpc(
@@ -49,7 +52,8 @@ export class BulkOperations {
   async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
-    return create(ReplayDeadLettersResponseSchema, { replayed });
+    const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
+    return create(ReplayDeadLettersResponseSchema, { replayed, skipped });
   }
 
   /** Removes tasks from a mailbox. */

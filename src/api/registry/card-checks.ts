@@ -3,6 +3,7 @@ import { checkName, parseMailbox } from '../../core/mailbox-name.ts';
 import { bareName, checkQualified } from '../../core/namespace.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import { invalid, messageOf } from '../../std/errors.ts';
+import { depthOf } from '../../std/json-text.ts';
 import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 
@@ -45,15 +46,4 @@ function checkJsonObject(text: string, field: string): void {
     throw invalid(field, 'must be a JSON object');
   if (depthOf(text) > MAX_JSON_DEPTH)
     throw invalid(field, `is nested more than ${MAX_JSON_DEPTH} levels deep`);
-}
-
-/** The nesting depth of valid JSON. The parsed value would lack the members with duplicate names. */
-function depthOf(json: string): number {
-  let depth = 0;
-  let deepest = 0;
-  for (const [token] of json.matchAll(/"(?:[^"\\]|\\.)*"|[[\]{}]/g)) {
-    if (token === '{' || token === '[') deepest = Math.max(deepest, ++depth);
-    else if (token === '}' || token === ']') depth--;
-  }
-  return deepest;
 }

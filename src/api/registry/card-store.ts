@@ -43,6 +43,12 @@ export class CardStore {
     return document && readCard(document.value);
   }
 
+  /** Reads a card from the cache, which may lack a change that another broker has just made. */
+  async cached(mailbox: string): Promise<StoredCard | undefined> {
+    await this.#loadCache();
+    return this.#cache.get(keyOf(mailbox));
+  }
+
   /** Whether the mailbox has exactly this card. */
   async has(mailbox: string, card: Card): Promise<boolean> {
     const stored = await this.get(mailbox);

@@ -9,6 +9,7 @@ import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { StoredCard } from '../../wire/documents/card-document.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import {
+  CardSchema,
   DeleteCardResponseSchema,
   GetCardResponseSchema,
   ListCardsResponseSchema,
@@ -18,6 +19,7 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { Page } from '../page.ts';
 import { checkCard, checkCardMailbox } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
+import type { KnownMailboxes } from './known-mailboxes.ts';
 import type { MailboxCounts } from './mailbox-counts.ts';
 import { waitFor } from './wait-for.ts';
 
@@ -58,6 +60,27 @@ export class RegistryClient {
       const { views } = await this.#viewsOf([stored]);
       return create(GetCardResponseSchema, { view: views[0]! });
     });
+  }
+
+  /**
+   * Returns the card of a mailbox, an empty card if the mailbox has none but is in use, and otherwise undefined. This is
+   * cheap enough for every publish. Authorized like {@link get}.
+   */
+  async describe(name: string): Promise<pb.Card | undefined> {
+    const { names } = this.#caller;
+    const { known } = this.#services;
+    try {
+      const mailbox = names.qualify(name, 'mailbox');
+      checkCardMailbox(mailbox);
+      if (!this.#maySee(mailbox)) this.#caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
+      const cards = await this.#cards();
+      const stored =
+        (await cards.cached(mailbox)) ?? (known.wasInUse(mailbox) ? undefined : await cards.get(mailbox));
+      if (stored) return stored.card;
+      return known.wasInUse(mailbox) || (await known.isInUse(mailbox)) ? create(CardSchema) : undefined;
+    } catch (error) {
+      throw names.error(error);
+    }
   }
 
   list(request: pb.ListCardsRequest): Promise<pb.ListCardsResponse> {
@@ -127,6 +150,7 @@ export interface RegistryServices {
   readonly clock: Clock;
   readonly cards: CardStore;
   readonly counts: MailboxCounts;
+  readonly known: KnownMailboxes;
 }
 
 /** The requested page, or a shorter one if its cards exceed {@link PAGE_BYTES}. */

@@ -1,5 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
 import { fieldsOf } from '../../broker/owner/task-fields.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
@@ -23,6 +24,7 @@ import {
   TaskViewSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { pageSize } from '../page.ts';
 import { redact } from './lookup.ts';
@@ -69,6 +71,8 @@ export class TaskList {
     const { permissions, names } = caller;
     const size = pageSize(request.pageSize);
     parseToken(request.pageToken);
+    // An older broker would ignore the filter.
+    if (request.contextId !== '') requireFeature(broker.cluster.level, STREAMS_VERSION);
     for (const state of states) {
       if (TaskStateSchema.value[state]) continue;
       throw new HubError('invalid', `states has the unknown state ${state}`, { field: 'states' });
@@ -130,6 +134,8 @@ export class TaskList {
       if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
       if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
       if (states.size > 0 && !states.has(stateOf(owner, slot, now))) return false;
+      if (request.contextId !== '' && fieldsOf(owner.state, slot).contextId !== request.contextId)
+        return false;
       return request.requester === '' || fieldsOf(owner.state, slot).requester === request.requester;
     };
     const visit = (owner: Owner, slot: number): boolean => {

@@ -41,13 +41,13 @@ export function purge(
 
 /**
  * Redrives dead letters to their original mailbox, in their original order, as if they were new. `done` gets their
- * number once that is committed.
+ * number once that is committed, and the number of those that must not be replayed.
  */
 export function replay(
   broker: Broker,
   clock: Clock,
   { mailbox, taskIds }: BulkOperation,
-  done: (count: number) => void,
+  done: (count: number, skipped: number) => void,
 ): void {
   if (mailbox.startsWith(deadMailbox(''))) {
     throw new HubError('invalid', 'mailbox: name the original mailbox, without "dead:"', {
@@ -55,14 +55,13 @@ export function replay(
     });
   }
   checkQualified(mailbox, 'mailbox');
-  applyToMatching(
-    broker,
-    clock,
-    deadMailbox(mailbox),
-    taskIds,
-    (owner, slot) => owner.transitions.redrive(slot, clock.now()),
-    done,
-  );
+  let skipped = 0;
+  const redrive = ({ state, transitions }: Owner, slot: number): boolean => {
+    const isFinal = state.tasks.kind[slot] !== Kind.result && fieldsOf(state, slot).noReplay;
+    if (isFinal) skipped++;
+    return !isFinal && transitions.redrive(slot, clock.now());
+  };
+  applyToMatching(broker, clock, deadMailbox(mailbox), taskIds, redrive, (count) => done(count, skipped));
 }
 
 function applyToMatching(

@@ -37,6 +37,7 @@ export const TaskField = {
   retain: 19,
   noReply: 20,
   continuation: 21,
+  noReplay: 22,
 } as const;
 
 /** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
@@ -187,6 +188,9 @@ export class TaskScan {
         case TaskField.noReply:
           scanner.expectVarint('task.no_reply');
           noReply = scanner.value !== 0;
+          break;
+        case TaskField.noReplay:
+          scanner.expectVarint('task.no_replay');
           break;
         case TaskField.continuation:
           throw invalidField('task.continuation', 'is set by the broker, and must not be published');
@@ -353,6 +357,7 @@ export interface TaskFields {
   /** Set only for a schedule. */
   readonly repeat: Repeat | undefined;
   readonly ttlMs: number;
+  readonly noReplay: boolean;
 }
 
 /** Reads {@link TaskFields} from a serialized task, which was checked when it was accepted. */
@@ -369,6 +374,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     contextId: '',
     repeat: undefined as Repeat | undefined,
     ttlMs: 0,
+    noReplay: false,
   };
   scanner.open(bytes, 0, bytes.length);
   while (scanner.next()) {
@@ -382,6 +388,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     else if (field === TaskField.maxRun) fields.maxRunMs = scanner.value;
     else if (field === TaskField.context) fields.contextId = textOf(bytes, start, stop);
     else if (field === TaskField.ttl) fields.ttlMs = scanner.value;
+    else if (field === TaskField.noReplay) fields.noReplay = scanner.value !== 0;
     else if (field === TaskField.repeat)
       fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);
   }

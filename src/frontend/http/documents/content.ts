@@ -2,6 +2,7 @@ import { z } from '@hono/zod-openapi';
 import { JsonText } from '../../../transport/http/api/json.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { mediaKind, payloadText } from '../../../wire/native/payload-text.ts';
 
 /** A payload, a result, a chunk, a question or an input. It is always inside JSON, so a browser never runs it. */
 export const contentSchema = z
@@ -44,22 +45,10 @@ export function payloadDocument(
 ): ContentDocument {
   const isTruncated = payload.length < fullBytes;
   const about = { contentType: contentType || undefined, truncated: isTruncated || undefined };
-  const kind = mediaKind(contentType);
-  const text = kind === 'data' ? undefined : decode(payload, isTruncated);
-  if (text === undefined || (kind === 'unknown' && CONTROL_CHARACTER.test(text)))
-    return { data: base64(payload), ...about };
-  return { ...(kind === 'json' && !isTruncated ? jsonDocument(text) : { text }), ...about };
+  const text = payloadText({ payload, contentType }, isTruncated);
+  if (text === undefined) return { data: base64(payload), ...about };
+  return { ...(mediaKind(contentType) === 'json' && !isTruncated ? jsonDocument(text) : { text }), ...about };
 }
-
-/** What a media type says about a content. `curl --data` sends any text as a form, so that type says nothing. */
-export function mediaKind(contentType: string): 'json' | 'text' | 'data' | 'unknown' {
-  const essence = contentType.split(';', 1)[0]!.trim().toLowerCase();
-  if (essence === 'application/json' || essence.endsWith('+json')) return 'json';
-  if (essence.startsWith('text/')) return 'text';
-  return essence === '' || essence === 'application/x-www-form-urlencoded' ? 'unknown' : 'data';
-}
-
-const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u;
 
 /** Invalid JSON stays text. */
 function jsonDocument(text: string): ContentDocument {
@@ -67,15 +56,6 @@ function jsonDocument(text: string): ContentDocument {
     return { json: new JsonText(text) };
   } catch {
     return { text };
-  }
-}
-
-/** Decodes UTF-8, or returns `undefined`. Truncated text may end within a character. */
-function decode(bytes: Uint8Array, isTruncated: boolean): string | undefined {
-  try {
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes, { stream: isTruncated });
-  } catch {
-    return undefined;
   }
 }
 

@@ -14,7 +14,7 @@ import { authenticateForTask } from '../authentication.ts';
 import { readBody } from '../../../transport/http/api/body.ts';
 import { decodeUtf8 } from '../body.ts';
 import type { App } from '../context.ts';
-import { mediaKind } from '../documents/content.ts';
+import { mediaKind } from '../../../wire/native/payload-text.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath } from '../parameters.ts';

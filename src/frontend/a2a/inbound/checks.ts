@@ -1,0 +1,38 @@
+import type { Message } from '@a2a-js/sdk';
+import { Role } from '@a2a-js/sdk';
+import { RequestMalformedError, TaskNotFoundError } from '@a2a-js/sdk/errors';
+import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
+
+/** The error for a field with an invalid value. */
+export function malformed(field: string, problem: string): Error {
+  return new RequestMalformedError(`${field}: ${problem}`);
+}
+
+/** The error for a task that does not exist, or that the caller may not read. */
+export function taskNotFound(id: string): Error {
+  return new TaskNotFoundError(`there is no task ${id.slice(0, MAX_ID_BYTES).toWellFormed()}`);
+}
+
+/** @throws RequestMalformedError unless the message is one that a client may send. */
+export function checkMessage(message: Message | undefined): asserts message is Message {
+  if (!message) throw malformed('message', 'is required');
+  const { messageId, role, parts } = message;
+  if (messageId === '' || Buffer.byteLength(messageId) > MAX_ID_BYTES)
+    throw malformed('message.messageId', `must have 1 to ${MAX_ID_BYTES} bytes`);
+  if (role !== Role.ROLE_USER && role !== Role.ROLE_AGENT)
+    throw malformed('message.role', 'must be ROLE_USER');
+  if (parts.length === 0) throw malformed('message.parts', 'must not be empty');
+  const empty = parts.findIndex(({ content }) => content === undefined);
+  if (empty >= 0) throw malformed(`message.parts[${empty}]`, 'must have text, raw, url or data');
+}
+
+/** @throws RequestMalformedError if the id is empty, and TaskNotFoundError if no task can have it. */
+export function checkTaskId(id: string, field: string): void {
+  if (id === '') throw malformed(field, 'is required');
+  if (Buffer.byteLength(id) > MAX_ID_BYTES) throw taskNotFound(id);
+}
+
+/** @throws RequestMalformedError if the length is negative. */
+export function checkHistoryLength(length: number | undefined, field: string): void {
+  if (length !== undefined && !(length >= 0)) throw malformed(field, 'must not be negative');
+}

@@ -1,0 +1,122 @@
+import type { SendMessageRequest } from '@a2a-js/sdk';
+import { UnsupportedOperationError } from '@a2a-js/sdk/errors';
+import type { ServerCallContext } from '@a2a-js/sdk/server';
+import { create } from '@bufbuild/protobuf';
+import type { Client } from '../../../api/client.ts';
+import { capabilityOf } from '../../../core/mailbox-name.ts';
+import type { Clock, Random } from '../../../std/clock.ts';
+import { HubError, toHubError } from '../../../std/errors.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
+import { A2A_MEDIA_TYPE, A2aHeader } from '../mapping/media-type.ts';
+import { isInterrupted, isTerminal } from '../mapping/messages.ts';
+import type { AddressedRequest } from '../mapping/request.ts';
+import { bodyOf, inputOf } from '../mapping/request.ts';
+import { TaskFold } from '../mapping/task-fold.ts';
+import { checkHistoryLength, checkMessage, checkTaskId, malformed } from './checks.ts';
+import type { PushConfigs } from './push.ts';
+import type { TaskReader } from './task-reader.ts';
+
+/** Stores a message: as a new task, or as the input of the task that the message names. */
+export class MessageSender {
+  readonly #options: SenderOptions;
+  readonly #reader: TaskReader;
+  readonly #push: PushConfigs;
+
+  constructor(options: SenderOptions, reader: TaskReader, push: PushConfigs) {
+    this.#options = options;
+    this.#reader = reader;
+    this.#push = push;
+  }
+
+  /** Resolves with the task when the message is durable. */
+  send(request: SendMessageRequest, context: ServerCallContext): Promise<TaskFold> {
+    const { message, configuration } = request;
+    checkMessage(message);
+    checkHistoryLength(configuration?.historyLength, 'configuration.historyLength');
+    const checked = { ...request, message };
+    return message.taskId === '' ? this.#start(checked, context) : this.#continue(checked, context);
+  }
+
+  async #start(request: AddressedRequest, context: ServerCallContext): Promise<TaskFold> {
+    const { client, mailbox, clock, random, headers } = this.#options;
+    const card = await cardOf(this.#options);
+    const requester = client.defaultRequester;
+    client.requireOutputAccess(mailbox, requester);
+    const [id, contextId] = [random.token(16), request.message.contextId || random.token(16)];
+    const message = { ...request.message, taskId: id, contextId };
+    const body = bodyOf({ ...request, message }, card.a2aCard !== '');
+    const trace = traceContextOf(headers['traceparent'] ?? '', headers['tracestate']);
+    const extensions = context.requestedExtensions?.join();
+    const task = create(TaskSchema, {
+      ...body,
+      id,
+      to: mailbox,
+      type: capabilityOf(mailbox),
+      requester,
+      contextId,
+      headers: {
+        ...body.headers,
+        ...(trace && traceHeaders(trace)),
+        ...(extensions ? { [A2aHeader.extensions]: extensions } : {}),
+      },
+      retain: true,
+      noReply: true,
+      noReplay: true,
+    });
+    const acceptedAtMs = milliseconds(clock.now());
+    const config = request.configuration?.taskPushNotificationConfig;
+    await (config ? this.#push.publishWith(task, config, context) : client.publishTask(task));
+    const speaksA2a = body.contentType === A2A_MEDIA_TYPE;
+    return new TaskFold({ id, contextId, speaksA2a, message, acceptedAtMs });
+  }
+
+  async #continue(request: AddressedRequest, context: ServerCallContext): Promise<TaskFold> {
+    const { client, mailbox, clock } = this.#options;
+    const { taskId, messageId: inputId } = request.message;
+    checkTaskId(taskId, 'message.taskId');
+    const task = await this.#reader.load(taskId);
+    const { contextId, speaksA2a } = task.origin;
+    if (![contextId, ''].includes(request.message.contextId))
+      throw malformed('message.contextId', `the task ${taskId} belongs to the context ${contextId}`);
+    if (task.hasInput(inputId)) return task;
+    if (!isInterrupted(task.state)) throw notWaiting(taskId, isTerminal(task.state));
+    const config = request.configuration?.taskPushNotificationConfig;
+    if (config) await this.#push.create({ ...config, taskId }, context);
+    const content = inputOf({ ...request, message: { ...request.message, contextId } }, speaksA2a);
+    const input = { mailbox, taskId, inputId, content, questionNumber: task.count };
+    await client.sendInput(create(SendInputRequestSchema, input)).catch((error: unknown) => {
+      throw toHubError(error).code === 'precondition' ? notWaiting(taskId, false) : error;
+    });
+    // The input is the event after its question. Reading it back could fail, although the message is durable.
+    const atMs = milliseconds(clock.now());
+    task.apply({ event: { case: 'input', value: create(InputSchema, { id: inputId, content, atMs }) } });
+    return task;
+  }
+}
+
+/** The call that a {@link MessageSender} serves, and its dependencies. */
+export interface SenderOptions {
+  readonly client: Client;
+  readonly mailbox: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** The `traceparent` and `tracestate` of the call, if it has them. */
+  readonly headers: Readonly<Record<string, string | undefined>>;
+}
+
+/** The card of the mailbox. @throws HubError `not_found` if the name may be misspelt, because its tasks would wait for days. */
+export async function cardOf({ client, mailbox }: Pick<SenderOptions, 'client' | 'mailbox'>): Promise<Card> {
+  const card = await client.registry.describe(mailbox);
+  if (card) return card;
+  const message = `there is no agent ${mailbox}: the mailbox has no card, no worker and no tasks; check its name, or start a worker`;
+  throw new HubError('not_found', message, { field: 'mailbox' });
+}
+
+function notWaiting(taskId: string, hasEnded: boolean): Error {
+  const problem = hasEnded ? 'has ended' : 'does not wait for input';
+  return new UnsupportedOperationError(`the task ${taskId} ${problem}; send the message without a task id`);
+}

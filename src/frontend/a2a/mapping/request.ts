@@ -1,0 +1,93 @@
+import type { Message, Part } from '@a2a-js/sdk';
+import { Role, SendMessageRequest } from '@a2a-js/sdk';
+import { create } from '@bufbuild/protobuf';
+import { depthOf } from '../../../std/json-text.ts';
+import { asBuffer } from '../../../wire/codec/bytes.ts';
+import type { Content, Input, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { A2A_MEDIA_TYPE, A2aHeader } from './media-type.ts';
+import { MAX_DOCUMENT_DEPTH, messageOf } from './messages.ts';
+import { contentOf, partOf, partOfPayload, payloadOf } from './parts.ts';
+
+/** A request whose message has the ids of its task and its context. */
+export type AddressedRequest = SendMessageRequest & { readonly message: Message };
+
+/** The fields of a task that hold its first message. */
+export type TaskBody = Pick<Task, 'payload' | 'contentType' | 'headers'>;
+
+/** The body of the task for a new message: plain if the message has one part, unless the workers speak A2A. */
+export function bodyOf(request: AddressedRequest, speaksA2a: boolean): TaskBody {
+  const { message } = request;
+  const headers: Record<string, string> = { [A2aHeader.messageId]: message.messageId };
+  const part = speaksA2a ? undefined : onlyPart(message);
+  const plain = part && payloadOf(part);
+  // A part of the A2A type would otherwise be taken for the request.
+  if (!plain || plain.contentType === A2A_MEDIA_TYPE)
+    return { payload: Buffer.from(serialize(request)), contentType: A2A_MEDIA_TYPE, headers };
+  if (hasDetails(request, part)) {
+    const parts = [{ ...part, content: undefined }];
+    headers[A2aHeader.request] = serialize({ ...request, message: { ...message, parts } });
+  }
+  return { ...plain, headers };
+}
+
+/** The content of the input for a follow-up message, by the rule of {@link bodyOf}. */
+export function inputOf(request: AddressedRequest, speaksA2a: boolean): Content {
+  const part = speaksA2a ? undefined : onlyPart(request.message);
+  return (
+    (part && contentOf(part)) ?? create(ContentSchema, { value: { case: 'json', value: serialize(request) } })
+  );
+}
+
+/** The message that a task stands for, whichever protocol has published the task. */
+export function firstMessageOf(task: TaskBody & Pick<Task, 'id'>): Message {
+  const { payload, contentType, headers } = task;
+  const whole = contentType === A2A_MEDIA_TYPE ? messageIn(asBuffer(payload).toString()) : undefined;
+  if (whole) return whole;
+  const part = partOfPayload(task);
+  const details = messageIn(headers[A2aHeader.request]);
+  if (details) return { ...details, parts: [{ ...part, ...details.parts[0], content: part.content }] };
+  return messageOf(Role.ROLE_USER, headers[A2aHeader.messageId] ?? task.id, part);
+}
+
+/** The message that an input stands for. */
+export function followUpOf({ id, content = create(ContentSchema) }: Input): Message {
+  const whole = content.value.case === 'json' ? messageIn(content.value.value) : undefined;
+  return whole?.messageId === id ? whole : messageOf(Role.ROLE_USER, id, partOf(content));
+}
+
+function onlyPart({ parts }: Message): Part | undefined {
+  return parts.length === 1 ? parts[0] : undefined;
+}
+
+function hasDetails({ message, metadata }: AddressedRequest, part: Part): boolean {
+  return (
+    (metadata ?? message.metadata ?? part.metadata) !== undefined ||
+    message.extensions.length + message.referenceTaskIds.length + part.filename.length > 0
+  );
+}
+
+/** Leaves out what is meant for the broker, above all the credentials of a push configuration. */
+function serialize({ message, metadata, configuration }: AddressedRequest): string {
+  const acceptedOutputModes = configuration?.acceptedOutputModes ?? [];
+  const forWorker = { acceptedOutputModes, taskPushNotificationConfig: undefined, returnImmediately: false };
+  return JSON.stringify(
+    SendMessageRequest.toJSON({
+      tenant: '',
+      message,
+      metadata,
+      configuration: acceptedOutputModes.length > 0 ? forWorker : undefined,
+    }),
+  );
+}
+
+/** Any publisher can set the content type and the headers, so the text may be anything. */
+function messageIn(json: string | undefined): Message | undefined {
+  if (json === undefined) return undefined;
+  try {
+    const { message } = SendMessageRequest.fromJSON(JSON.parse(json));
+    return message?.messageId && depthOf(json) <= MAX_DOCUMENT_DEPTH ? message : undefined;
+  } catch {
+    return undefined;
+  }
+}
