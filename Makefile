@@ -15,7 +15,10 @@ LINTED := $(CODE) jest.config.js
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
-PYTHON_CODE := packages/python examples/python test
+# The examples for agent frameworks. Each has its own Python environment.
+FRAMEWORKS := adk strands
+PYTHON_CODE := packages/python examples test
+PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemathesis)
 PYTHON_RULES := packages/python/pyproject.toml
 GO_MODULES := packages/go test/bench/load/go
 # Programs without a module of their own, which the tests build in the module of the SDK.
@@ -50,7 +53,7 @@ packages: install ## Build the npm packages, with and without the broker, and th
 	@ls *.whl
 
 ##@ Test and measure
-.PHONY: test e2e e2e-suites e2e-sim check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
+.PHONY: test e2e e2e-suites e2e-sim e2e-types check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
 
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
@@ -59,12 +62,19 @@ test: install lint-tools nats-server nginx chromium releases .tools/node-20/inst
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
-	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-sim operator-test-oldest)
+	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim operator-test-oldest)
 	@echo 'All long suites pass.'
 
 e2e-suites: install nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
-  .tools/chat/installed .tools/schemathesis/installed .tools/mcp-client/installed $(KUBE_FOR_TESTS)
+  .tools/chat/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
+
+# `make check` leaves these examples out, because their frameworks take minutes to install and to analyze.
+e2e-types: .tools/python/linters $(FRAMEWORKS:%=.tools/%/installed)
+	@for framework in $(FRAMEWORKS); do \
+	  .tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy-$$framework --config-file $(PYTHON_RULES) \
+	    --python-executable .tools/$$framework/bin/python examples/$$framework; \
+	done
 
 # The seeds that follow those of `make test`.
 e2e-sim:
@@ -96,7 +106,7 @@ bench-compare: install nats-server ## Compare with JetStream, RabbitMQ and BullM
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only compare $(ARGS)
 
-bench: install nats-server redis-server tools/compare/node_modules/.installed releases ## Run the benchmarks (30 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (30 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
@@ -253,17 +263,18 @@ PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/
 	@examples/python/install.sh $(@D) $<
 	@touch $@
 
-.tools/schemathesis/installed: tools/schemathesis/requirements.txt
-	@echo 'Installing schemathesis.'
-	@python3 -m venv $(@D)
-	@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
-	@touch $@
+$(PYTHON_TOOLS): .tools/%/installed: tools/%/requirements.txt
+	$(install-requirements)
 
-.tools/mcp-client/installed: tools/mcp-client/requirements.txt
-	@echo 'Installing the MCP client for Python.'
-	@python3 -m venv $(@D)
-	@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
-	@touch $@
+$(FRAMEWORKS:%=.tools/%/installed): .tools/%/installed: examples/%/requirements.txt
+	$(install-requirements)
+
+define install-requirements
+@echo 'Installing $<.'
+@python3 -m venv $(@D)
+@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+@touch $@
+endef
 
 .tools/python/linters: .tools/python/installed tools/lint/requirements.txt
 	@.tools/python/bin/pip install --quiet --disable-pip-version-check -r tools/lint/requirements.txt
