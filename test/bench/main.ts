@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { draw } from './charts.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
+import { a2a } from './measure/a2a.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
@@ -39,6 +40,7 @@ const MEASUREMENTS: Readonly<
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
   streams: { title: 'Output streams', run: streams },
+  a2a: { title: 'A2A calls to a mailbox', run: a2a },
   history: { title: 'Overhead of the history, and search', run: history },
   safety: { title: 'Overhead of access control, TLS, tracing and metrics', run: safety },
   attacks: { title: 'Latency under attack', run: attacks },
