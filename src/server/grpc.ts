@@ -2,6 +2,7 @@ import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import type { Api } from '../api/api.ts';
 import type { Config } from '../config/schema.ts';
 import { A2A_SERVICE, a2aService } from '../frontend/a2a/grpc/service.ts';
+import { agentHubService } from '../frontend/agenthub/service.ts';
 import { eventBusService } from '../frontend/eventbus/service.ts';
 import { adminService } from '../frontend/native/admin-service.ts';
 import { brokerService } from '../frontend/native/broker-service.ts';
@@ -9,14 +10,16 @@ import { registryService } from '../frontend/native/registry-service.ts';
 import { grpcHealth } from '../frontend/ops/grpc-health.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger } from '../std/logger.ts';
-import { capConnections, systemClock as clock } from '../std/system.ts';
+import { capConnections, packageVersion, systemClock as clock, systemRandom } from '../std/system.ts';
 import { reflection } from '../transport/grpc/reflection.ts';
 import type { Service } from '../transport/grpc/server.ts';
 import { GrpcServer } from '../transport/grpc/server.ts';
+import { BufferBudget } from '../transport/http/api/buffer-budget.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../wire/gen/agenthub/v1/registry_pb.ts';
+import { AgentHub } from '../wire/gen/compat/agenthub_pb.ts';
 import { EventBus } from '../wire/gen/eventbus/eventbus_pb.ts';
 import { Health } from '../wire/gen/health/v1/health_pb.ts';
 import { agentOptions } from './a2a.ts';
@@ -48,18 +51,21 @@ export function createGrpc(
 }
 
 function servicesOf(api: Api, config: Config): Service[] {
-  const { a2a, limits } = config;
+  const { a2a, grpc, limits, service } = config;
+  const described = [Broker, EventBus, Admin, Registry, AgentHub];
   return [
     brokerService(api),
     adminService(api),
     registryService(api),
     eventBusService(api),
+    agentHubService(api, { clock, random: systemRandom, version: service.version ?? packageVersion() }),
     a2aService(api, {
       ...agentOptions(config),
       defaultMailbox: a2a.defaultMailbox,
       taskBytes: limits.taskBytes,
+      budget: new BufferBudget(grpc.maxBufferBytes, 'grpc.maxBufferBytes'),
     }),
-    ...grpcHealth(api, [Broker.typeName, EventBus.typeName, Admin.typeName, Registry.typeName, A2A_SERVICE]),
-    ...reflection([Broker, EventBus, Admin, Registry, Health]),
+    ...grpcHealth(api, [...described.map(({ typeName }) => typeName), A2A_SERVICE]),
+    ...reflection([...described, Health]),
   ];
 }

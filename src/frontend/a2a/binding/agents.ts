@@ -1,12 +1,15 @@
 import type { AgentInterface } from '@a2a-js/sdk';
+import { Extensions } from '@a2a-js/sdk';
 import type { A2ARequestHandler } from '@a2a-js/sdk/server';
+import { ServerCallContext } from '@a2a-js/sdk/server';
 import type { Client } from '../../../api/client.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import { MailboxAgent } from '../inbound/agent.ts';
+import type { Version } from './version.ts';
 
 /** Creates the agent that serves one call, whichever binding has carried the call. */
 export function agentFor(call: AgentCall, options: AgentOptions): A2ARequestHandler {
-  const { client, mailbox, signal, header } = call;
+  const { client, mailbox, signal, header, hold } = call;
   const { clock, random, requiresToken } = options;
   const headers: Record<string, string> = {};
   for (const name of TRACE_HEADERS) {
@@ -14,7 +17,14 @@ export function agentFor(call: AgentCall, options: AgentOptions): A2ARequestHand
     if (value !== undefined) headers[name] = value;
   }
   const interfaces = { urls: interfacesOf(call, options), requiresToken };
-  return new MailboxAgent({ client, mailbox, signal, clock, random, interfaces, headers });
+  return new MailboxAgent({ client, mailbox, signal, clock, random, interfaces, headers, hold });
+}
+
+/** The version and the extensions that a call asks for, as the methods of an agent take them. */
+export function contextOf(version: Version, header: AgentCall['header']): ServerCallContext {
+  const extensions = (version === '0.3' ? header('x-a2a-extensions') : undefined) ?? header('a2a-extensions');
+  const requestedExtensions = Extensions.parseServiceParameter(extensions);
+  return new ServerCallContext({ requestedVersion: version, requestedExtensions });
 }
 
 /** One authenticated call to the agent of a mailbox. */
@@ -25,6 +35,8 @@ export interface AgentCall {
   readonly signal: AbortSignal;
   /** Returns a request header by its name in lower case. */
   readonly header: (name: string) => string | undefined;
+  /** Charges the size of the tasks that the agent keeps in memory. @throws HubError `exhausted` */
+  readonly hold: (bytes: number) => void;
   /** The origin at which the caller has reached the HTTP port, if it has. */
   readonly origin?: string | undefined;
 }

@@ -3,21 +3,16 @@ import { invalid } from '../../../std/errors.ts';
 /**
  * Checks that a decoded request can be stored, and passed on in any binding, without a change.
  *
- * @returns whether the request has a number beyond the range in which doubles hold every integer.
  * @throws HubError `invalid` for deep nesting, an unpaired surrogate, or a number that JSON does not have.
  */
-export function checkValues(request: unknown): { readonly hasLargeNumber: boolean } {
+export function checkValues(request: unknown): void {
   const path: (string | number)[] = [];
-  let hasLargeNumber = false;
   const refuse = (problem: string): never => {
     throw invalid(fieldAt(path), problem);
   };
   const visit = (value: unknown): void => {
     if (typeof value === 'string' && !value.isWellFormed()) refuse('has an unpaired surrogate');
-    if (typeof value === 'number') {
-      if (!Number.isFinite(value)) refuse('is not a finite number');
-      hasLargeNumber ||= Math.abs(value) > Number.MAX_SAFE_INTEGER;
-    }
+    if (typeof value === 'number' && !Number.isFinite(value)) refuse('is not a finite number');
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return;
     if (path.length === MAX_DEPTH) refuse(TOO_DEEP);
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
@@ -28,7 +23,6 @@ export function checkValues(request: unknown): { readonly hasLargeNumber: boolea
     }
   };
   visit(request);
-  return { hasLargeNumber };
 }
 
 /** Names a field in an error: `message.parts[0].text`. Users choose the keys of metadata, so a long name is cut. */

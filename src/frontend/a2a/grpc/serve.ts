@@ -1,10 +1,10 @@
-import { ServerCallContext } from '@a2a-js/sdk/server';
 import { A2AService } from '@a2a-js/sdk/server/grpc';
 import type { Client } from '../../../api/client.ts';
 import { invalid, limitReached } from '../../../std/errors.ts';
 import type { ServerCall } from '../../../transport/grpc/call.ts';
+import type { BufferBudget } from '../../../transport/http/api/buffer-budget.ts';
 import type { AgentOptions } from '../binding/agents.ts';
-import { agentFor } from '../binding/agents.ts';
+import { agentFor, contextOf } from '../binding/agents.ts';
 import { failureOf } from '../binding/errors.ts';
 import { versionOf } from '../binding/version.ts';
 import { decodeRequest } from './decode.ts';
@@ -38,18 +38,23 @@ export interface A2aServiceOptions extends AgentOptions {
   readonly defaultMailbox: string | undefined;
   /** The largest request. */
   readonly taskBytes: number;
+  /** The memory for the tasks that calls hold, which the limits of the port don't see. */
+  readonly budget: BufferBudget;
 }
 
 async function respond({ name, client, call, signal }: A2aCall, options: A2aServiceOptions): Promise<void> {
-  const { defaultMailbox, taskBytes } = options;
-  const header = (key: string): string | undefined => call.metadata.get(key)[0];
-  const context = new ServerCallContext({ requestedVersion: versionOf(header('a2a-version'), ['1.0']) });
+  const { defaultMailbox, taskBytes, budget } = options;
+  const header = (key: string): string | undefined => call.metadata.get(key).join() || undefined;
+  const context = contextOf(versionOf(header('a2a-version'), ['1.0']), header);
   if (call.request.length > taskBytes)
     throw limitReached('limits.taskBytes', `the request has more than ${taskBytes} bytes`);
   const request = decodeRequest<{ tenant: string }>(A2AService[name].requestDeserialize, call.request);
   const mailbox = request.tenant || defaultMailbox;
   if (mailbox === undefined) throw invalid('tenant', 'must name a mailbox, unless a2a.defaultMailbox is set');
-  const agent = agentFor({ client, mailbox, signal, header }, options);
+  const held = budget.reserve(signal);
+  const hold = (bytes: number): void => held.resize(call.request.length + bytes);
+  hold(0);
+  const agent = agentFor({ client, mailbox, signal, header, hold }, options);
   const method = METHODS[name] as Method<unknown, unknown>;
   const encode = A2AService[name].responseSerialize as (response: unknown) => Buffer;
   if ('unary' in method) return void call.write(encode(await method.unary(agent, request, context)));

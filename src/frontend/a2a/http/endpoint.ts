@@ -6,6 +6,7 @@ import { HubError, invalid } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { readBody } from '../../../transport/http/api/body.ts';
 import type { BufferBudget } from '../../../transport/http/api/buffer-budget.ts';
+import { divide } from '../../../transport/http/api/buffer-budget.ts';
 import type { Exchange, ExchangeHandler } from '../../../transport/http/api/exchange.ts';
 import { callInfoOf } from '../../../transport/http/api/exchange.ts';
 import { statusOf } from '../../../transport/http/api/problem.ts';
@@ -41,22 +42,25 @@ async function serve(exchange: Exchange, options: A2aEndpointOptions): Promise<v
   const target = targetOf(request);
   const binding =
     target.path === '' ? new JsonRpcBinding(exchange, target) : new RestBinding(exchange, target);
-  const buffer = budget.reserve(signal);
-  const responder = new Responder(exchange, binding, buffer);
+  const addBuffer = divide(budget.reserve(signal));
+  const responder = new Responder(exchange, binding, addBuffer());
   try {
     const call = callInfoOf(exchange, `${request.method} /a2a`);
     const client = await promised<Client>((done) => api.authenticate(call, done));
     const mailbox = decodeSegment('mailbox', target.mailbox);
     if (mailbox === '') throw new HubError('not_found', 'the URL names no mailbox; use /a2a/<mailbox>/');
     const origin = originOf(request, hasTls);
-    const header = (name: string): string | undefined => request.headers[name]?.toString();
-    const agent = agentFor({ client, mailbox, signal, header, origin }, options);
+    const held = addBuffer();
+    const hold = (bytes: number): void => held.resize(bytes);
+    const agent = agentFor({ client, mailbox, signal, header: target.header, hold, origin }, options);
     if (target.path === AGENT_CARD_PATH) {
       if ((options.publicUrl ?? origin) === undefined)
         throw invalid('host', 'the header is not a host name or address; correct it, or set a2a.publicUrl');
-      return await sendCard(exchange, agent, target.version, buffer);
+      return await sendCard(exchange, agent, target.version, addBuffer());
     }
-    const outcome = await binding.call(agent, mailbox, () => readBody({ request, buffer, taskBytes }));
+    const outcome = await binding.call(agent, mailbox, () =>
+      readBody({ request, buffer: addBuffer(), taskBytes }),
+    );
     if ('events' in outcome) await responder.events(outcome.events, clock);
     else responder.result(outcome.result);
   } catch (thrown) {

@@ -5,9 +5,11 @@ import {
   JsonRpcUnsupportedOperationError,
 } from '@a2a-js/sdk/errors';
 import type { A2ARequestHandler } from '@a2a-js/sdk/server';
-import { JsonRpcTransportHandler, ServerCallContext } from '@a2a-js/sdk/server';
+import { JsonRpcTransportHandler } from '@a2a-js/sdk/server';
 import type { z } from 'zod';
 import { invalid } from '../../../std/errors.ts';
+import type { AgentCall } from '../binding/agents.ts';
+import { contextOf } from '../binding/agents.ts';
 import type { Version } from '../binding/version.ts';
 import { isObject } from './json-body.ts';
 import { PARAMS_0_3 } from './params-0.3.ts';
@@ -21,7 +23,7 @@ import { parseParams } from './shapes.ts';
  * @throws A2AError or HubError, as does the iteration of events.
  */
 export async function invoke(agent: A2ARequestHandler, call: MethodCall): Promise<Outcome> {
-  const { version, method, mailbox } = call;
+  const { version, method, mailbox, header } = call;
   const params = parseParams(schemaOf(version, method), call.params) as { tenant?: string };
   if (params.tenant && params.tenant !== mailbox)
     throw invalid('tenant', 'differs from the mailbox in the URL; omit it');
@@ -29,7 +31,7 @@ export async function invoke(agent: A2ARequestHandler, call: MethodCall): Promis
   const Transport = version === '1.0' ? JsonRpcTransportHandler : LegacyJsonRpcTransportHandler;
   const response = await new Transport(recordingFailures(agent, failures)).handle(
     { jsonrpc: '2.0', id: 0, method, params },
-    new ServerCallContext({ requestedVersion: version }),
+    contextOf(version, header),
   );
   if (Symbol.asyncIterator in response) return { events: resultsOf(response) };
   if (failures.length > 0) throw failures[0];
@@ -38,12 +40,10 @@ export async function invoke(agent: A2ARequestHandler, call: MethodCall): Promis
 }
 
 /** A method and its unchecked parameters. */
-export interface MethodCall {
+export interface MethodCall extends Pick<AgentCall, 'mailbox' | 'header'> {
   readonly version: Version;
   readonly method: string;
   readonly params: unknown;
-  /** The mailbox that the URL names. */
-  readonly mailbox: string;
 }
 
 /** The JSON result of a method, or its stream of them. */

@@ -5,6 +5,7 @@ import {
   JsonRpcRequestMalformedError,
 } from '@a2a-js/sdk/errors';
 import { invalid, messageOf } from '../../../std/errors.ts';
+import { hasInexactNumber } from '../../../std/json-text.ts';
 import { checkValues } from '../binding/values.ts';
 import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
 
@@ -31,8 +32,12 @@ export class JsonBody {
 
   /** @throws HubError `invalid` if the body is nested too deeply, or if a value would change on its way to the worker. */
   check(): void {
-    // A reviver is slow, so only the rare body that needs one is parsed again.
-    if (checkValues(this.value).hasLargeNumber) JSON.parse(this.#text, refuseRounding);
+    checkValues(this.value);
+    if (hasInexactNumber(this.#text))
+      throw invalid(
+        'request',
+        "has an integer that would be rounded, because A2A's numbers are doubles; send it as a string",
+      );
   }
 }
 
@@ -42,16 +47,6 @@ export const JSON_MEDIA_TYPE = 'application/json';
 /** Whether a JSON value is an object, as opposed to a list or a scalar. */
 export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function refuseRounding(key: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
-  const isLargeInteger = /^-?\d+$/.test(source) && !Number.isSafeInteger(value);
-  if (isLargeInteger && source !== JSON.stringify(value))
-    throw invalid(
-      key.slice(0, 100).toWellFormed(),
-      `the integer ${source} would be rounded, because A2A's numbers are doubles; send it as a string`,
-    );
-  return value;
 }
 
 function parseError(message: string): Error {

@@ -49,7 +49,7 @@ export class JsonRpcBinding implements Binding {
     if (typeof method !== 'string') throw invalidRequest('method: must be a string');
     const version = versionOf(this.#target.version, VERSIONS);
     body.check();
-    return invoke(agent, { version, method, params: params ?? {}, mailbox });
+    return invoke(agent, { version, method, params: params ?? {}, mailbox, header: this.#target.header });
   }
 
   documentOf(result: unknown): unknown {

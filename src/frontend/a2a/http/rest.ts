@@ -46,7 +46,7 @@ export class RestBinding implements Binding {
       if ((params[name] || value) !== value) throw invalid(name, 'differs from the one in the path');
       params[name] = value;
     }
-    const outcome = await invoke(agent, { version, method, params, mailbox });
+    const outcome = await invoke(agent, { version, method, params, mailbox, header: this.#target.header });
     // A deletion returns `google.protobuf.Empty`.
     return 'result' in outcome ? { result: outcome.result ?? {} } : outcome;
   }

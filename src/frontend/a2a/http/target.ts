@@ -5,8 +5,9 @@ import { invalid } from '../../../std/errors.ts';
 export function targetOf({ url = '', headers }: IncomingMessage): Target {
   const [, mailbox = '', path = '', search] = /^\/a2a\/([^/?]*)\/*([^?]*)(.*)$/s.exec(url) ?? [];
   const query = new URLSearchParams(search);
-  const version = (headers['a2a-version'] as string | undefined) || (query.get('A2A-Version') ?? undefined);
-  return { mailbox, path, query, version };
+  const header = (name: string): string | undefined => headers[name]?.toString();
+  const version = header('a2a-version') || (query.get('A2A-Version') ?? undefined);
+  return { mailbox, path, query, header, version };
 }
 
 /** What a request addresses. */
@@ -16,6 +17,8 @@ export interface Target {
   /** What follows the mailbox, without leading slashes. Percent-encoded. */
   readonly path: string;
   readonly query: URLSearchParams;
+  /** Returns a header by its name in lower case. */
+  readonly header: (name: string) => string | undefined;
   /** The value of `A2A-Version`, which is a header or a query parameter. */
   readonly version: string | undefined;
 }

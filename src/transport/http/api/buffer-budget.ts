@@ -1,12 +1,15 @@
 import { limitReached } from '../../../std/errors.ts';
 
-/** Bounds the memory of all request bodies and unread responses of the API. */
+/** Bounds the memory of all request bodies and unread responses of the API, or of other calls. */
 export class BufferBudget {
   readonly #limit: number;
+  readonly #key: string;
   #total = 0;
 
-  constructor(limitBytes: number) {
+  /** @param key the configuration key of the limit, for errors. */
+  constructor(limitBytes: number, key = 'http.apiMaxBufferBytes') {
     this.#limit = limitBytes;
+    this.#key = key;
   }
 
   /** Opens the reservation of one exchange, which is released when `signal` is aborted. */
@@ -17,7 +20,7 @@ export class BufferBudget {
       const others = this.#total - held;
       // A single buffer above the limit is accepted, or its request could never succeed.
       if (charged > held && others > 0 && others + charged > this.#limit)
-        throw limitReached('http.apiMaxBufferBytes', 'the buffers of the HTTP API are full', 1000);
+        throw limitReached(this.#key, 'the buffers for requests and responses are full', 1000);
       this.#total = others + charged;
       held = charged;
     };
@@ -30,6 +33,20 @@ export class BufferBudget {
 export interface Reservation {
   /** Sets the size of the buffer. @throws HubError `exhausted` if it grows beyond the budget. */
   resize(bytes: number): void;
+}
+
+/** Returns a function that adds a buffer to `whole`, which is charged with the sum of them. */
+export function divide(whole: Reservation): () => Reservation {
+  let sum = 0;
+  return () => {
+    let held = 0;
+    const resize = (bytes: number): void => {
+      whole.resize(sum - held + bytes);
+      sum += bytes - held;
+      held = bytes;
+    };
+    return { resize };
+  };
 }
 
 /** Buffers up to this size are never refused. The connection limit bounds them. */
