@@ -6,6 +6,7 @@ import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
 import type { Actor, Audit } from './audit.ts';
 import type { Authenticator } from './authenticator.ts';
 import type { Namespaces } from './policy/namespaces.ts';
+import { WEBHOOKS_NAMESPACE } from './policy/namespaces.ts';
 import type { Action } from './policy/permissions.ts';
 import { Permissions } from './policy/permissions.ts';
 import type { Policy } from './policy/policy.ts';
@@ -129,7 +130,8 @@ export class AccessControl {
         field,
       });
     }
-    if (!isNamespace(namespace)) return new HubError('invalid', NAMESPACE_ADVICE, { field });
+    if (!isNamespace(namespace) && namespace !== WEBHOOKS_NAMESPACE)
+      return new HubError('invalid', NAMESPACE_ADVICE, { field });
     return this.permissionsOf(principal, ownNamespace).refusal(
       { verb: 'admin', resource: 'namespaces' },
       field,

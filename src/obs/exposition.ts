@@ -40,6 +40,7 @@ const LABELLED_COUNTERS = [
   'streamEvents',
   'historyRecords',
   'historySummaries',
+  'webhookRequests',
 ] as const;
 const HISTOGRAMS = [
   'routing',

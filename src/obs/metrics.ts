@@ -126,6 +126,8 @@ export class Metrics {
   readonly searchSeconds = new Histogram(LATENCY_BOUNDS);
   /** Responses of the HTTP API, by status code. */
   readonly httpResponses = new Labelled(MAX_LABEL_VALUES, () => new Counter());
+  /** Attempts to send a webhook, by result. */
+  readonly webhookRequests = preallocated(['delivered', 'failed', 'refused', 'gone'], () => new Counter());
 
   /** By task type; those beyond the limit share `other`. */
   readonly taskTypes: Labelled<TaskTypeMetrics>;

@@ -4,27 +4,28 @@ import type { Clock, Random } from '../../std/clock.ts';
 import { promised, succeeded } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 
-/** The key of the document in the store. Its value is the id and the secret in hexadecimal, joined by a dot. */
-const DOCUMENT = 'task-token-key';
+/** The value of a key's document in the store: the id and the secret in hexadecimal, joined by a dot. */
 const FORMAT = /^([0-9a-f]{16})\.([0-9a-f]{64})$/;
 /** How long the key is cached, in milliseconds. Deleting the document revokes all tokens within this time. */
 const CACHE_MS = 10_000;
 
 /**
- * The key that signs the task tokens of a cluster. The first broker that needs it creates it, by compare-and-set.
+ * A secret key of a cluster, by default that of task tokens. The first broker that needs it creates it, by compare-and-set.
  * Both methods reject with the errors of the store.
  */
 export class SigningKeys {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #random: Random;
+  readonly #document: string;
   #cached: { readonly key: SigningKey | undefined; readonly until: number } | undefined;
   #reading: Promise<SigningKey | undefined> | undefined;
 
-  constructor(store: Store, clock: Clock, random: Random) {
+  constructor(store: Store, clock: Clock, random: Random, document = 'task-token-key') {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
+    this.#document = document;
   }
 
   /** Returns the key, and creates it if there is none. */
@@ -58,9 +59,11 @@ export class SigningKeys {
 
   async #load(): Promise<SigningKey | undefined> {
     const stored = await promised<StoredDocument | undefined>((done) =>
-      this.#store.get(DOCUMENT, (error, found) => (error ? done(error, undefined) : done(undefined, found))),
+      this.#store.get(this.#document, (error, found) =>
+        error ? done(error, undefined) : done(undefined, found),
+      ),
     );
-    const key = stored && (await importKey(stored.value));
+    const key = stored && (await importKey(this.#document, stored.value));
     this.#cached = { key, until: this.#clock.elapsed() + CACHE_MS };
     return key;
   }
@@ -68,7 +71,7 @@ export class SigningKeys {
   async #create(): Promise<void> {
     const value = `${this.#random.token(8)}.${this.#random.token(32)}`;
     try {
-      await succeeded((done) => this.#store.put(DOCUMENT, value, 0, done));
+      await succeeded((done) => this.#store.put(this.#document, value, 0, done));
     } catch (error) {
       // After a conflict, the key of the faster broker applies.
       if (toHubError(error).code !== 'conflict') throw error;
@@ -82,12 +85,12 @@ export interface SigningKey {
   readonly secret: webcrypto.CryptoKey;
 }
 
-async function importKey(document: string): Promise<SigningKey> {
+async function importKey(name: string, document: string): Promise<SigningKey> {
   const [, id, hex] = FORMAT.exec(document) ?? [];
   if (id === undefined || hex === undefined) {
     throw new HubError(
       'corrupt',
-      `the cluster document ${DOCUMENT} is unreadable; delete it, which invalidates all task tokens`,
+      `the cluster document ${name} is unreadable; delete it, which invalidates everything that its key has signed`,
     );
   }
   const algorithm = { name: 'HMAC', hash: 'SHA-256' };

@@ -10,6 +10,9 @@ import { HubError } from '../../std/errors.ts';
 import { PrincipalMatcher } from './policy.ts';
 import type { Principal } from './principal.ts';
 
+/** The namespace in which the broker keeps webhooks. No credentials can name it, because the name is not valid. */
+export const WEBHOOKS_NAMESPACE = '_webhooks';
+
 const MAX_NAMESPACES = 10_000;
 const MAX_PATTERNS = 1000;
 const MAX_PATTERN = 512;
@@ -128,10 +131,8 @@ export class Namespaces {
   settingsOf(namespace: string): NamespaceSettings {
     const own = this.settings.get(namespace);
     if (own) return own;
-    // The entry `*` is for other namespaces, and does not apply to the default one.
-    return (
-      (namespace === DEFAULT_NAMESPACE ? undefined : this.settings.get(FALLBACK_ENTRY)) ?? DEFAULT_SETTINGS
-    );
+    // The entry `*` is for tenants, and applies neither to the default namespace nor to that of webhooks.
+    return (isNamespace(namespace) ? this.settings.get(FALLBACK_ENTRY) : undefined) ?? DEFAULT_SETTINGS;
   }
 }
 

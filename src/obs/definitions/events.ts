@@ -58,6 +58,13 @@ export const EVENT_METRICS = {
     unit: 'seconds',
     help: 'Duration of searches in the history.',
   },
+  webhookRequests: {
+    name: 'agenthub_webhook_requests_total',
+    type: 'counter',
+    labels: ['result'],
+    unit: 'requests',
+    help: 'Attempts to send a webhook, by result: delivered, failed, refused (by the allow list) or gone (status 410).',
+  },
   httpResponses: {
     name: 'agenthub_http_api_responses_total',
     type: 'counter',

@@ -1,0 +1,75 @@
+import { create } from '@bufbuild/protobuf';
+import { PermanentError } from '../../client/failures.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { EventPage } from '../../wire/native/event-page.ts';
+import type { Client } from '../client.ts';
+import { identityOf } from '../task-tokens/task-identity.ts';
+import type { Subscription } from './subscription.ts';
+import { isTarget } from './subscription.ts';
+
+/** Reads the target of a subscription, and makes sure that it is no other task with the same id. */
+export class TargetReader {
+  readonly #subscription: Subscription;
+  readonly #client: Client;
+  readonly #hasHistory: boolean;
+
+  /** @param client may read every task in the namespace of the target */
+  constructor(subscription: Subscription, client: Client, hasHistory: boolean) {
+    this.#subscription = subscription;
+    this.#client = client;
+    this.#hasHistory = hasHistory;
+  }
+
+  /**
+   * Finds a target that was published after its subscription, and resolves with the time of its acceptance. Rejects with
+   * `unavailable` while it may still be published, and resolves with `undefined` if it never was.
+   *
+   * @param isOverdue whether the publish must have ended by now
+   */
+  async identify(isOverdue: boolean): Promise<number | undefined> {
+    const found = await this.#get();
+    const isSame = found && isTarget(found, this.#subscription);
+    if (found && isSame) return identityOf(found)!.acceptedAtMs;
+    if (!isOverdue) throw new HubError('unavailable', 'the task is not published yet');
+    if (found ? isSame === false : this.#hasHistory) return undefined;
+    throw noLongerStored();
+  }
+
+  /** The events of whichever task has the target's id. See {@link confirm}. */
+  events(after: number, signal: AbortSignal): AsyncIterable<EventPage> {
+    const { mailbox, taskId } = this.#subscription.target;
+    return this.#client.events(create(ReadEventsRequestSchema, { mailbox, taskId, after }), signal);
+  }
+
+  /** Returns the target. Call this after reading the first page, because the id could be reused before that read. */
+  async confirm(acceptedAtMs: number, firstPage: EventPage): Promise<GetTaskResponse> {
+    const found = await this.#get();
+    const isSame = found && isTarget(found, this.#subscription, acceptedAtMs);
+    if (!found || isSame === false) throw noLongerStored();
+    if (isSame || hasOnlyOutcome(firstPage)) return found;
+    throw new HubError('unavailable', 'the history does not have the task yet');
+  }
+
+  async #get(): Promise<GetTaskResponse | undefined> {
+    const { mailbox, taskId } = this.#subscription.target;
+    const request = { mailbox, taskId, includeTask: true, includeResult: true, includeHistory: true };
+    try {
+      return await this.#client.getTask(create(GetTaskRequestSchema, request));
+    } catch (error) {
+      if (toHubError(error).code === 'not_found') return undefined;
+      throw error;
+    }
+  }
+}
+
+/** The error for a target that can't be reported any more. */
+export function noLongerStored(): PermanentError {
+  return new PermanentError('the task is no longer stored; see history.enabled and history.maxAgeMs');
+}
+
+/** Such a page reveals no more than publishing the id again would. */
+function hasOnlyOutcome({ events: [first] }: EventPage): boolean {
+  return first?.event.case === 'end' && first.event.value.result?.finishedAtMs === 0n;
+}
