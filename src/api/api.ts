@@ -19,6 +19,7 @@ import { Stats } from './admin/stats.ts';
 import type { BrokerStatus } from './admin/status.ts';
 import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
+import { noticeServices } from './notices/client.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
 import { Quotas } from './quotas/quotas.ts';
@@ -38,6 +39,8 @@ import { SettleById } from './tasks/settle-by-id.ts';
 import { TaskWatch } from './tasks/watch.ts';
 import { TaskEvents } from './tasks/events.ts';
 import { TaskHistory } from './tasks/history.ts';
+import type { WebhookSettings } from './webhooks/webhooks.ts';
+import { Webhooks } from './webhooks/webhooks.ts';
 
 /**
  * The only way from a front end to the broker. A front end authenticates each call, and gets a {@link Client} that is
@@ -46,6 +49,8 @@ import { TaskHistory } from './tasks/history.ts';
  * Create the API before the broker starts, because the constructor registers the RPCs that other brokers call.
  */
 export class Api {
+  /** Stop them before the broker. */
+  readonly webhooks: Webhooks;
   private readonly access: AccessControl;
   private readonly broker: Broker;
   private readonly clock: Clock;
@@ -55,7 +60,8 @@ export class Api {
     this.access = options.access;
     this.broker = options.broker;
     this.clock = options.clock;
-    this.services = createServices(options);
+    this.webhooks = new Webhooks({ ...options, clientOf: (caller) => new Client(this.services, caller) });
+    this.services = { ...createServices(options), webhooks: this.webhooks };
   }
 
   /**
@@ -117,12 +123,14 @@ export interface ApiOptions {
   /** The kind of log: `memory`, `file` or `jetstream`. */
   readonly logKind: string;
   readonly pod: PodOptions;
+  /** `undefined` while webhooks are off. */
+  readonly webhooks?: WebhookSettings | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
 }
 
-function createServices(options: ApiOptions): ClientServices {
+function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
   const { broker, clock, random, logger, status, settings } = options;
   const quotas = new Quotas(options);
   const publisher = new Publisher(broker, quotas);
@@ -152,6 +160,7 @@ function createServices(options: ApiOptions): ClientServices {
       counts,
       known: new KnownMailboxes(broker, counts, clock),
     },
+    notices: noticeServices({ broker, clock, random, logger, quotas, taskBytes: settings.taskBytes }),
     admin: {
       broker,
       shards,

@@ -10,6 +10,8 @@ import type { Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
+import type { NoticeServices } from './notices/client.ts';
+import { NoticeClient } from './notices/client.ts';
 import type { RegistryServices } from './registry/registry.ts';
 import { RegistryClient } from './registry/registry.ts';
 import type { SessionAcceptor } from './sessions/acceptor.ts';
@@ -26,6 +28,7 @@ import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts'
 import { publishTask } from './tasks/publish-task.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskWatch } from './tasks/watch.ts';
+import type { WebhookClient } from './webhooks/webhook-client.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
 import type { EventPage } from '../wire/native/event-page.ts';
 import type { TaskEvents } from './tasks/events.ts';
@@ -52,6 +55,16 @@ export class Client {
   /** The cards that describe agents. */
   get registry(): RegistryClient {
     return new RegistryClient(this.#services.registry, this.#caller);
+  }
+
+  /** Best-effort events and reports between brokers. */
+  get notices(): NoticeClient {
+    return new NoticeClient(this.#services.notices, this.#caller);
+  }
+
+  /** The webhooks of tasks. */
+  get webhooks(): WebhookClient {
+    return this.#services.webhooks.of(this.#caller);
   }
 
   /**
@@ -233,5 +246,7 @@ export interface ClientServices {
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;
   readonly registry: RegistryServices;
+  readonly notices: NoticeServices;
+  readonly webhooks: { of(caller: Caller): WebhookClient };
   readonly admin: AdminServices;
 }

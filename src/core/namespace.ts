@@ -97,3 +97,6 @@ function prefixEnd(name: string): number {
 function namespaceStart(name: string, mark: number): number {
   return name.lastIndexOf(':', mark) + 1;
 }
+
+/** The namespace in which the broker keeps webhooks. No credentials can name it, because the name is not valid. */
+export const WEBHOOKS_NAMESPACE = '_webhooks';

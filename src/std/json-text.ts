@@ -1,24 +1,36 @@
-const BRACKETS = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
-const NUMBERS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-
 /** The nesting depth of valid JSON. The parsed value would lack the members with duplicate names. */
 export function depthOf(json: string): number {
   let depth = 0;
   let deepest = 0;
-  for (const [token] of json.matchAll(BRACKETS)) {
+  for (const token of tokensOf(json, /["[\]{}]/g)) {
     if (token === '{' || token === '[') deepest = Math.max(deepest, ++depth);
-    else if (token === '}' || token === ']') depth--;
+    else depth--;
   }
   return deepest;
 }
 
 /** Whether valid JSON has an integer that a double would round, or a number beyond the range of doubles. */
 export function hasInexactNumber(json: string): boolean {
-  for (const [token] of json.matchAll(NUMBERS)) {
-    if (token.startsWith('"')) continue;
+  return tokensOf(json, /"|-?\d[\d.eE+-]*/g).some((token) => {
     const value = Number(token);
     if (!Number.isFinite(value)) return true;
-    if (!Number.isSafeInteger(value) && /^-?\d+$/.test(token) && String(value) !== token) return true;
+    return !Number.isSafeInteger(value) && /^-?\d+$/.test(token) && String(value) !== token;
+  });
+}
+
+/** The matches outside of strings. The pattern must match a quote. A pattern for whole strings would overflow the stack. */
+function* tokensOf(json: string, pattern: RegExp): Generator<string> {
+  for (let match = pattern.exec(json); match; match = pattern.exec(json)) {
+    if (match[0] === '"') pattern.lastIndex = endOfString(json, match.index);
+    else yield match[0];
   }
-  return false;
+}
+
+function endOfString(json: string, start: number): number {
+  for (let quote = json.indexOf('"', start + 1); quote > 0; quote = json.indexOf('"', quote + 1)) {
+    let backslashes = 0;
+    while (json[quote - backslashes - 1] === '\\') backslashes++;
+    if (backslashes % 2 === 0) return quote + 1;
+  }
+  return json.length;
 }

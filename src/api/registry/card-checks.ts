@@ -1,4 +1,5 @@
 import { toBinary } from '@bufbuild/protobuf';
+import type { Permissions } from '../../auth/policy/permissions.ts';
 import { checkName, parseMailbox } from '../../core/mailbox-name.ts';
 import { bareName, checkQualified } from '../../core/namespace.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
@@ -32,6 +33,16 @@ export function checkCardMailbox(mailbox: string): void {
   const { kind } = parseMailbox(name);
   if ((kind !== 'agent' && kind !== 'capability') || parsePartition(name))
     throw invalid('mailbox', 'must be an agent or type:<capability>; no other mailbox has a card');
+}
+
+/** Whether the principal may see the card of the qualified mailbox. */
+export function maySeeCard(permissions: Permissions, mailbox: string): boolean {
+  return (
+    permissions.mayPublishTo(mailbox) ||
+    permissions.may({ verb: 'read', resource: mailbox }) ||
+    permissions.may({ verb: 'manage', resource: mailbox }) ||
+    permissions.may({ verb: 'admin', resource: 'listAgents' })
+  );
 }
 
 function checkJsonObject(text: string, field: string): void {

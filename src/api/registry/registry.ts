@@ -17,7 +17,7 @@ import {
 } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { Page } from '../page.ts';
-import { checkCard, checkCardMailbox } from './card-checks.ts';
+import { checkCard, checkCardMailbox, maySeeCard } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
 import type { KnownMailboxes } from './known-mailboxes.ts';
 import type { MailboxCounts } from './mailbox-counts.ts';
@@ -120,13 +120,7 @@ export class RegistryClient {
   }
 
   #maySee(mailbox: string): boolean {
-    const { permissions } = this.#caller;
-    return (
-      permissions.mayPublishTo(mailbox) ||
-      permissions.may({ verb: 'read', resource: mailbox }) ||
-      permissions.may({ verb: 'manage', resource: mailbox }) ||
-      permissions.may({ verb: 'admin', resource: 'listAgents' })
-    );
+    return maySeeCard(this.#caller.permissions, mailbox);
   }
 
   async #viewsOf(

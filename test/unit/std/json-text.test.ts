@@ -1,0 +1,27 @@
+import { expect, test } from '@jest/globals';
+import { depthOf, hasInexactNumber } from '../../../src/std/json-text.ts';
+
+test.each([
+  ['1', 0],
+  ['[[],{"a":[]}]', 3],
+  ['{"[[[":"\\"{{{"}', 1],
+  ['{"a":[[1]],"a":1}', 3],
+])('the depth of %s is %i', (json, depth) => {
+  expect(depthOf(json)).toBe(depth);
+});
+
+test.each([
+  ['[9007199254740991,-1.5e300,0.1]', false],
+  ['9007199254740992', false],
+  ['"9007199254740993"', false],
+  ['{"id":9007199254740993}', true],
+  ['[-12345678901234567890]', true],
+  ['1e999', true],
+])('%s has an inexact number: %s', (json, isInexact) => {
+  expect(hasInexactNumber(json)).toBe(isInexact);
+});
+
+test('a long string with many escapes does not overflow the stack', () => {
+  const json = JSON.stringify(['\n'.repeat(4_000_000), 'x'.repeat(4_000_000)]);
+  expect([depthOf(json), hasInexactNumber(json)]).toEqual([1, false]);
+});
