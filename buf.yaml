@@ -10,7 +10,8 @@ lint:
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
   ignore:
-    # Agents in the field speak it: its package and its names are fixed.
+    # Agents in the field speak these: their packages and their names are fixed.
+    - proto/compat
     - proto/eventbus
 breaking:
   use:

@@ -389,7 +389,7 @@ export class NamespaceQuota {
   }
 
   /** Takes one token from the bucket. Returns an error if the rate limit is exceeded. */
-  private takeToken(): HubError | undefined {
+  takeToken(): HubError | undefined {
     const { tasksPerSecond } = this.limits;
     if (tasksPerSecond === Infinity) return undefined;
     const now = this.clock.now();

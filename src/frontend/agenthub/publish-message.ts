@@ -1,0 +1,152 @@
+import type { Notice } from '../../api/notices/audience.ts';
+import { BROADCAST } from '../../core/mailbox-name.ts';
+import { HubError, invalid } from '../../std/errors.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { MessageSchema, Role } from '../../wire/gen/compat/a2a_pb.ts';
+import { Ranges } from '../../wire/native/client-frame.ts';
+import { writeTask } from '../../wire/native/task.ts';
+import type { CallContext } from './context.ts';
+import { originOf } from './context.ts';
+import type { Origin } from './events.ts';
+import { eventIdOf, messageEvent, published, ROUTING_REQUIRED } from './events.ts';
+import type { Labels } from './labels.ts';
+import type { IncomingMessage } from './message-reader.ts';
+import { readMessage } from './message-reader.ts';
+import { checkAddress, checkLabels, messageMailbox, taskIdOf } from './names.ts';
+import { nativePriority, nativeTaskOf } from './stored-message.ts';
+import { submitTask } from './submit-task.ts';
+import { viewRun } from './task-reader.ts';
+
+/** The content type of a message in a message mailbox. */
+export const EVENT_TYPE = 'application/protobuf; proto=agenthub.AgentEvent';
+
+/** The names that this service has for native fields. */
+const FIELDS: Readonly<Record<string, string>> = {
+  'task.id': 'message.task_id',
+  'task.to': 'routing.to_agent_id',
+  'task.type': 'message.metadata.task_type',
+  'task.requester': 'routing.from_agent_id',
+  'task.context_id': 'message.context_id',
+};
+
+const writer = new ByteWriter();
+
+/** Handles `PublishMessage`, whose request and response stay serialized. */
+export async function publishMessage(context: CallContext, request: Buffer): Promise<Buffer> {
+  const incoming = readMessage(request);
+  const { message, routing, messageId, taskId, from, to } = incoming;
+  if (!routing) return ROUTING_REQUIRED;
+  if (from !== '') checkAddress(from, 'routing.from_agent_id');
+  if (to !== '') checkAddress(to, 'routing.to_agent_id');
+  checkLabels(incoming);
+  const origin = originOf(context);
+  const eventId = eventIdOf('message', messageId, origin.atMs);
+  const event = messageEvent(eventId, message, routing, origin);
+  try {
+    await (taskId === ''
+      ? sendMessage(context, incoming, event)
+      : sendTask(context, incoming, event, origin));
+  } catch (error) {
+    throw withOwnFieldNames(error);
+  }
+  return published(eventId);
+}
+
+/** Stores a message for its recipient, or broadcasts it. */
+async function sendMessage(context: CallContext, incoming: IncomingMessage, event: Buffer): Promise<void> {
+  const { notices } = context.client;
+  if (incoming.to === '') {
+    await notices.ready();
+    return notices.send(noticeOf(incoming, event, 'messages'));
+  }
+  await storeMessage(context, incoming, event);
+  notices.sendCopy(noticeOf(incoming, event, 'none'));
+}
+
+async function sendTask(
+  context: CallContext,
+  incoming: IncomingMessage,
+  event: Buffer,
+  { trace }: Origin,
+): Promise<void> {
+  const { client } = context;
+  const { taskId, from, to } = incoming;
+  if (taskIdOf(taskId) !== taskId)
+    throw invalid('message.task_id', 'the suffix "~run" with a number is reserved');
+  const message = decode(MessageSchema, incoming.message);
+  await client.notices.ready();
+  if (message.role === Role.AGENT && (await isReply(context, incoming))) {
+    await client.notices.report(from, event);
+    return sendMessage(context, incoming, event);
+  }
+  const task = nativeTaskOf(message, incoming, trace);
+  await submitTask(
+    context,
+    { ...task, to: to || BROADCAST, requester: from || client.defaultRequester },
+    message,
+  );
+  // A native broadcast reaches the message mailboxes too.
+  client.notices.sendCopy(noticeOf(incoming, event, to === '' ? 'none' : 'messages'));
+}
+
+/** Whether the executor of a task writes to its requester. Such a message is no new work. */
+async function isReply({ client }: CallContext, { taskId, from, to }: IncomingMessage): Promise<boolean> {
+  if (from === '' || from === to) return false;
+  const own = await viewRun(client, from, taskId);
+  if (!own) return false;
+  const { requester } = own.acceptedAtMs > 0n ? own : ((await viewRun(client, from, taskId, true)) ?? own);
+  return to === '' || to === requester;
+}
+
+function storeMessage(
+  { client, metadata }: CallContext,
+  { to, from, taskType, contextId, priority }: IncomingMessage,
+  event: Buffer,
+): Promise<void> {
+  writeTask(writer, {
+    id: '',
+    to: messageMailbox(to),
+    type: taskType,
+    requester: from,
+    priority: nativePriority(priority),
+    deadlineMs: 0,
+    notBeforeMs: 0,
+    maxAttempts: 0,
+    backoffMs: 0,
+    maxRunMs: 0,
+    contentType: EVENT_TYPE,
+    headers: undefined,
+    contextId,
+    payload: event,
+    delayMs: 0,
+    ttlMs: 0,
+    keepResult: false,
+    noReply: true,
+  });
+  const bytes = writer.take();
+  const tasks = new Ranges();
+  tasks.add(0, bytes.length);
+  return new Promise((resolve, reject) => {
+    client.publish({ bytes, tasks, durability: 0, metadata }, ({ refused: [refused] }) =>
+      refused ? reject(refused.error) : resolve(),
+    );
+  });
+}
+
+function noticeOf(
+  { from, to, taskType, contextId, eventType }: IncomingMessage,
+  body: Buffer,
+  streams: Labels['streams'],
+): Notice {
+  const labels: Labels = { streams, eventType, taskType, contextId };
+  return { to, subject: { kind: 'message', from, type: taskType }, labels, body };
+}
+
+function withOwnFieldNames(error: unknown): unknown {
+  if (!(error instanceof HubError) || error.field === undefined) return error;
+  const field = FIELDS[error.field];
+  if (field === undefined) return error;
+  const { code, message, limit, retryAfterMs } = error;
+  return new HubError(code, message.replaceAll(error.field, field), { field, limit, retryAfterMs });
+}

@@ -1,0 +1,112 @@
+import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
+import type { Api } from '../../api/api.ts';
+import type { Client } from '../../api/client.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import type { Handler } from '../../transport/grpc/call.ts';
+import type { Service } from '../../transport/grpc/server.ts';
+import type { Implementation } from '../../transport/grpc/service.ts';
+import { streaming, unary } from '../../transport/grpc/service.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { MessageValidator } from '../../wire/codec/validator.ts';
+import { empty, invalid } from '../../wire/eventbus/request.ts';
+import * as pb from '../../wire/gen/compat/agenthub_pb.ts';
+import { serviceDefinition } from '../../wire/native/service.ts';
+import { cancelTask } from './cancel-task.ts';
+import { brokerCard, registerAgent } from './cards.ts';
+import type { CallContext } from './context.ts';
+import { EventStream } from './event-stream.ts';
+import { checkAddress } from './names.ts';
+import { publishMessage } from './publish-message.ts';
+import { publishUpdate } from './publish-update.ts';
+import { subscribeToAgentEvents, subscribeToMessages } from './subscriptions.ts';
+import { listTasks } from './task-list.ts';
+import { findTask } from './task-reader.ts';
+import { TaskStream } from './task-stream.ts';
+
+/** The methods whose events and responses are written as bytes. */
+const RAW = [
+  'publishMessage',
+  'publishTaskUpdate',
+  'publishTaskArtifact',
+  'subscribeToMessages',
+  'subscribeToTasks',
+  'subscribeToAgentEvents',
+] as const;
+
+/** The dependencies of {@link agentHubService}. */
+export interface AgentHubOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** The version of the broker, for its card. */
+  readonly version: string;
+}
+
+/** The service `agenthub.AgentHub` of the current Go AgentHub; docs/agenthub-service.md describes the mapping. */
+export function agentHubService(api: Api, { clock, random, version }: AgentHubOptions): Service {
+  const call = <Request, Response>(
+    handle: (context: CallContext, request: Request) => Promise<Response>,
+  ): Handler<Request, Response> =>
+    unary<Client, Request, Response>(api, (client, request, { metadata }) =>
+      handle({ client, clock, random, metadata }, request),
+    );
+  const subscription = <Desc extends DescMessage>(
+    schema: Desc,
+    open: (context: CallContext, stream: EventStream, request: MessageShape<Desc>) => Promise<void>,
+  ): Handler<Buffer, Buffer> => {
+    const read = readerOf(schema);
+    return streaming<Client, Buffer, Buffer>(api, (client, serverCall) => {
+      const request = read(serverCall.request);
+      const { agentId } = request as { agentId?: string };
+      if (!agentId) throw empty('agent_id');
+      checkAddress(agentId, 'agent_id');
+      const stream = new EventStream(serverCall);
+      client.notices
+        .ready()
+        .then(() => open({ client, clock, random, metadata: serverCall.metadata }, stream, request))
+        .then(
+          () => serverCall.start(),
+          (error: unknown) => stream.fail(error),
+        );
+    });
+  };
+  const readUpdate = readerOf(pb.PublishTaskUpdateRequestSchema);
+  const readArtifact = readerOf(pb.PublishTaskArtifactRequestSchema);
+  const implementation: Implementation<typeof pb.AgentHub, (typeof RAW)[number]> = {
+    publishMessage: call(publishMessage),
+    publishTaskUpdate: call((context, request) => {
+      const { update, routing } = readUpdate(request);
+      if (!update) throw invalid('update cannot be nil', 'update');
+      return publishUpdate(context, { case: 'statusUpdate', value: update }, routing);
+    }),
+    publishTaskArtifact: call((context, request) => {
+      const { artifact, routing } = readArtifact(request);
+      if (!artifact) throw invalid('artifact cannot be nil', 'artifact');
+      return publishUpdate(context, { case: 'artifactUpdate', value: artifact }, routing);
+    }),
+    subscribeToMessages: subscription(pb.SubscribeToMessagesRequestSchema, subscribeToMessages),
+    subscribeToTasks: subscription(pb.SubscribeToTasksRequestSchema, (context, stream, request) =>
+      new TaskStream(context, stream, request).open(),
+    ),
+    subscribeToAgentEvents: subscription(pb.SubscribeToAgentEventsRequestSchema, subscribeToAgentEvents),
+    getTask: call(async ({ client }, { taskId, historyLength }) => {
+      await client.notices.ready();
+      const { task } = await findTask(client, taskId);
+      return historyLength > 0 ? { ...task, history: task.history.slice(-historyLength) } : task;
+    }),
+    cancelTask: call((context, request) =>
+      context.client.notices.ready().then(() => cancelTask(context, request)),
+    ),
+    listTasks: call(({ client }, request) => client.notices.ready().then(() => listTasks(client, request))),
+    getAgentCard: call(() => Promise.resolve(brokerCard(version))),
+    registerAgent: call(registerAgent),
+  };
+  return { definition: serviceDefinition(pb.AgentHub, RAW), implementation };
+}
+
+function readerOf<Desc extends DescMessage>(schema: Desc): (bytes: Buffer) => MessageShape<Desc> {
+  const validator = new MessageValidator(schema);
+  return (bytes) => {
+    validator.check(bytes, 0, bytes.length);
+    return decode(schema, bytes);
+  };
+}

@@ -1,0 +1,165 @@
+import { create } from '@bufbuild/protobuf';
+import type { Client } from '../../api/client.ts';
+import type { TaskContext } from '../../client/job.ts';
+import type { ReceivedTask } from '../../client/messages.ts';
+import { PRIORITIES } from '../../client/messages.ts';
+import type { Clock } from '../../std/clock.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { CancelTaskRequestSchema, TaskState as NativeState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Task } from '../../wire/gen/compat/a2a_pb.ts';
+import { TaskState } from '../../wire/gen/compat/a2a_pb.ts';
+import { AgentEventSchema } from '../../wire/gen/compat/agenthub_pb.ts';
+import { traceContextOf, TRACEPARENT } from '../../wire/native/trace-context.ts';
+import { encodeEvent, eventIdOf } from './events.ts';
+import type { HeldTaskInfo } from './held-task.ts';
+import { failureText, HeldTask, savedFinalState, settle } from './held-task.ts';
+import { MAX_RUNS, runId, taskIdOf } from './names.ts';
+import { eventTypeOf, messageOf, messageOfInput, priorityOf } from './stored-message.ts';
+import { addMessage, appendRun, submittedTask } from './task-fold.ts';
+import { readRun, viewRun } from './task-reader.ts';
+import type { Update } from './updates.ts';
+import { brokerStatus } from './updates.ts';
+
+/** The dependencies of a {@link TaskHolder}. */
+export interface TaskHolderOptions {
+  readonly client: Client;
+  readonly clock: Clock;
+  readonly agent: string;
+  /** Calls `encode` when the stream has room, and writes the event unless it is `undefined`. */
+  readonly write: (encode: () => Buffer | undefined) => Promise<void>;
+  /** Called when a task that the agent executes was cancelled. */
+  readonly cancelled: (task: Task, reason: string) => void;
+}
+
+interface Entry {
+  readonly held: HeldTask;
+  readonly info: HeldTaskInfo;
+}
+
+/** Sends the tasks of one stream to its agent, and applies the agent's updates to their leases. */
+export class TaskHolder {
+  readonly #options: TaskHolderOptions;
+  /** By the id that the agent knows, oldest first. */
+  readonly #entries = new Map<string, Set<Entry>>();
+  #isAbandoned = false;
+
+  constructor(options: TaskHolderOptions) {
+    this.#options = options;
+  }
+
+  /** The handler for the agent's mailbox. */
+  readonly handle = async (received: ReceivedTask, lease: TaskContext): Promise<object> => {
+    const { client, agent } = this.#options;
+    const task = await this.#restore(received, lease);
+    const final = savedFinalState(lease);
+    if (final === undefined) await this.#execute(task, received, lease);
+    else if (task.status?.state !== final)
+      task.status = brokerStatus(task, final, [], this.#options.clock.now());
+    if (task.status?.state === TaskState.CANCELLED) {
+      const request = { mailbox: agent, taskId: received.id, reason: failureText(task.status) };
+      await client.cancelTask(create(CancelTaskRequestSchema, request));
+    }
+    return settle(task, lease);
+  };
+
+  /** Handles the serialized `AgentEvent` of an update, if this stream holds its task. */
+  readonly report = (event: Buffer): Promise<Buffer> | undefined => {
+    const update = decode(AgentEventSchema, event).payload as Update;
+    const entry = targetOf([...(this.#entries.get(update.value.taskId) ?? [])], update);
+    return entry?.held.record(update).then(() => Buffer.from(JSON.stringify(entry.info)));
+  };
+
+  /** Fails the attempts of all unfinished tasks, because the agent has gone. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    for (const entries of this.#entries.values()) for (const { held } of entries) held.abandon();
+  }
+
+  /** Sends the task, and waits until the agent has finished or interrupted it. */
+  async #execute(task: Task, received: ReceivedTask, lease: TaskContext): Promise<void> {
+    const { client, clock, agent, write } = this.#options;
+    const { type, requester } = received;
+    const shown = await this.#withEarlierRuns(task, received.id);
+    const held = new HeldTask(task, lease, clock);
+    if (this.#isAbandoned) held.abandon();
+    const entry = { held, info: { type, requester } };
+    const entries = this.#entries.get(task.id) ?? new Set();
+    this.#entries.set(task.id, entries.add(entry));
+    client.notices.remember(task.id, agent);
+    // The task may end while the stream is full.
+    void write(() => (held.isOpen && !held.isFinal ? this.#taskEvent(shown, received) : undefined));
+    try {
+      await held.ended;
+    } catch (error) {
+      if (lease.signal.aborted && !held.isFinal)
+        void this.#tellIfCancelled(task, received.id, error as Error);
+      throw error;
+    } finally {
+      entries.delete(entry);
+      if (entries.size === 0) this.#entries.delete(task.id);
+    }
+  }
+
+  /** The task with its inputs, and with the artifacts of earlier deliveries that still count. */
+  async #restore(received: ReceivedTask, lease: TaskContext): Promise<Task> {
+    const { client, agent } = this.#options;
+    const task = submittedTask(messageOf(received), lease.acceptedAtMs);
+    for (const input of lease.inputs) addMessage(task, messageOfInput(input.id, input, task), input.atMs);
+    const isFinal = savedFinalState(lease) !== undefined;
+    if (!isFinal && lease.inputs.length === 0) return task;
+    const stored = (await readRun(client, agent, received.id))?.task;
+    return isFinal ? (stored ?? task) : { ...task, artifacts: stored?.artifacts ?? [] };
+  }
+
+  /**
+   * Adds the history of earlier runs. A message that repeats the id of the first one is a separate request from an agent
+   * whose ids collide, and such agents execute only the first message of a history.
+   */
+  async #withEarlierRuns(task: Task, nativeId: string): Promise<Task> {
+    const { client, agent } = this.#options;
+    const first = nativeId === task.id ? undefined : (await readRun(client, agent, task.id))?.task;
+    if (!first || first.history[0]?.messageId === task.history[0]?.messageId) return task;
+    for (let run = 2; run <= MAX_RUNS && runId(task.id, run) !== nativeId; run++) {
+      const earlier = await readRun(client, agent, runId(task.id, run));
+      if (earlier) appendRun(first, earlier.task);
+    }
+    appendRun(first, task);
+    return first;
+  }
+
+  #taskEvent(task: Task, received: ReceivedTask): Buffer {
+    const { clock, agent } = this.#options;
+    const atMs = clock.now();
+    const routing = {
+      fromAgentId: received.requester,
+      toAgentId: received.mailbox === '*' ? '' : agent,
+      eventType: eventTypeOf(received, 'task_message'),
+      priority: priorityOf(PRIORITIES.indexOf(received.priority) + 1),
+    };
+    return encodeEvent(
+      {
+        eventId: eventIdOf('task', taskIdOf(received.id), atMs),
+        payload: { case: 'task', value: task },
+        routing,
+      },
+      { atMs, trace: traceContextOf(received.headers[TRACEPARENT] ?? '') },
+    );
+  }
+
+  /** An abort does not say whether the task was cancelled or has gone to another worker. */
+  async #tellIfCancelled(task: Task, nativeId: string, { message }: Error): Promise<void> {
+    const { client, agent, cancelled } = this.#options;
+    const view = await viewRun(client, agent, nativeId).catch(() => undefined);
+    if (view?.state === NativeState.CANCELLED) cancelled(task, message);
+  }
+}
+
+/** Of several runs with one id, a status is for the oldest unfinished one, and an artifact for the one that awaits it. */
+function targetOf(entries: readonly Entry[], update: Update): Entry | undefined {
+  const open = entries.filter(({ held }) => held.isOpen);
+  const awaiting =
+    update.case === 'artifactUpdate'
+      ? open.find(({ held }) => held.isFinal && !held.hasLastChunk)
+      : undefined;
+  return awaiting ?? open.find(({ held }) => !held.isFinal) ?? open.at(-1);
+}
