@@ -22,6 +22,11 @@ export class RetryLater extends Error {
   }
 }
 
+/** Unwinds a handler that has suspended its task. */
+export class TaskSuspended extends Error {
+  override readonly name = 'TaskSuspended';
+}
+
 const CODES: Record<TaskOutcome, ErrorCode> = {
   unknown: 'internal',
   succeeded: 'internal',

@@ -4,6 +4,7 @@ import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/client-batch.ts';
 import { Content, Input } from './content.ts';
 import type { Delivery } from './delivery.ts';
+import { TaskSuspended } from './failures.ts';
 import type { LeaseWriter } from './lease-writer.ts';
 import type { Session } from './session.ts';
 import type { Processing } from './traces.ts';
@@ -54,11 +55,6 @@ export interface TaskContext {
    * @param state replaces the saved state. Default: the saved state stays.
    */
   readonly suspend: (question: unknown, state?: unknown) => never;
-}
-
-/** Unwinds a handler that has suspended its task. */
-class TaskSuspended extends Error {
-  override readonly name = 'TaskSuspended';
 }
 
 /** A running task. */

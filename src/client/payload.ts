@@ -9,7 +9,8 @@ const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 /** Encodes the return value of a handler; undefined if there is none. */
 export function outputOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
-  const { payload, contentType } = value instanceof JsonResult ? value : encodePayload(value, 'result');
+  const { payload, contentType } =
+    value instanceof JsonResult || value instanceof BytesResult ? value : encodePayload(value, 'result');
   return {
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
     contentType,
@@ -25,6 +26,17 @@ export class JsonResult {
   /** @throws HubError `invalid`, with the path, if content would be lost. */
   constructor(value: unknown) {
     this.payload = stringifyJson(value, 'result');
+  }
+}
+
+/** A result of bytes with their media type. */
+export class BytesResult {
+  readonly payload: Uint8Array;
+  readonly contentType: string;
+
+  constructor(payload: Uint8Array, contentType: string) {
+    this.payload = payload;
+    this.contentType = contentType;
   }
 }
 

@@ -1,19 +1,23 @@
 import { availableParallelism } from 'node:os';
 import type { Command } from 'commander';
-import { HubError, toHubError } from '../../std/errors.ts';
-import { RetryLater } from '../../client/failures.ts';
+import { HubError } from '../../std/errors.ts';
 import { checkStreamsLevel } from '../../client/feature-level.ts';
-import { shortDuration } from '../../std/duration.ts';
+import type { ReceivedTask, TaskContext, Worker, WorkOptions } from '../../client/index.ts';
+import { a2aTargetOf, createSidecar } from '../a2a-sidecar.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
 import { durationOption, examples, integerParser } from '../options.ts';
 import { note } from '../output.ts';
 import { InteractiveWorker } from '../interactive-worker.ts';
 import { runCommand } from '../subprocess.ts';
+import { aborted } from '../terminal.ts';
+import { WorkReporter } from '../work-reporter.ts';
 
 interface Flags {
   readonly exec?: string;
   readonly stream?: boolean;
+  readonly a2a?: string;
+  readonly a2aHeadersFile?: string;
   readonly concurrency?: number;
   readonly type?: readonly string[];
   readonly agent?: string;
@@ -23,28 +27,35 @@ interface Flags {
 }
 
 const INTERACTIVE: Pick<Flags, 'concurrency' | 'grace'> = { concurrency: 1, grace: 0 };
+/** A server mostly waits for a model, so the number of cores means nothing. */
+const A2A_CONCURRENCY = 10;
 
 /** `agenthub work` */
 export function addWork(program: Command, cli: Cli): void {
   const command = program
     .command('work')
-    .summary('Process the tasks of a mailbox with a command, or interactively')
+    .summary('Process the tasks of a mailbox with a command, an A2A server, or interactively')
     .description(
-      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWith --stream, what the command prints is also the output stream of the task, which agenthub task follow shows as it comes: UTF-8 as text, anything else as bytes. The result is still the whole output. A task whose output exceeds limits.streamBytes fails permanently. Many programs buffer what they print to a pipe; run them with stdbuf -oL or python -u.\n\nWithout --exec, the worker is interactive: each task is shown, and the line that you type is its result.',
+      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWith --stream, what the command prints is also the output stream of the task, which agenthub task follow shows as it comes: UTF-8 as text, anything else as bytes. The result is still the whole output. A task whose output exceeds limits.streamBytes fails permanently. Many programs buffer what they print to a pipe; run them with stdbuf -oL or python -u.\n\nWith --a2a, an A2A server (1.0 or 0.3, JSON-RPC or REST) does the work. Its card is registered, and its output, questions and cancels are passed on. Tasks are taken only while the server is reachable.\n\nWithout --exec or --a2a, the worker is interactive: each task is shown, and the line that you type is its result.',
     )
     .argument('<mailbox>', 'an agent, or type:<capability> to share its tasks with other workers')
     .option('--exec <command>', 'command to run, with /bin/sh')
     .option('--stream', 'emit the standard output of the command as it comes')
+    .option('--a2a <url>', 'base URL of an A2A server that does the work, or the URL of its card')
+    .option(
+      '--a2a-headers-file <path>',
+      'file with headers for that server, such as credentials: one "Name: value" per line',
+    )
     .option(
       '--concurrency <number>',
-      'commands that run concurrently (default: one per core)',
+      `tasks that run concurrently (default: one per core; with --a2a, ${A2A_CONCURRENCY})`,
       integerParser(1, 4096),
     )
     .option('--type <type...>', 'only tasks of these types')
     .option('--agent <id>', 'name of this worker in results (default: the mailbox)')
     .option('--description <text>', "what this worker does; replaces the mailbox's card in the registry")
     .option('--limit <number>', 'exit after this many tasks', integerParser(1))
-    .addOption(durationOption('--grace', 'time for running commands to finish on exit', '30s'))
+    .addOption(durationOption('--grace', 'time for running tasks to finish on exit', '30s'))
     .addHelpText(
       'after',
       examples(
@@ -58,6 +69,7 @@ export function addWork(program: Command, cli: Cli): void {
           "agenthub work type:sort --exec sort --description 'Sorts lines'",
           'describe the worker in agenthub agents',
         ],
+        ['agenthub work type:travel --a2a http://localhost:8000', 'put an A2A server behind a mailbox'],
         ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
         ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
       ),
@@ -66,84 +78,76 @@ export function addWork(program: Command, cli: Cli): void {
 }
 
 async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): Promise<void> {
-  const { exec, stream = false, type, agent, description, limit = Infinity } = flags;
+  const { exec, stream = false, a2a, type: types, agent, description, limit = Infinity } = flags;
   const { terminal, clock } = cli;
-  if (stream && exec === undefined)
-    throw new HubError('invalid', '--stream needs --exec <command>', { field: '--stream' });
-  if (exec === undefined && terminal.stdin.isTTY !== true)
-    throw new HubError('invalid', 'standard input is not a terminal, so --exec <command> is required', {
-      field: '--exec',
-    });
+  checkFlags(flags, terminal.stdin.isTTY === true);
+  const target = a2a === undefined ? undefined : a2aTargetOf(a2a, flags.a2aHeadersFile);
+  const isInteractive = exec === undefined && target === undefined;
   // An interactive user answers one task at a time, and none after Ctrl-C.
-  const { concurrency = availableParallelism(), grace } = exec === undefined ? INTERACTIVE : flags;
+  const { concurrency = target ? A2A_CONCURRENCY : availableParallelism(), grace } = isInteractive
+    ? INTERACTIVE
+    : flags;
   const output = cli.output(command);
   using interruption = terminal.untilInterrupted();
-  const { promise: ended, resolve: end } = Promise.withResolvers<void>();
-  interruption.signal.addEventListener('abort', () => end());
-  using interactive = exec === undefined ? new InteractiveWorker(terminal, end) : undefined;
+  const ending = new AbortController();
+  const ended = aborted(ending.signal);
+  const end = (): void => ending.abort();
+  interruption.signal.addEventListener('abort', end);
+  using interactive = isInteractive ? new InteractiveWorker(terminal, end) : undefined;
   await using hub = await cli.connect(command, agent);
   // Otherwise every task of the mailbox would fail permanently.
   if (stream) checkStreamsLevel(hub.featureLevel, '--stream', '--stream');
-  const running = new Set<Promise<unknown>>();
-  let started = 0;
-  let done = 0;
-  const surplus = Promise.withResolvers<never>();
-  surplus.promise.catch(() => {});
-  const attached = hub.work(
-    mailbox,
-    async (task, context) => {
-      // The window may hold more tasks than --limit. Those are requeued when the worker closes.
-      if (++started > limit) return surplus.promise;
-      const start = clock.now();
-      const state = { id: task.id, type: task.type, attempt: context.attempt };
-      const reportOutcome = (outcome: string, error = ''): void => {
-        const ms = clock.now() - start;
-        const text = `${task.id} ${task.type} ${outcome} in ${shortDuration(ms)}${error === '' ? '' : `: ${error}`}`;
-        output.event({ ...state, outcome, ms: Math.round(ms), ...(error === '' ? {} : { error }) }, text);
-        if (++done === limit) end();
-      };
-      const emit = stream ? context.emit : undefined;
-      const work =
-        exec === undefined
-          ? interactive!.answer(task, context)
-          : runCommand(exec, task, context, terminal, emit);
-      running.add(work);
-      try {
-        const result = await work;
-        reportOutcome('done');
-        return result;
-      } catch (error) {
-        // If the command was aborted, the abort reason is more useful than the exit code.
-        reportOutcome(
-          error instanceof RetryLater ? 'given back' : 'failed',
-          toHubError(context.signal.aborted ? context.signal.reason : error).message,
-        );
-        throw error;
-      } finally {
-        running.delete(work);
-      }
-    },
-    {
-      concurrency: Math.min(concurrency, limit),
-      types: type,
-      agent,
-      description,
-    },
-  );
-  // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
-  const worker = await Promise.race([attached, ended]);
-  if (worker === undefined) return;
-  if (!output.json && exec !== undefined)
-    note(terminal.stderr, `Working on ${mailbox} with: ${exec}  (Ctrl-C to stop)`);
-  try {
-    await Promise.race([ended, worker.closed]);
+  if (target) checkStreamsLevel(hub.featureLevel, '--a2a', '--a2a');
+  await using sidecar = target && (await createSidecar(cli, hub, target, description));
+  const reporter = new WorkReporter({ output, clock, limit, onLimit: end });
+
+  const handle = (task: ReceivedTask, context: TaskContext): Promise<unknown> => {
+    if (sidecar) return sidecar.handle(task, context);
+    if (interactive) return interactive.answer(task, context);
+    return runCommand(exec!, task, context, terminal, stream ? context.emit : undefined);
+  };
+  const attach = async (card: WorkOptions<never, never>): Promise<Worker | undefined> => {
+    const options = { ...card, concurrency: Math.min(concurrency, limit), types, agent };
+    // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
+    const worker = await Promise.race([hub.work(mailbox, reporter.wrap(handle), options), ended]);
+    if (worker && !output.json && !isInteractive)
+      note(terminal.stderr, `Working on ${mailbox} with: ${exec ?? a2a}  (Ctrl-C to stop)`);
+    return worker;
+  };
+  const detach = (worker: Worker): Promise<void> => {
     const closed = worker.close({ graceMs: grace });
-    surplus.reject(new RetryLater(1));
-    await closed;
+    reporter.requeueSurplus();
+    return closed;
+  };
+
+  try {
+    if (sidecar) await sidecar.run(attach, detach, ending.signal);
+    else {
+      const worker = await attach({ description });
+      if (worker === undefined) return;
+      await Promise.race([ended, worker.closed]);
+      await detach(worker);
+    }
   } finally {
     // Aborted commands may still be cleaning up.
-    await Promise.allSettled(running);
+    await reporter.whenIdle();
   }
+  const { done } = reporter;
   if (!output.json)
     terminal.stderr.write(`${count(done)} ${done === 1 ? 'task' : 'tasks'} done or failed.\n`);
+}
+
+function checkFlags({ exec, stream, a2a, a2aHeadersFile }: Flags, isTerminal: boolean): void {
+  const refuse = (field: string, message: string): never => {
+    throw new HubError('invalid', message, { field });
+  };
+  if (a2a !== undefined) {
+    if (exec !== undefined) refuse('--a2a', "--a2a can't be combined with --exec");
+    if (stream) refuse('--stream', "--stream can't be combined with --a2a, which always passes output on");
+    return;
+  }
+  if (a2aHeadersFile !== undefined) refuse('--a2a-headers-file', '--a2a-headers-file needs --a2a <url>');
+  if (stream && exec === undefined) refuse('--stream', '--stream needs --exec <command>');
+  if (exec === undefined && !isTerminal)
+    refuse('--exec', 'standard input is not a terminal, so --exec <command> is required');
 }

@@ -1,0 +1,50 @@
+import type { Message } from '@a2a-js/sdk';
+import { SendMessageRequest } from '@a2a-js/sdk';
+import { create } from '@bufbuild/protobuf';
+import { encodeContent } from '../../../client/content.ts';
+import { PermanentError } from '../../../client/failures.ts';
+import type { Input, ReceivedTask } from '../../../client/index.ts';
+import { InputSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { A2A_MEDIA_TYPE, A2aHeader } from '../mapping/media-type.ts';
+import type { AddressedRequest } from '../mapping/request.ts';
+import { firstMessageOf, followUpOf } from '../mapping/request.ts';
+
+/**
+ * The request that a task stands for, still with the broker's ids.
+ *
+ * @throws PermanentError if the task has the content type of A2A, but no message.
+ */
+export function firstRequestOf(task: ReceivedTask): AddressedRequest {
+  const speaksA2a = task.contentType === A2A_MEDIA_TYPE;
+  const request = requestIn(speaksA2a ? task.text() : task.headers[A2aHeader.request]);
+  if (speaksA2a && !request?.message?.messageId)
+    throw new PermanentError(
+      `a payload of the type ${A2A_MEDIA_TYPE} must be a SendMessageRequest with a message.messageId`,
+    );
+  return withMessage(request, firstMessageOf(task));
+}
+
+/** The request that an input stands for, still with the broker's ids. */
+export function followUpRequestOf(input: Input): AddressedRequest {
+  const content = { value: encodeContent(input, 'input'), contentType: input.contentType };
+  const request = input.kind === 'json' ? requestIn(input.text()) : undefined;
+  const message = followUpOf(create(InputSchema, { id: input.id, content }));
+  return withMessage(request?.message?.messageId === input.id ? request : undefined, message);
+}
+
+/** The URIs of the extensions that the caller has requested. */
+export function extensionsOf({ headers }: ReceivedTask, { extensions }: Message): string[] {
+  return [...(headers[A2aHeader.extensions]?.split(',') ?? []), ...extensions];
+}
+
+function withMessage(request: SendMessageRequest | undefined, message: Message): AddressedRequest {
+  return { tenant: '', configuration: request?.configuration, metadata: request?.metadata, message };
+}
+
+function requestIn(json: string | undefined): SendMessageRequest | undefined {
+  try {
+    return json === undefined ? undefined : SendMessageRequest.fromJSON(JSON.parse(json));
+  } catch {
+    return undefined;
+  }
+}
