@@ -2,15 +2,17 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Backend } from './balancer.ts';
+import { TestIndexer } from './cluster-history.ts';
 import { freePort, NatsServer } from './nats-server.ts';
 import { ServeProcess } from './serve.ts';
 
-/** Three broker processes and their NATS server. A broker keeps its name and its ports when it starts again. */
+/** Three broker processes, their NATS server and an indexer. A broker keeps its name and its ports when it starts again. */
 export class ProcessCluster {
   readonly backends: Backend[] = [];
   readonly #dir = mkdtempSync(join(tmpdir(), 'agenthub-cluster-'));
   readonly #processes: ServeProcess[] = [];
   readonly #flags: readonly string[];
+  #indexer: TestIndexer | undefined;
   #nats: NatsServer | undefined;
 
   /** @param flags more flags for `agenthub serve` */
@@ -28,6 +30,8 @@ export class ProcessCluster {
     for (let count = 0; count < 3; count++)
       this.backends.push({ grpcPort: await freePort(), httpPort: await freePort() });
     await Promise.all(this.backends.map((_, index) => this.startBroker(index)));
+    this.#indexer = new TestIndexer({ nats: { servers: this.#nats.url } });
+    await this.#indexer.start();
   }
 
   async startBroker(index: number): Promise<void> {
@@ -46,6 +50,7 @@ export class ProcessCluster {
 
   async remove(): Promise<void> {
     await Promise.all(this.#processes.map((broker) => broker.end('SIGKILL')));
+    await this.#indexer?.remove();
     await this.#nats?.remove();
     rmSync(this.#dir, { recursive: true, force: true });
   }
