@@ -7,6 +7,7 @@ import { parseArgs } from 'node:util';
 import { draw } from './charts.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
 import { a2a } from './measure/a2a.ts';
+import { a2aServers } from './measure/a2a-servers.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
@@ -41,6 +42,7 @@ const MEASUREMENTS: Readonly<
   rate: { title: 'Latency under load', run: rate },
   streams: { title: 'Output streams', run: streams },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
+  'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },
   history: { title: 'Overhead of the history, and search', run: history },
   safety: { title: 'Overhead of access control, TLS, tracing and metrics', run: safety },
   attacks: { title: 'Latency under attack', run: attacks },

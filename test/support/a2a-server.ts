@@ -31,6 +31,8 @@ export interface ServerOptions {
   readonly protocol?: '1.0' | '0.3' | 'REST';
   /** Default: true. */
   readonly streaming?: boolean;
+  /** Whether the card has the real port. Default: it has another one, as the card of a server in a container does. */
+  readonly namesItsPort?: boolean;
   /** Fields that are added to the card. */
   readonly card?: object;
 }
@@ -104,9 +106,8 @@ export class TestA2aServer implements AsyncDisposable {
   }
 
   private card(): object {
-    const { protocol = '1.0', streaming = true, card } = this.options;
-    // As in a container, the server does not know the port at which it is reached.
-    const url = `http://127.0.0.1:1/${protocol === 'REST' ? 'rest' : 'rpc'}`;
+    const { protocol = '1.0', streaming = true, namesItsPort = false, card } = this.options;
+    const url = `http://127.0.0.1:${namesItsPort ? this.port : 1}/${protocol === 'REST' ? 'rest' : 'rpc'}`;
     const protocolBinding = protocol === 'REST' ? 'HTTP+JSON' : 'JSONRPC';
     return {
       name: 'Travel agent',
