@@ -7,18 +7,31 @@ import type { Cli } from './cli.ts';
 import { count } from './format.ts';
 import { hintAtCapability } from './suggestions.ts';
 import { checkChoice } from './options.ts';
+import { warn } from './output.ts';
 
 /**
- * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with their
- * number.
+ * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with the
+ * number of those that it has changed, and of those that it had to skip.
  */
-type BulkOperation = (broker: Caller, mailbox: string, taskIds: string[]) => Promise<bigint>;
+type BulkOperation = (
+  broker: Caller,
+  mailbox: string,
+  taskIds: string[],
+) => Promise<{ readonly changed: bigint; readonly skipped?: bigint }>;
+
+/** How a command speaks of its tasks. */
+interface BulkTerms extends Pick<TaskQuery, 'states'> {
+  readonly what: string;
+  readonly done: string;
+  /** Why the operation skips tasks. */
+  readonly whySkipped?: string;
+}
 
 /** Sets up a command that acts on tasks of a mailbox, given by id or with `--all`. */
 export function addBulkAction(
   command: Command,
   cli: Cli,
-  { what, done, states }: { readonly what: string; readonly done: string } & Pick<TaskQuery, 'states'>,
+  { what, done, states, whySkipped }: BulkTerms,
   operation: BulkOperation,
 ): void {
   command
@@ -31,15 +44,24 @@ export function addBulkAction(
       // One call each, to know which ids were not found.
       const calls = all ? [[]] : [...new Set(ids)].map((id) => [id]);
       const counts = await Promise.all(calls.map((taskIds) => operation(broker, mailbox, taskIds)));
-      const total = Number(counts.reduce((sum, one) => sum + one, 0n));
+      const total = Number(counts.reduce((sum, one) => sum + one.changed, 0n));
+      const skipped = Number(counts.reduce((sum, one) => sum + (one.skipped ?? 0n), 0n));
       cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
-      if (total === 0) await hintAtCapability(cli, command, broker, { mailbox, states });
-      const missing = calls.filter((_ids, index) => counts[index] === 0n).flat();
+      if (total + skipped === 0) await hintAtCapability(cli, command, broker, { mailbox, states });
+      const missing = calls
+        .filter((_ids, index) => !counts[index]!.changed && !counts[index]!.skipped)
+        .flat();
+      if (skipped > 0) {
+        const message = `skipped ${count(skipped)} of the ${what}: ${whySkipped}`;
+        if (!all && missing.length === 0) throw new HubError('precondition', message);
+        warn(cli.terminal.stderr, message);
+      }
       if (missing.length > 0)
         throw new HubError('not_found', `not among the ${what} of ${mailbox}: ${missing.join(', ')}`);
     });
 }
 
 /** Deletes tasks permanently. */
-export const purge: BulkOperation = async (broker, mailbox, taskIds) =>
-  (await broker.call(Admin.method.purgeMailbox, { mailbox, taskIds })).purged;
+export const purge: BulkOperation = async (broker, mailbox, taskIds) => ({
+  changed: (await broker.call(Admin.method.purgeMailbox, { mailbox, taskIds })).purged,
+});

@@ -190,6 +190,27 @@ describe('failures', () => {
     expect((await mailbox.turn(1)).taskId).not.toBe((await mailbox.turn(0)).taskId);
   });
 
+  test('dead replay says that it skips the dead letter of an A2A client', async () => {
+    await using mailbox = await serve((turn) => (turn.begin(), turn.status('FAILED')));
+    const response = await fetch(
+      `http://127.0.0.1:${broker.embedded.httpPort}/a2a/${mailbox.name}/message:send`,
+      {
+        method: 'POST',
+        headers: { 'content-type': 'application/json', 'a2a-version': '1.0' },
+        body: JSON.stringify(request('no')),
+      },
+    );
+    const { task } = await response.json();
+    expect(task.status.state).toBe('TASK_STATE_FAILED');
+    const replay = (which: string) =>
+      new TestTerminal().run('--broker', address, 'dead', 'replay', mailbox.name, which);
+    const stderr = expect.stringContaining('skipped 1 of the dead letters: an A2A task never leaves');
+    expect([await replay('--all'), await replay(task.id)]).toMatchObject([
+      { code: 0, stderr },
+      { code: 5, stderr },
+    ]);
+  });
+
   test('a message that the server refuses is not sent again', async () => {
     const capabilities = { streaming: true, extensions: [{ uri: 'urn:needed', required: true }] };
     await using mailbox = await serve(completing('ok'), { card: { capabilities } });

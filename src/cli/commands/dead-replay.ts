@@ -20,9 +20,18 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
   addBulkAction(
     command,
     cli,
-    { what: 'dead letters', done: 'replayed', states: ['dead'] },
-    async (broker, mailbox, taskIds) =>
-      (await broker.call(Admin.method.replayDeadLetters, { mailbox: sourceMailbox(mailbox), taskIds }))
-        .replayed,
+    {
+      what: 'dead letters',
+      done: 'replayed',
+      states: ['dead'],
+      whySkipped: 'an A2A task never leaves a terminal state; send its message again',
+    },
+    async (broker, mailbox, taskIds) => {
+      const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
+        mailbox: sourceMailbox(mailbox),
+        taskIds,
+      });
+      return { changed: replayed, skipped };
+    },
   );
 }
