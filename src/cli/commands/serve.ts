@@ -104,7 +104,11 @@ function banner(
   }[data.log];
   const scheme = tls.certFile === undefined ? 'http' : 'https';
   const origin = `${scheme}://${http.host}:${httpPort}`;
-  const api = http.api === 'off' ? '' : `\n  API    ${origin}/v1/  described by /v1/openapi.json`;
+  const endpoints = `
+  API    ${origin}/v1/  described by /v1/openapi.json
+  A2A    ${origin}/a2a/<mailbox>/
+  MCP    ${origin}/mcp`;
+  const api = http.api === 'off' ? '' : endpoints;
   return `AgentHub ${version} is ready.
   gRPC   ${grpc.host}:${grpcPort}${workers > 1 ? `  (${workers} workers)` : ''}
   HTTP   ${origin}  /healthz /readyz /metrics /capacity${api}
