@@ -1,4 +1,10 @@
-import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_ADVICE, namespaceNamed } from '../core/namespace.ts';
+import {
+  DEFAULT_NAMESPACE,
+  isNamespace,
+  NAMESPACE_ADVICE,
+  namespaceNamed,
+  WEBHOOKS_NAMESPACE,
+} from '../core/namespace.ts';
 import type { Done } from '../std/done.ts';
 import { HubError } from '../std/errors.ts';
 import type { CallInfo } from '../transport/call-info.ts';
@@ -6,7 +12,6 @@ import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
 import type { Actor, Audit } from './audit.ts';
 import type { Authenticator } from './authenticator.ts';
 import type { Namespaces } from './policy/namespaces.ts';
-import { WEBHOOKS_NAMESPACE } from './policy/namespaces.ts';
 import type { Action } from './policy/permissions.ts';
 import { Permissions } from './policy/permissions.ts';
 import type { Policy } from './policy/policy.ts';

@@ -33,6 +33,7 @@ import type { PodOptions } from '../api/admin/drain.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
 import type { History } from '../history/history.ts';
 import { openHistory } from './history.ts';
+import { openWebhooks } from './webhooks.ts';
 
 /** The group commit window of busy owners, in milliseconds. */
 const GROUP_COMMIT_MS = 2;
@@ -130,6 +131,8 @@ export async function startBroker(
   open.defer(() => throttles.close());
   const auth = createAuth(config, { clock, logger, metrics });
   open.defer(() => auth.close());
+  const webhooks = openWebhooks(config.webhooks, { clock, logger, metrics });
+  open.defer(() => webhooks?.close());
   const tls = watchCertificates(config, logger, metrics);
   open.defer(() => tls?.stop());
   const probe = new NodeProcess(clock);
@@ -184,6 +187,7 @@ export async function startBroker(
     settings: sessionSettings(config, version),
     logKind: config.data.log,
     pod: sharedPort,
+    webhooks,
   });
   const grpc = createGrpc(config, { api, metrics, logger, tls, ownPort: sharedPort.ownPort });
 
@@ -197,6 +201,7 @@ export async function startBroker(
   nats.credentials?.watch(clock, logger);
   // The broker has joined its cluster, and must leave it even if listening fails, or others would wait for its shards.
   open.defer(() => shutDown(broker, grpc, stopHousekeeping, config.stop.deadlineMs));
+  open.defer(() => api.webhooks.stop());
   const grpcPort = await grpc.listen();
 
   const exposition = new Exposition(metrics, probe);

@@ -36,6 +36,7 @@ describe('cards over HTTP', () => {
       tags: ['ocr'],
       inputSchema: { type: 'object', required: ['page'] },
       outputSchema: {},
+      a2aCard: {},
     };
     expect(await put('team/ocr', JSON.stringify(card))).toMatchObject({ status: 204, text: '' });
     await http.publish('team/ocr');

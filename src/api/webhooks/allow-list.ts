@@ -16,11 +16,9 @@ export class AllowList {
 
   /** The reason why a webhook may not have this URL, or `undefined` if it may. It never quotes the path or the query. */
   refusal(text: string): string | undefined {
-    if (text.length > MAX_URL_LENGTH) return `the URL has more than ${MAX_URL_LENGTH} characters`;
-    const url = URL.parse(text);
-    if (url === null || !['http:', 'https:'].includes(url.protocol))
-      return 'the URL must be absolute, and begin with http:// or https://';
-    if (url.username !== '' || url.password !== '') return 'the URL must not have a user name or a password';
+    const problem = urlProblem(text);
+    if (problem !== undefined) return problem;
+    const url = new URL(text);
     if (!this.#patterns.some((pattern) => pattern.matches(url)))
       return `${url.origin} is not an allowed receiver of webhooks (webhooks.allow)`;
     const host = hostOf(url);
@@ -38,6 +36,16 @@ export class AllowList {
       return false;
     return url.hostname === 'localhost' ? contains(LOOPBACK, address) : address === hostOf(url);
   }
+}
+
+/** What is wrong with the form of a webhook's URL, if anything. */
+export function urlProblem(text: string): string | undefined {
+  if (text.length > MAX_URL_LENGTH) return `the URL has more than ${MAX_URL_LENGTH} characters`;
+  const url = URL.parse(text);
+  if (url === null || !['http:', 'https:'].includes(url.protocol))
+    return 'the URL must be absolute, and begin with http:// or https://';
+  if (url.username !== '' || url.password !== '') return 'the URL must not have a user name or a password';
+  return undefined;
 }
 
 /** The DNS name or the IP address of a URL, without the brackets of IPv6. */

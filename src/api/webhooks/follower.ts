@@ -55,6 +55,7 @@ export class Follower implements Waiter {
       sent: 0,
       failures: 0,
       activeAt: context.acceptedAtMs,
+      ...(subscription.target.hadEnded ? { endedAt: context.acceptedAtMs } : {}),
     };
     this.#saved = JSON.stringify(this.#cursor);
   }
@@ -79,7 +80,7 @@ export class Follower implements Waiter {
       if (this.#cursor.endedAt === undefined) await this.#follow();
       const lingerMs = (this.#cursor.endedAt ?? 0) + LINGER_MS - this.#services.clock.now();
       if (this.#subscription.webhook.name !== undefined && lingerMs > 0) throw new RetryLater(lingerMs);
-      return 'delivered';
+      return 'nothing is left to send';
     } catch (error) {
       this.#context.signal.throwIfAborted();
       await this.#save();

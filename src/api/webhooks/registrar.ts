@@ -16,6 +16,7 @@ import { identityOf, notIdentifiable } from '../task-tokens/task-identity.ts';
 import { mayReadOutput, refuseOutput } from '../tasks/output-access.ts';
 import type { PublishedTask, PublishTaskOptions } from '../tasks/publish-task.ts';
 import type { AllowList } from './allow-list.ts';
+import { urlProblem } from './allow-list.ts';
 import type { Subscription, Target } from './subscription.ts';
 import { isTarget, SUBSCRIPTION_HEADER } from './subscription.ts';
 import type { SubscriptionStore } from './subscription-store.ts';
@@ -82,6 +83,7 @@ export class Registrar implements WebhookClient {
     const subscription = this.#subscriptionOf(webhook, {
       ...task,
       ...found.identity,
+      hadEnded: pages.some(({ isLast }) => isLast),
       knownEvents: Math.max(0, ...pages.map(({ firstNumber, count }) => firstNumber + count - 1)),
     });
     const isReplaced = (other: Subscription): boolean =>
@@ -143,7 +145,9 @@ export class Registrar implements WebhookClient {
   #subscriptionOf(webhook: Webhook, target: Omit<Target, 'namespace'>): Subscription {
     const { allowList, random } = this.#enabled();
     const { principal, names } = this.#caller;
-    checkWebhook(webhook, allowList);
+    const refusal = target.hadEnded ? urlProblem(webhook.url) : allowList.refusal(webhook.url);
+    if (refusal !== undefined) throw invalid('webhook.url', refusal);
+    checkFields(webhook);
     return {
       id: random.token(16),
       webhook,
@@ -218,9 +222,7 @@ const DEFINITE_REFUSALS: ReadonlySet<string> = new Set([
 
 const HEADER_VALUE = /^[\x20-\x7e]{1,4096}$/;
 
-function checkWebhook({ url, name, headers = {} }: Webhook, allowList: AllowList): void {
-  const refusal = allowList.refusal(url);
-  if (refusal !== undefined) throw invalid('webhook.url', refusal);
+function checkFields({ name, headers = {} }: Webhook): void {
   if (name !== undefined) checkName(name, 'webhook.id');
   for (const [header, value] of Object.entries(headers)) {
     if (!HEADER_VALUE.test(value))

@@ -1,10 +1,9 @@
-import { WEBHOOKS_NAMESPACE } from '../../auth/policy/namespaces.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Codec } from '../../broker/rpc/method.ts';
 import { nothing } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
 import { scanTasks } from '../../broker/tasks/views.ts';
-import { qualified } from '../../core/namespace.ts';
+import { qualified, WEBHOOKS_NAMESPACE } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { limitReached } from '../../std/errors.ts';

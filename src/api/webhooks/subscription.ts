@@ -26,6 +26,8 @@ export interface Target extends TaskName {
   readonly acceptedAtMs?: number | undefined;
   /** How many events the task had when the webhook was registered. */
   readonly knownEvents: number;
+  /** Whether the task had ended by then. Such a webhook is only listed, and never sends anything. */
+  readonly hadEnded?: boolean;
 }
 
 /**

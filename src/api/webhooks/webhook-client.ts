@@ -19,7 +19,7 @@ export interface WebhookClient {
     webhook: Webhook,
     options?: Pick<PublishTaskOptions, 'durability'>,
   ): Promise<PublishedTask>;
-  /** Adds a webhook to an existing task, in place of any with the same name. */
+  /** Adds a webhook to an existing task, in place of any with the same name. For an ended task it sends nothing. */
   register(task: TaskName, webhook: NamedWebhook): Promise<void>;
   /** Returns the named webhooks of a task, sorted by name. */
   list(task: TaskName): Promise<WebhookView[]>;

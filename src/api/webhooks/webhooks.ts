@@ -1,10 +1,10 @@
 import type { AccessControl, Caller } from '../../auth/access-control.ts';
-import { WEBHOOKS_NAMESPACE } from '../../auth/policy/namespaces.ts';
 import { Permissions } from '../../auth/policy/permissions.ts';
 import type { Principal } from '../../auth/policy/principal.ts';
 import { loopback } from '../../auth/policy/principal.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Store } from '../../cluster/store.ts';
+import { WEBHOOKS_NAMESPACE } from '../../core/namespace.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Client } from '../client.ts';

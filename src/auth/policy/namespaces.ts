@@ -10,9 +10,6 @@ import { HubError } from '../../std/errors.ts';
 import { PrincipalMatcher } from './policy.ts';
 import type { Principal } from './principal.ts';
 
-/** The namespace in which the broker keeps webhooks. No credentials can name it, because the name is not valid. */
-export const WEBHOOKS_NAMESPACE = '_webhooks';
-
 const MAX_NAMESPACES = 10_000;
 const MAX_PATTERNS = 1000;
 const MAX_PATTERN = 512;

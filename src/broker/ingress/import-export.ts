@@ -10,6 +10,7 @@ import {
   isIn,
   isNamespace,
   namespaceOf,
+  WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../core/shard/state.ts';
@@ -90,7 +91,7 @@ export class TaskImporter {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
     const namespace = namespaceOf(mailbox);
-    if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))
+    if (namespace !== DEFAULT_NAMESPACE && namespace !== WEBHOOKS_NAMESPACE && !isNamespace(namespace))
       throw invalid('mailbox', 'must have a valid namespace, or none');
     checkTime(task.acceptedAtMs, 'accepted_at_ms');
     checkTime(task.notBeforeMs, 'not_before_ms');

@@ -41,6 +41,10 @@ export function webhooksSection() {
     concurrency: key(count(8, 10_000), '1000', 'Webhooks that one broker works on at a time.'),
     maxPerTask: key(count(1, 50), '10', 'Push configurations of one A2A task.'),
     maxPerNamespace: key(count(1, 1_000_000), '100000', 'Unfinished webhooks of one namespace.'),
+  }).superRefine(({ allow, secrets, secretsFile }, check) => {
+    if (allow.length === 0 || secrets.length > 0 || secretsFile !== undefined) return;
+    const message = `needs a signing secret: set webhooks.secrets or webhooks.secretsFile (${webhookSecrets.hint})`;
+    check.addIssue({ code: 'custom', path: ['allow'], message });
   });
 }
 

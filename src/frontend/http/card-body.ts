@@ -19,13 +19,16 @@ export function parseCard(body: Buffer): Card {
   const text = decodeUtf8(body, 'body');
   try {
     const { description, examples, tags } = cardContentSchema.parse(JSON.parse(text));
-    const { inputSchema, outputSchema } = parseExactJson(text) as Partial<Record<SchemaField, object>>;
+    const { inputSchema, outputSchema, a2aCard } = parseExactJson(text) as Partial<
+      Record<ObjectField, object>
+    >;
     return create(CardSchema, {
       description,
       examples,
       tags,
       inputSchema: inputSchema ? JSON.stringify(inputSchema) : '',
       outputSchema: outputSchema ? JSON.stringify(outputSchema) : '',
+      a2aCard: a2aCard ? JSON.stringify(a2aCard) : '',
     });
   } catch (error) {
     if (error instanceof z.ZodError) throw fieldError(error.issues[0]!);
@@ -34,7 +37,7 @@ export function parseCard(body: Buffer): Card {
   }
 }
 
-type SchemaField = 'inputSchema' | 'outputSchema';
+type ObjectField = 'inputSchema' | 'outputSchema' | 'a2aCard';
 
 /** Bounds the time for parsing. The largest card fits, even if each of its characters is escaped. */
 const MAX_BODY_BYTES = 256 * 1024;

@@ -1,7 +1,12 @@
 import { once } from 'node:events';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { toHubError } from '../../std/errors.ts';
-import { beginEventStream, eventFrame, reconnectFrame } from '../../transport/http/api/event-stream.ts';
+import {
+  beginEventStream,
+  eventFrame,
+  KEEP_ALIVE,
+  reconnectFrame,
+} from '../../transport/http/api/event-stream.ts';
 import type { EventPage } from '../../wire/native/event-page.ts';
 import type { Bindings } from './context.ts';
 import { eventDocument } from './documents/events.ts';
@@ -18,7 +23,7 @@ export async function sendEvents(bindings: Bindings, pages: AsyncIterable<EventP
   const { request, response, buffer, signal } = bindings;
   try {
     for await (const page of pages) {
-      const frames = page.count === 0 ? KEEP_ALIVE : page.encodedBy(framesOf);
+      const frames = page.count === 0 ? KEEP_ALIVE_FRAME : page.encodedBy(framesOf);
       buffer.resize(frames.length);
       if (!response.headersSent) beginEventStream(response);
       if (request.method === 'HEAD') break;
@@ -41,7 +46,7 @@ export async function sendEvents(bindings: Bindings, pages: AsyncIterable<EventP
 const RECONNECT_MS = 250;
 
 /** Keeps proxies from closing a silent stream. */
-const KEEP_ALIVE = Buffer.from(': keep-alive\n\n');
+const KEEP_ALIVE_FRAME = Buffer.from(KEEP_ALIVE);
 
 function framesOf(page: EventPage): Buffer {
   const frames = page.events.map((event, index) => {

@@ -29,7 +29,7 @@ export class PushConfigs {
 
   /** Whether the broker sends push notifications. */
   get isEnabled(): boolean {
-    return this.#client.webhooks?.isEnabled === true;
+    return this.#client.webhooks.isEnabled;
   }
 
   /** Publishes a new task together with its configuration. Rejects without publishing if that is not accepted. */

@@ -6,15 +6,18 @@ import { formatTime, timeSchema } from './time.ts';
 /** Protobuf would replace half of a surrogate pair, and so change the text. */
 const unicode = z.string().refine((value) => value.isWellFormed(), 'has an unpaired surrogate');
 
-const jsonSchema = z.looseObject({}).optional();
+const jsonObject = z.looseObject({}).optional();
 
 /** The part of a card that its author writes. */
 export const cardContentSchema = z.strictObject({
   description: unicode.default('').describe('What the agent does, for people and models.'),
   examples: z.array(unicode).default([]).describe('Typical payloads or requests.'),
   tags: z.array(unicode).default([]).describe('Keywords.'),
-  inputSchema: jsonSchema.describe('The JSON Schema of the payload. The broker does not enforce it.'),
-  outputSchema: jsonSchema.describe('The JSON Schema of the result. The broker does not enforce it.'),
+  inputSchema: jsonObject.describe('The JSON Schema of the payload. The broker does not enforce it.'),
+  outputSchema: jsonObject.describe('The JSON Schema of the result. The broker does not enforce it.'),
+  a2aCard: jsonObject.describe(
+    'Fields of an A2A 1.0 agent card. Even an empty object declares that the workers speak A2A.',
+  ),
 });
 
 /** In a response, a schema is a {@link JsonText}. */
@@ -29,6 +32,7 @@ export const cardSchema = z
     tags: z.array(z.string()),
     inputSchema: embeddedSchema.describe('The JSON Schema of the payload, if known.'),
     outputSchema: embeddedSchema.describe('The JSON Schema of the result, if known.'),
+    a2aCard: embeddedSchema.describe('Fields of an A2A 1.0 agent card, if the workers speak A2A.'),
     updatedAt: timeSchema,
     online: z.boolean().describe('At least one worker is attached.'),
     workers: z.int(),
@@ -40,7 +44,7 @@ export const cardSchema = z
 
 /** The document for a card. */
 export function cardDocument(view: CardView): z.infer<typeof cardSchema> {
-  const { description, examples, tags, inputSchema, outputSchema } = view.card!;
+  const { description, examples, tags, inputSchema, outputSchema, a2aCard } = view.card!;
   return {
     mailbox: view.mailbox,
     description,
@@ -48,6 +52,7 @@ export function cardDocument(view: CardView): z.infer<typeof cardSchema> {
     tags,
     inputSchema: embedded(inputSchema),
     outputSchema: embedded(outputSchema),
+    a2aCard: embedded(a2aCard),
     updatedAt: formatTime(view.updatedAtMs),
     online: view.workers > 0,
     workers: view.workers,

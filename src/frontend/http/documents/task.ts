@@ -2,7 +2,7 @@ import { z } from '@hono/zod-openapi';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
@@ -101,8 +101,16 @@ export function recordDocument(record: TaskRecord): TaskDocument {
   };
 }
 
+/** The document for the end event of a task. */
+export function endedDocument({
+  result,
+  incomplete,
+}: Ended): TaskDocument & { incomplete: true | undefined } {
+  return { ...resultDocument(result!), incomplete: incomplete || undefined };
+}
+
 /** The document for a task of which only the result is known. */
-export function resultDocument(result: Result, fullBytes = 0): TaskDocument {
+function resultDocument(result: Result, fullBytes = 0): TaskDocument {
   return {
     id: result.taskId,
     mailbox: result.to,

@@ -27,10 +27,10 @@ export function addDeadLetterRoutes(app: App): void {
 
   app.openapi(replayRoute, async (context) => {
     const request = { ...context.req.valid('param'), taskIds: context.req.valid('query').id ?? [] };
-    const { replayed } = await context.var.client.admin.replayDeadLetters(
+    const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
-    return json(context, 200, { replayed: Number(replayed) });
+    return json(context, 200, { replayed: Number(replayed), skipped: Number(skipped) || undefined });
   });
 
   app.openapi(purgeRoute, async (context) => {
@@ -77,7 +77,16 @@ const replayRoute = createRoute({
   summary: 'Put dead letters back into their mailbox, with their attempts reset',
   middleware: [authenticateForAdministration] as const,
   request: selection,
-  responses: { 200: jsonResponse('How many were replayed.', z.object({ replayed: z.int() })), ...PROBLEMS },
+  responses: {
+    200: jsonResponse(
+      'How many were replayed.',
+      z.object({
+        replayed: z.int(),
+        skipped: z.int().optional().describe('Dead letters of A2A tasks, which are never replayed.'),
+      }),
+    ),
+    ...PROBLEMS,
+  },
 });
 
 const purgeRoute = createRoute({

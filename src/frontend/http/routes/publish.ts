@@ -1,8 +1,7 @@
-import { create, toBinary } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { createRoute, z } from '@hono/zod-openapi';
 import type { Client } from '../../../api/client.ts';
-import type { PublishOutcome } from '../../../api/tasks/publisher.ts';
 import { BROADCAST, capabilityOf } from '../../../core/mailbox-name.ts';
 import { invalid, retryable } from '../../../std/errors.ts';
 import { acceptsEventStream, beginEventStream } from '../../../transport/http/api/event-stream.ts';
@@ -10,13 +9,13 @@ import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen
 import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Priority, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { Ranges } from '../../../wire/native/client-frame.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
 import { authenticate } from '../authentication.ts';
 import { readBody } from '../../../transport/http/api/body.ts';
+import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
-import { resultDocument, taskDocument, taskSchema } from '../documents/task.ts';
+import { endedDocument, taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import {
   commonHeaders,
@@ -43,7 +42,7 @@ export function addPublishRoute(app: App): void {
     const newTask = taskOf(client, mailbox, query, req.valid('header'));
     // A client takes a refusal to mean that nothing was published.
     if (wantsEvents || query.wait !== undefined) client.requireOutputAccess(mailbox, newTask.requester);
-    const name = await publish(client, env, newTask, query.durability);
+    const name = await publish(client, env, newTask, query);
     const accepted = { id: name.taskId, mailbox };
     const location = `/v1/mailboxes/${encodeURIComponent(mailbox)}/tasks/${encodeURIComponent(name.taskId)}`;
     env.response.setHeader('location', location);
@@ -52,11 +51,7 @@ export function addPublishRoute(app: App): void {
         return await sendEvents(env, client.events(create(ReadEventsRequestSchema, name), env.signal));
       if (query.wait === undefined) return json(context, 202, accepted);
       const end = await waitForEnd(client, name, { ms: query.wait, clock: env.clock, signal: env.signal });
-      if (end)
-        return json(context, 200, {
-          ...resultDocument(end.result!),
-          incomplete: end.incomplete || undefined,
-        });
+      if (end) return json(context, 200, endedDocument(end));
       if (env.signal.aborted) return json(context, 202, accepted);
       const request = create(GetTaskRequestSchema, { ...name, includeResult: true, includeHistory: true });
       const task = taskDocument(await client.getTask(request), false);
@@ -106,6 +101,11 @@ const querySchema = z.strictObject({
   maxRun: milliseconds(1, 49 * DAY_MS, 'Time limit for an attempt.'),
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
+  callback: text
+    .optional()
+    .describe(
+      'A URL to which the broker posts the task when it has ended. `webhooks.allow` must have its origin.',
+    ),
 });
 
 const headersSchema = commonHeaders.extend({
@@ -117,6 +117,8 @@ const headersSchema = commonHeaders.extend({
 });
 
 const location = z.object({ Location: z.string().describe('The path of the task.') });
+
+const endedSchema = taskSchema.extend({ incomplete: EVENT_SCHEMAS.EndEvent.shape.incomplete });
 
 const route = createRoute({
   method: 'post',
@@ -133,9 +135,7 @@ const route = createRoute({
       description: 'The task has ended within `wait`, in any state; or its events.',
       headers: location,
       content: {
-        'application/json': {
-          schema: taskSchema.extend({ incomplete: EVENT_SCHEMAS.EndEvent.shape.incomplete }),
-        },
+        'application/json': { schema: endedSchema },
         ...EVENT_STREAM_CONTENT,
       },
     },
@@ -148,6 +148,7 @@ const route = createRoute({
     },
     ...PROBLEMS,
   },
+  callbacks: { ended: { '{$request.query.callback}': { post: CALLBACK_OPERATION } } },
 });
 
 /** The task of a request, without its payload. */
@@ -184,17 +185,15 @@ async function publish(
   client: Client,
   bindings: Bindings,
   task: Task,
-  level: keyof typeof DURABILITIES | undefined,
+  { durability: level, callback }: z.output<typeof querySchema>,
 ): Promise<TaskName> {
   const contentType = bindings.request.headers['content-type'] ?? '';
-  const bytes = toBinary(TaskSchema, { ...task, contentType, payload: await readBody(bindings) });
-  const tasks = new Ranges();
-  tasks.add(0, bytes.length);
+  const whole = { ...task, contentType, payload: await readBody(bindings) };
   const durability = level === undefined ? Durability.UNSPECIFIED : DURABILITIES[level];
-  const { refused, details } = await new Promise<PublishOutcome>((resolve) =>
-    client.publish({ bytes, tasks, durability }, resolve),
-  );
-  bindings.buffer.resize(0);
-  if (refused[0]) throw refused[0].error;
-  return { mailbox: task.to, taskId: details?.assigned?.[0]?.id ?? task.id };
+  const published =
+    callback === undefined
+      ? client.publishTask(whole, { durability })
+      : client.webhooks.publish(whole, { url: callback, format: 'task' }, { durability });
+  const { id } = await published.finally(() => bindings.buffer.resize(0));
+  return { mailbox: task.to, taskId: id };
 }

@@ -1,0 +1,48 @@
+import { describe, expect, test } from '@jest/globals';
+import { Slots } from '../../../../src/api/webhooks/slots.ts';
+
+function waiter(activeAt: number) {
+  const controller = new AbortController();
+  return { activeAt, evict: () => controller.abort('evicted'), signal: controller.signal };
+}
+
+describe('the slots of webhook followers', () => {
+  test('beyond three quarters of the slots, the follower that has been idle longest is evicted', () => {
+    const slots = new Slots(8);
+    const waiters = [5, 3, 4, 6, 7, 8, 9, 1].map(waiter);
+    for (const one of waiters) slots.wait(one);
+    expect(waiters.filter(({ signal }) => signal.aborted).map(({ activeAt }) => activeAt)).toEqual([3, 1]);
+  });
+
+  test('a follower that has stopped waiting leaves room for another', () => {
+    const slots = new Slots(8);
+    const waiters = Array.from({ length: 20 }, (_, index) => waiter(index));
+    for (const one of waiters) slots.wait(one)[Symbol.dispose]();
+    expect(waiters.some(({ signal }) => signal.aborted)).toBe(false);
+  });
+
+  test('turns at a busy receiver pass in order, skip evicted followers, and leave other receivers free', async () => {
+    const slots = new Slots(16);
+    const order: string[] = [];
+    const take = async (origin: string, name: string, one = waiter(0)) => {
+      const turn = await slots.turn(origin, one, one.signal);
+      order.push(name);
+      return turn;
+    };
+    const first = await take('slow', 'first');
+    const leaving = waiter(0);
+    const [evicted, second, third] = [
+      take('slow', 'evicted', leaving),
+      take('slow', 'second'),
+      take('slow', 'third'),
+    ];
+    leaving.evict();
+    await expect(evicted).rejects.toBe('evicted');
+    await take('fast', 'other');
+    first[Symbol.dispose]();
+    (await second)[Symbol.dispose]();
+    (await third)[Symbol.dispose]();
+    await take('slow', 'later');
+    expect(order).toEqual(['first', 'other', 'second', 'third', 'later']);
+  });
+});
