@@ -1,5 +1,14 @@
 import { z } from 'zod';
-import { immutable, stringMap, objectName, passThrough, withRules, seconds, section } from './schema.ts';
+import {
+  immutable,
+  stringMap,
+  objectName,
+  passThrough,
+  withRules,
+  seconds,
+  secretKey,
+  section,
+} from './schema.ts';
 import { auth, tls } from './spec/access.ts';
 import { autoscaling } from './spec/autoscaling.ts';
 import { resources } from './spec/pods.ts';
@@ -134,6 +143,7 @@ const config = section(
         'delivery',
         'retention',
         'history',
+        'webhooks',
         'metrics',
         'tracing',
       ] as const
@@ -250,6 +260,10 @@ export const specSchema = withRules(
       indexer,
       tls,
       auth,
+      webhookSecrets: secretKey(
+        'secrets',
+        'Secrets that sign webhooks, one per line, as in docs/webhooks.md. Changes need no restart.',
+      ).optional(),
       monitoring,
       networkPolicy,
       config,

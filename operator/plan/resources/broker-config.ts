@@ -32,6 +32,7 @@ export const FILES = {
   tls: '/etc/agenthub/tls',
   clientCa: '/etc/agenthub/client-ca',
   nats: '/etc/agenthub/nats',
+  webhookSecrets: '/etc/agenthub/webhook-secrets',
 } as const;
 
 /** The maximum time for a broker to stop after its drain, in seconds. */
@@ -76,7 +77,7 @@ export function brokerConfig(context: Context, pool: PoolSpec): Child {
 /** The configuration, with the keys of docs/configuration.md. The operator's own settings override `spec.config`. */
 export function configDocument(context: Context, pool: PoolSpec): Readonly<Record<string, unknown>> {
   const { cluster } = context;
-  const { config, auth, tls, monitoring } = cluster.spec;
+  const { config, auth, tls, monitoring, webhookSecrets } = cluster.spec;
   const host = listenHost(context);
   const userConfig = strategicMerge(
     { service: { environment: 'production' }, log: { format: 'json' } },
@@ -110,6 +111,7 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
       ...(auth.clientCertificates === undefined ? {} : { certificates: auth.clientCertificates.name }),
     },
     ...issuers(context),
+    ...(webhookSecrets === undefined ? {} : { webhooks: { secretsFile: `${FILES.webhookSecrets}/secrets` } }),
     data: { log: 'jetstream' },
     nats: natsSection(cluster),
     shards: shardsOf(cluster, defaultPool(cluster)),

@@ -207,6 +207,7 @@ function secretFiles(cluster: Context['cluster']): ReadonlyMap<string, Files> {
   add('admin-tokens', FILES.adminTokens, adminTokens, 'tokens');
   add('policy', FILES.policy, policy, 'policy.yaml');
   add('namespaces', FILES.namespaces, namespaces, 'namespaces.yaml');
+  add('webhook-secrets', FILES.webhookSecrets, spec.webhookSecrets, 'secrets');
   add('jwks', FILES.jwks, jwt?.jwks, 'jwks.json');
   add('jwks-ca', FILES.jwksCa, jwt?.ca, 'ca.crt');
   if (serviceAccounts !== undefined)

@@ -68,6 +68,7 @@ export function secretReferences(cluster: BrokerCluster): readonly SecretReferen
   key(auth.namespaces, 'spec.auth.namespaces');
   key(auth.jwt?.jwks, 'spec.auth.jwt.jwks');
   key(auth.jwt?.ca, 'spec.auth.jwt.ca');
+  key(cluster.spec.webhookSecrets, 'spec.webhookSecrets');
   if (tls !== undefined) {
     const field = tls.issuerRef === undefined ? 'spec.tls.secretName' : 'spec.tls.issuerRef';
     references.push({ name: nameOf.certificate(cluster), keys: ['tls.crt', 'tls.key'], field });

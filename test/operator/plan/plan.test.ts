@@ -310,6 +310,7 @@ test('a change of a mounted Secret replaces no brokers, because they reload the 
       clientCertificates: {},
     },
     tls: { secretName: 's', clientCa: key('s') },
+    webhookSecrets: key('s'),
     nats: {
       external: { servers: ['nats:4222'], userPassword: 's', tls: { ca: key('s'), certificate: 's' } },
     },
@@ -318,6 +319,7 @@ test('a change of a mounted Secret replaces no brokers, because they reload the 
     'tokens',
     'policy.yaml',
     'namespaces.yaml',
+    'secrets',
     'jwks.json',
     'ca.crt',
     'tls.crt',
@@ -336,6 +338,7 @@ test('a change of a mounted Secret replaces no brokers, because they reload the 
     'jwks',
     'tls',
     'client-ca',
+    'webhook-secrets',
     'nats',
   ]) {
     expect(JSON.stringify(set('1'))).toContain(`"/etc/agenthub/${folder}"`);
@@ -353,6 +356,7 @@ describe('the configuration of a broker', () => {
           'tokens',
           'policy.yaml',
           'namespaces.yaml',
+          'secrets',
           'jwks.json',
           'tls.crt',
           'tls.key',
@@ -405,6 +409,11 @@ describe('the configuration of a broker', () => {
         jwt: { namespaceClaim: 'tenant' },
         serviceAccounts: { namespaced: true },
       },
+    ],
+    [
+      'with webhooks',
+      { webhookSecrets: key('p'), config: { webhooks: { allow: ['https://hooks.test'] } } },
+      { webhooks: { allow: ['https://hooks.test'], secretsFile: '/etc/agenthub/webhook-secrets/secrets' } },
     ],
     [
       'with managed NATS over TLS',
