@@ -28,6 +28,7 @@ import { DAY, GIB, HOUR, key, KIB, MIB, optional, SECOND, section, YEAR } from '
 import { a2aSection } from './sections/a2a.ts';
 import { historySection } from './sections/history.ts';
 import { httpSection } from './sections/http.ts';
+import { webhooksSection } from './sections/webhooks.ts';
 
 /** Allowance for the fields of a message other than its largest task. */
 const ENVELOPE = 64 * KIB;
@@ -496,6 +497,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         ),
       }),
       history: historySection(),
+      webhooks: webhooksSection(),
       stop: section('Graceful shutdown.', {
         deadlineMs: key(
           duration(0, HOUR),
