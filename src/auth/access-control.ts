@@ -101,7 +101,11 @@ export class AccessControl {
   }
 
   /** A caller whose credentials carry its permissions, which no change of the configured policy affects. */
-  delegated(principal: Principal, permissions: Permissions, { peer, action }: CallInfo): Caller {
+  delegated(
+    principal: Principal,
+    permissions: Permissions,
+    { peer, action }: Pick<CallInfo, 'peer' | 'action'>,
+  ): Caller {
     const authority: Authority = {
       audit: this.audit,
       multiTenant: this.multiTenant,

@@ -30,7 +30,10 @@ export function addDeadLetterRoutes(app: App): void {
     const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
-    return json(context, 200, { replayed: Number(replayed), skipped: Number(skipped) || undefined });
+    return json(context, 200, {
+      replayed: Number(replayed),
+      ...(skipped > 0n ? { skipped: Number(skipped) } : {}),
+    });
   });
 
   app.openapi(purgeRoute, async (context) => {

@@ -1,0 +1,84 @@
+/** Webhooks in a cluster of processes. The short forms are in test/integration. */
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { connect } from '../../src/client/index.ts';
+import { HttpClient } from '../support/http-api.ts';
+import { until } from '../support/inbox.ts';
+import { ProcessCluster } from '../support/process-cluster.ts';
+import { CliProcess } from '../support/serve.ts';
+import { verified, WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
+
+const SECRET = webhookSecret();
+const receiver = new WebhookReceiver();
+let cluster: ProcessCluster;
+
+beforeAll(async () => {
+  await receiver.start();
+  const flags = ['--webhooks-allow', receiver.origin, '--webhooks-secrets', SECRET];
+  cluster = new ProcessCluster([...flags, '--webhooks-timeout-ms', '60s']);
+  await cluster.start();
+}, 60_000);
+
+afterAll(async () => {
+  await cluster.remove();
+  receiver.close();
+});
+
+const httpOf = (index: number, headers = {}) =>
+  new HttpClient(cluster.backends[index]!.httpPort, { headers });
+
+async function call(index: number, method: string, params: object) {
+  const headers = { 'content-type': 'application/json', 'a2a-version': '1.0' };
+  const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
+  const { json } = await httpOf(index).post('/a2a/counter/', body, headers);
+  expect(json.error).toBeUndefined();
+  return json.result;
+}
+
+test('`agenthub dead` lists and replays a webhook', async () => {
+  const task = await httpOf(0).publish('offline', '', `callback=${receiver.origin}/gone`);
+  await httpOf(1).post(`${task}/cancel`);
+  const refused = await receiver.answer('/gone', 410);
+  const env = { AGENTHUB_CLIENT_NAMESPACE: '_webhooks', AGENTHUB_CLIENT_ADDRESS: cluster.address };
+  const dead = (...args: string[]) => new CliProcess(['dead', ...args], env).ended;
+  await until(async () => {
+    const { code, stdout, stderr } = await dead('ls', 'webhooks', '-o', 'json');
+    if (code !== 0) throw new Error(stderr);
+    return stdout.includes('status 410');
+  });
+  expect(await dead('replay', 'webhooks', '--all')).toMatchObject({ code: 0 });
+  expect((await receiver.answer('/gone')).headers['webhook-id']).toBe(refused.headers['webhook-id']);
+}, 60_000);
+
+test('after the sending broker is killed, another one repeats only the unanswered notification, and sends the rest', async () => {
+  await using hub = await connect({ address: cluster.address, logger: false });
+  await hub.work('counter', function* () {
+    yield* ['1', '2', '3', '4'];
+  });
+  const message = { messageId: 'm', role: 'ROLE_USER', parts: [{ text: 'count' }] };
+  const configuration = { taskPushNotificationConfig: { id: 'push', url: `${receiver.origin}/push` } };
+  const { task } = await call(0, 'SendMessage', { message, configuration });
+  const requests = [await receiver.answer('/push'), await receiver.answer('/push')];
+  const unanswered = await receiver.next('/push');
+  const metrics = await Promise.all([0, 1, 2].map((index) => httpOf(index).get('/metrics')));
+  const sender = metrics.findIndex(({ text }) =>
+    /webhook_requests_total\{result="delivered".*\} [23]/.test(text),
+  );
+  await cluster.killBroker(sender);
+
+  while (!requests.at(-1)!.body.includes('COMPLETED')) requests.push(await receiver.answer('/push'));
+  const updates = requests.map((request) => verified(request, SECRET));
+  expect(
+    updates.map(
+      ({ statusUpdate, artifactUpdate }) =>
+        statusUpdate?.status.state ?? artifactUpdate.artifact.parts[0].text,
+    ),
+  ).toEqual(['TASK_STATE_WORKING', '1', '2', '3', '4', '', 'TASK_STATE_COMPLETED']);
+  expect(requests[2]!.headers['webhook-id']).toBe(unanswered.headers['webhook-id']);
+  expect(new Set(requests.map(({ headers }) => headers['webhook-id'])).size).toBe(requests.length);
+
+  const [one, other] = [(sender + 1) % 3, (sender + 2) % 3];
+  const named = { taskId: task.id, id: 'push' };
+  expect(await call(one, 'GetTaskPushNotificationConfig', named)).toMatchObject(named);
+  await call(other, 'DeleteTaskPushNotificationConfig', named);
+  expect((await call(one, 'ListTaskPushNotificationConfigs', { taskId: task.id })).configs ?? []).toEqual([]);
+}, 60_000);
