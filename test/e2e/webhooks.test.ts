@@ -38,7 +38,11 @@ test('`agenthub dead` lists and replays a webhook', async () => {
   const task = await httpOf(0).publish('offline', '', `callback=${receiver.origin}/gone`);
   await httpOf(1).post(`${task}/cancel`);
   const refused = await receiver.answer('/gone', 410);
-  const env = { AGENTHUB_CLIENT_NAMESPACE: '_webhooks', AGENTHUB_CLIENT_ADDRESS: cluster.address };
+  const env = {
+    AGENTHUB_CLIENT_NAMESPACE: '_webhooks',
+    AGENTHUB_CLIENT_HOST: '127.0.0.1',
+    AGENTHUB_CLIENT_PORT: `${cluster.backends[0]!.grpcPort}`,
+  };
   const dead = (...args: string[]) => new CliProcess(['dead', ...args], env).ended;
   await until(async () => {
     const { code, stdout, stderr } = await dead('ls', 'webhooks', '-o', 'json');
