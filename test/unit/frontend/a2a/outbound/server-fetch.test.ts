@@ -1,0 +1,46 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { failureOfCall } from '../../../../../src/frontend/a2a/outbound/failures.ts';
+import { serverFetch } from '../../../../../src/frontend/a2a/outbound/server-fetch.ts';
+import { closedPort } from '../../../../support/closed-port.ts';
+
+/** Responds with the status in the path and the headers in the query, and echoes the method and the key. */
+const server = createServer(({ url, method, headers }, response) => {
+  const { pathname, searchParams } = new URL(url!, origin);
+  response.writeHead(Number(pathname.slice(1)), Object.fromEntries(searchParams));
+  response.end(`${method} ${String(headers['x-key'])}`);
+});
+let origin: string;
+
+beforeAll(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+});
+
+afterAll(() => void server.close());
+
+const post = (url: string) => serverFetch(() => ({ 'X-Key': 'secret' }))(url, { method: 'POST', body: '{}' });
+
+test('a redirect within the origin keeps the method and the headers', async () => {
+  expect(await (await post(`${origin}/307?location=/200`)).text()).toBe('POST secret');
+});
+
+test('a redirect to another origin is not followed', async () => {
+  using other = await closedPort();
+  await expect(post(`${origin}/307?location=http://${other.address}/200`)).rejects.toThrow('another origin');
+});
+
+test.each([
+  ['/429?retry-after=7', true, { name: 'RetryLater', ms: 7_000 }],
+  ['/401', true, { name: 'RetryLater', ms: 10_000 }],
+  ['/503', false, { name: 'RetryLater', ms: 1_000 }],
+  ['/503', true, { name: 'Error' }],
+])(
+  'the response %s, with earlier contact %s, ends the delivery with %j',
+  async (path, hadContact, expected) => {
+    const error = await post(origin + path).catch((thrown: unknown) => thrown);
+    expect(failureOfCall(error, hadContact)).toMatchObject(expected);
+  },
+);
