@@ -8,6 +8,7 @@ import { draw } from './charts.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
 import { a2a } from './measure/a2a.ts';
 import { a2aServers } from './measure/a2a-servers.ts';
+import { agentHubService } from './measure/agenthub-service.ts';
 import { attacks } from './measure/attacks.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
@@ -37,6 +38,7 @@ const MEASUREMENTS: Readonly<
 > = {
   release: { title: 'Comparison with the latest release', run: release },
   eventbus: { title: 'Unary publishes on the event bus', run: eventbus },
+  messages: { title: 'Messages of agenthub.AgentHub', run: agentHubService },
   native: { title: 'Session throughput', run: native },
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
