@@ -163,12 +163,12 @@ describe.each([
       client.cancelTask(CancelTaskRequest.fromJSON({ id })),
       send(client, { message: { ...message(''), parts: [] } }),
     ];
-    expect(await Promise.all(calls.map((call) => call.then(String, ({ name }) => name)))).toEqual([
-      'TaskNotFoundError',
-      'TaskNotFoundError',
-      'TaskNotCancelableError',
-      'RequestMalformedError',
-    ]);
+    // The 0.3 client wraps an error that arrives as an event.
+    expect(
+      await Promise.all(
+        calls.map((call) => call.then(String, (error) => (error.cause?.reason ? error.cause : error).name)),
+      ),
+    ).toEqual(['TaskNotFoundError', 'TaskNotFoundError', 'TaskNotCancelableError', 'RequestMalformedError']);
   });
 
   if (version === '1.0')
@@ -297,6 +297,13 @@ describe('JSON-RPC', () => {
     const params = { message: legacyMessage({ kind: 'text', text: 'book' }) };
     const { text } = await http.post('/a2a/ask/', envelope('message/stream', params));
     expect(dataIn(text).at(-1).result).toMatchObject({ status: { state: 'input-required' }, final: true });
+  });
+
+  test('the error of a streaming method is an event in 0.3, and an ordinary response in 1.0', async () => {
+    const legacy = await http.post('/a2a/idle/', envelope('tasks/resubscribe', { id: 'unknown' }));
+    const current = await http.post('/a2a/idle/', envelope('SubscribeToTask', { id: 'unknown' }), V1);
+    const notFound = { id: 7, error: { code: -32001 } };
+    expect([dataIn(legacy.text), current.json]).toMatchObject([[notFound], notFound]);
   });
 
   const withPart = (part: string): string =>

@@ -1,7 +1,10 @@
+import { once } from 'node:events';
 import { globSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { request } from 'node:http';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { A2AService } from '@a2a-js/sdk/server/grpc';
 import type { DescMethod, DescService, MessageInitShape } from '@bufbuild/protobuf';
 import { Metadata } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -9,8 +12,11 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../../src/wire/gen/agenthub/v1/registry_pb.ts';
+import { AgentHub } from '../../src/wire/gen/compat/agenthub_pb.ts';
 import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { pathOf } from '../../src/wire/native/service.ts';
+import type { A2aOperation, A2aSubject } from '../support/a2a-operations.ts';
+import { A2A_OPERATIONS, callEachBinding } from '../support/a2a-operations.ts';
 import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
 import { textContent } from '../support/event-text.ts';
@@ -35,6 +41,9 @@ import { systemClock } from '../../src/std/system.ts';
  *
  * Outcomes: 401 unauthenticated, 403 permission denied, 429 quota exhausted. `ok` is a success, or an error that does
  * not depend on the caller. In the paths of the HTTP API, the mailbox is `mine`.
+ *
+ * An A2A row holds for every binding of its operation. The agent is `mine`, and the task is one that `mine` has requested
+ * in the default namespace. 404 means that the task is hidden from the caller.
  */
 const TABLE = `
                                                         none  wrong  expired  other  allowed  admin  tenant  tenantAdmin  foreign  overQuota
@@ -71,6 +80,17 @@ const TABLE = `
 /eventbus.EventBus/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429
 /eventbus.EventBus/SubscribeToTaskResults (of mine)     401   401    401      403    ok       ok     ok      ok           403      429
 /eventbus.EventBus/SubscribeToTaskProgress (of mine)    401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/PublishMessage (to mine)             401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/PublishTaskUpdate (as mine)          401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/PublishTaskArtifact (as mine)        401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/SubscribeToMessages (of mine)        401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/SubscribeToAgentEvents (of mine)     401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.AgentHub/GetTask (those it may see)           401   401    401      ok     ok       ok     ok      ok           403      ok
+/agenthub.AgentHub/CancelTask (those it may see)        401   401    401      ok     ok       ok     ok      ok           403      ok
+/agenthub.AgentHub/ListTasks (of mine)                  401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.AgentHub/GetAgentCard                         401   401    401      ok     ok       ok     ok      ok           403      ok
+/agenthub.AgentHub/RegisterAgent (as mine)              401   401    401      403    ok       ok     ok      ok           403      ok
 /grpc.health.v1.Health/Check                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
 /grpc.health.v1.Health/Watch                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
 /grpc.health.v1.Health/List                             ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
@@ -120,6 +140,18 @@ MCP cancel_task (in mine)                               401   401    401      40
 /mcp get_result (from mine)                             401   401    401      403    ok       ok     ok      ok           403      ok
 /mcp repeat_task (to mine)                              401   401    401      403    ok       ok     ok      ok           403      429
 /mcp cancel_task (in mine)                              401   401    401      403    ok       ok     ok      ok           403      ok
+A2A card                                                401   401    401      403    ok       ok     ok      ok           403      ok
+A2A SendMessage                                         401   401    401      403    ok       ok     ok      ok           403      429
+A2A SendStreamingMessage                                401   401    401      403    ok       ok     ok      ok           403      429
+A2A ListTasks                                           401   401    401      403    ok       ok     ok      ok           403      ok
+A2A GetTask                                             401   401    401      404    ok       ok     404     404          403      404
+A2A CancelTask                                          401   401    401      404    ok       ok     404     404          403      404
+A2A SubscribeToTask                                     401   401    401      404    ok       ok     404     404          403      404
+A2A CreateTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404
+A2A GetTaskPushNotificationConfig                       401   401    401      404    ok       ok     404     404          403      404
+A2A ListTaskPushNotificationConfigs                     401   401    401      404    ok       ok     404     404          403      404
+A2A DeleteTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404
+A2A GetExtendedAgentCard                                401   401    401      ok     ok       ok     ok      ok           403      ok
 `;
 const CALLERS = TABLE.trim().split('\n')[0]!.split(/\s+/);
 
@@ -135,8 +167,8 @@ const ISSUER = 'https://id.example.org';
 
 const POLICY = `
 rules:
-  - { who: ['token:right'], be: [mine], publish: [mine], admin: ['*'] }
-  - { who: ['token:tenant', 'token:spent'], be: [mine], publish: ['*'], admin: ['*'] }
+  - { who: ['token:right'], be: [mine, mine.messages], publish: [mine], admin: ['*'] }
+  - { who: ['token:tenant', 'token:spent'], be: [mine, mine.messages], publish: ['*'], admin: ['*'] }
   - { who: ['token:other', 'jwt:*'], be: [theirs], publish: [theirs], work: ['type:theirs'] }
 `;
 
@@ -145,7 +177,7 @@ namespaces:
   - { name: spent, limits: { sessions: 0, agents: 0, tasksPerSecond: 0 } }
 `;
 
-type Outcome = '401' | '403' | '429' | 'ok';
+type Outcome = '401' | '403' | '404' | '429' | 'ok';
 type Call = (token: string | undefined) => Promise<Outcome>;
 
 interface Row {
@@ -165,6 +197,7 @@ const rows = TABLE.trim()
 let dir: string;
 let hub: TestBroker;
 let expired: string;
+let a2aSubject: Promise<A2aSubject> | undefined;
 const connections = new Map<string | undefined, Promise<Hub>>();
 
 beforeAll(async () => {
@@ -181,6 +214,7 @@ beforeAll(async () => {
     .setExpirationTime(1)
     .sign(privateKey);
   hub = new TestBroker({
+    webhooks: { allow: 'http://127.0.0.1:*', secrets: `whsec_${Buffer.alloc(32).toString('base64')}` },
     jwt: { issuer: ISSUER, jwks: file('keys.json', JSON.stringify({ keys: [await exportJWK(publicKey)] })) },
     auth: {
       tokensFile: file(
@@ -233,6 +267,12 @@ describe('the access table', () => {
     );
     const known = rows.map((row) => row.of).filter((of) => /^[A-Z]+ \//.test(of));
     expect([...routes.flat(), ...operations, 'GET /v1/openapi.json'].sort()).toEqual([...known].sort());
+  });
+
+  test('has a row for every A2A operation', () => {
+    const operations = Object.values(A2AService).map(({ path }) => `A2A ${path.split('/').at(-1)}`);
+    const known = rows.map((row) => row.of).filter((of) => of.startsWith('A2A '));
+    expect([...operations, 'A2A card'].sort()).toEqual(known.sort());
   });
 
   test('has a row for every MCP tool, on stdio and over HTTP', async () => {
@@ -290,6 +330,7 @@ test('with a private port, the public port serves no operational route except th
 });
 
 const task = { to: 'mine', requester: 'mine' };
+const routing = { fromAgentId: 'mine', toAgentId: 'mine' };
 const message = { taskId: 'seed', taskType: 'a', requesterAgentId: 'mine', responderAgentId: 'mine' };
 
 /** How each RPC and MCP tool is called, and each route that needs parameters. */
@@ -355,11 +396,24 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...stream(EventBus.method.subscribeToTasks, { agentId: 'mine' }),
   ...stream(EventBus.method.subscribeToTaskResults, { requesterAgentId: 'mine' }),
   ...stream(EventBus.method.subscribeToTaskProgress, { requesterAgentId: 'mine' }),
+  ...unary(AgentHub.method.publishMessage, { message: { messageId: 'm', taskId: 'compat' }, routing }),
+  ...unary(AgentHub.method.publishTaskUpdate, { update: { taskId: 'any' }, routing }),
+  ...unary(AgentHub.method.publishTaskArtifact, { artifact: { taskId: 'any' }, routing }),
+  ...stream(AgentHub.method.subscribeToMessages, { agentId: 'mine' }),
+  ...stream(AgentHub.method.subscribeToTasks, { agentId: 'mine' }),
+  ...stream(AgentHub.method.subscribeToAgentEvents, { agentId: 'mine' }),
+  ...unary(AgentHub.method.getTask, { taskId: 'any' }),
+  ...unary(AgentHub.method.cancelTask, { taskId: 'any' }),
+  ...unary(AgentHub.method.listTasks, { agentId: 'mine' }),
+  ...unary(AgentHub.method.getAgentCard, {}),
+  ...unary(AgentHub.method.registerAgent, { agentCard: { name: 'mine' } }),
   ...standard('/grpc.health.v1.Health/Check'),
   ...standard('/grpc.health.v1.Health/Watch'),
   ...standard('/grpc.health.v1.Health/List'),
   ...standard('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'),
   ...standard('/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo'),
+  'A2A card': http(`GET /a2a/mine/.well-known/agent-card.json`),
+  ...Object.fromEntries(A2A_OPERATIONS.map((operation) => [`A2A ${operation}`, a2a(operation)])),
   '/mcp tools/list': mcpOverHttp('tools/list', {}),
   ...tool('list_agents', {}),
   ...tool('list_tasks', { agent: 'mine' }),
@@ -375,6 +429,29 @@ const CALLS: Readonly<Record<string, Call>> = {
   // The hexadecimal suffix of an id names the mailbox.
   ...tool('cancel_task', { task_id: `${'0'.repeat(16)}_${Buffer.from('mine').toString('hex')}` }),
 };
+
+/** If the bindings disagree, the outcome lists them. */
+function a2a(operation: A2aOperation): Call {
+  return async (token) => {
+    const subject = await (a2aSubject ??= createA2aSubject());
+    const outcomes = await callEachBinding(hub, operation, subject, headers(token));
+    const distinct = new Set(Object.values(outcomes));
+    return (distinct.size === 1 ? [...distinct][0] : JSON.stringify(outcomes)) as Outcome;
+  };
+}
+
+/** Describes `mine` in every namespace, and leaves a cancelled task, for which no operation waits. */
+async function createA2aSubject(): Promise<A2aSubject> {
+  for (const token of [ALLOWED, NAMESPACE_USER, OVER_QUOTA])
+    await hub.call(Registry.method.putCard, { mailbox: 'mine', card: {} }, headers(token));
+  const subject = { mailbox: 'mine', taskId: 'over-a2a' };
+  const tasks = [{ ...task, id: subject.taskId, retain: true }];
+  await hub.call(Broker.method.publish, { tasks }, headers(ALLOWED));
+  await hub.call(Broker.method.cancelTask, subject, headers(ALLOWED));
+  const receiver = createServer((_request, response) => response.end());
+  await once(receiver.listen(0, '127.0.0.1').unref(), 'listening');
+  return { ...subject, webhook: `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/` };
+}
 
 /** An MCP tool reports an error only as text. */
 function tool(name: string, args: Record<string, unknown>): Readonly<Record<string, Call>> {

@@ -20,6 +20,8 @@ export interface Binding {
 export interface ErrorResponse {
   readonly status: number;
   readonly document: object;
+  /** Whether to send the document as an event, although no stream has begun. */
+  readonly isEvent?: boolean;
 }
 
 /** Sets `Allow`, and returns the error for a request with another HTTP method. */

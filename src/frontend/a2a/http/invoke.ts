@@ -29,7 +29,7 @@ export async function invoke(agent: A2ARequestHandler, call: MethodCall): Promis
     throw invalid('tenant', 'differs from the mailbox in the URL; omit it');
   const failures: unknown[] = [];
   const Transport = version === '1.0' ? JsonRpcTransportHandler : LegacyJsonRpcTransportHandler;
-  const response = await new Transport(recordingFailures(agent, failures)).handle(
+  const response = await new Transport(forTransport(agent, failures)).handle(
     { jsonrpc: '2.0', id: 0, method, params },
     contextOf(version, header),
   );
@@ -72,8 +72,8 @@ function schemaOf(version: Version, method: string): z.ZodType {
   });
 }
 
-/** The SDK's transports reduce a HubError to "internal error", so the original is kept in `failures`. */
-function recordingFailures(agent: A2ARequestHandler, failures: unknown[]): A2ARequestHandler {
+/** The agent as a transport of the SDK gets it. That reduces a HubError to its message, so `failures` keeps the error. */
+function forTransport(agent: A2ARequestHandler, failures: unknown[]): A2ARequestHandler {
   const record = (error: unknown): never => {
     failures.push(error);
     throw error;
@@ -82,6 +82,8 @@ function recordingFailures(agent: A2ARequestHandler, failures: unknown[]): A2ARe
     get:
       (target, name: keyof A2ARequestHandler) =>
       (...parameters: unknown[]): unknown => {
+        // The 0.3 transport only asks whether the agent streams. The real card would need a permission and a lookup.
+        if (name === 'getAgentCard') return { capabilities: { streaming: true } };
         try {
           const result: unknown = Reflect.apply(target[name].bind(target), undefined, parameters);
           return result instanceof Promise ? result.catch(record) : result;

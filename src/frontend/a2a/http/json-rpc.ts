@@ -26,6 +26,8 @@ export class JsonRpcBinding implements Binding {
   readonly #target: Target;
   /** Null until the body has been read. */
   #id: string | number | null = null;
+  /** The Python client of 0.3 reads nothing but events in the response to a streaming method. */
+  #readsOnlyEvents = false;
 
   constructor(exchange: Exchange, target: Target) {
     this.#exchange = exchange;
@@ -48,6 +50,7 @@ export class JsonRpcBinding implements Binding {
     if (jsonrpc !== '2.0') throw invalidRequest('jsonrpc: must be "2.0"');
     if (typeof method !== 'string') throw invalidRequest('method: must be a string');
     const version = versionOf(this.#target.version, VERSIONS);
+    this.#readsOnlyEvents = version === '0.3' && ['message/stream', 'tasks/resubscribe'].includes(method);
     body.check();
     return invoke(agent, { version, method, params: params ?? {}, mailbox, header: this.#target.header });
   }
@@ -65,6 +68,7 @@ export class JsonRpcBinding implements Binding {
     const hasDetails = this.#target.version?.startsWith('0.') === false;
     return {
       status,
+      isEvent: status === 200 && this.#readsOnlyEvents,
       document: { jsonrpc: '2.0', id: this.#id, error: hasDetails ? { ...error, data } : error },
     };
   }

@@ -61,7 +61,8 @@ export class Responder {
   /** Ends the response with an error, which is the last event if a stream has begun. */
   failure(failure: Failure): void {
     const response = this.#response;
-    const { status, document } = this.#binding.errorOf(failure);
+    const { status, document, isEvent = false } = this.#binding.errorOf(failure);
+    if (isEvent && !response.headersSent) beginEventStream(response);
     if (response.headersSent) return void response.end(formatSSEErrorEvent(document));
     if (failure instanceof HubError) setAdviceHeaders(response, status, failure);
     sendJson(response, status, this.#binding.mediaType, JSON.stringify(document));
