@@ -53,7 +53,7 @@ export class ServedMailbox implements AsyncDisposable {
 
   /** Publishes a task, and returns its events. */
   send(payload: TaskInput['payload'], fields: Partial<TaskInput> = {}): TaskStream {
-    return this.hub.stream({ to: this.name, payload, ...fields } as TaskInput);
+    return this.hub.stream({ to: this.name, payload, ...fields });
   }
 
   /** Waits for the agent's execution with that index. */
