@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { OpenQuestion, StreamEvent, TaskInfo, TaskProgress, TaskResult } from '../client/index.ts';
 import { shortDuration } from '../std/duration.ts';
+import { eventBusContent } from '../wire/eventbus/content.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 
@@ -128,6 +129,7 @@ export function streamEventView(event: StreamEvent): object {
 /** A result as JSON. */
 export function resultView(result: TaskResult, payload = payloadView(result)): object {
   const { taskId, mailbox, type, requester, outcome, executor, error, attempts, headers } = result;
+  const content = eventBusContent(result.contentType, result.payload);
   return {
     id: taskId,
     mailbox,
@@ -140,7 +142,16 @@ export function resultView(result: TaskResult, payload = payloadView(result)): o
     finishedAt: time(result.finishedAtMs),
     headers,
     ...payload,
+    ...(content && { content }),
   };
+}
+
+/** A result for printing: the content of an event bus message as JSON, and any other payload as it is. */
+export function readable(result: HasPayload): HasPayload {
+  const content = eventBusContent(result.contentType, result.payload);
+  return content
+    ? { payload: Buffer.from(JSON.stringify(content)), contentType: 'application/json' }
+    : result;
 }
 
 /** A protobuf message as JSON, with 64-bit integers as numbers. */

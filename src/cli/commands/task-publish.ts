@@ -19,7 +19,7 @@ import type { Output } from '../output.ts';
 import { note, warn } from '../output.ts';
 import { publishLines } from '../publish-lines.ts';
 import { checkPayload } from '../text-payload.ts';
-import { resultView, payloadText } from '../views.ts';
+import { payloadText, readable, resultView } from '../views.ts';
 import { WaitReporter } from '../wait-reporter.ts';
 
 interface Flags {
@@ -197,8 +197,8 @@ async function publishAndWait(
   using watch = output.json ? undefined : new WaitReporter(hub, named, cli);
   const print = (result: TaskResult): void => {
     if (output.json) output.document({ ...resultView(result), ...(isDuplicate ? { duplicate: true } : {}) });
-    else if (!stdout.isTTY) output.raw(result.payload);
-    else output.line(printable(payloadText(result)).replace(/\n$/, ''));
+    else if (!stdout.isTTY) output.raw(readable(result).payload);
+    else output.line(printable(payloadText(readable(result))).replace(/\n$/, ''));
   };
   const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
   try {

@@ -9,7 +9,7 @@ import { printable } from '../../std/terminal.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Cli } from '../cli.ts';
 import { durationOption, examples, integerParser } from '../options.ts';
-import { resultView, payloadText } from '../views.ts';
+import { payloadText, readable, resultView } from '../views.ts';
 
 interface Flags {
   readonly mailbox?: string;
@@ -127,5 +127,5 @@ function textOf(result: TaskResult): string {
   const { taskId, mailbox, outcome, executor, error } = result;
   const by = executor === '' || executor === mailbox ? '' : ` by ${executor}`;
   const why = error === '' ? '' : `: ${error}`;
-  return `${taskId} of ${mailbox} ${outcome}${by}${why}\n${payloadText(result)}`.trimEnd();
+  return `${taskId} of ${mailbox} ${outcome}${by}${why}\n${payloadText(readable(result))}`.trimEnd();
 }
