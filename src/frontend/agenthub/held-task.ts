@@ -8,7 +8,7 @@ import { TaskSchema, TaskState, TaskStateSchema } from '../../wire/gen/compat/a2
 import { textOf } from './parts.ts';
 import { isObject, parseForStruct, typedJson } from './typed-json.ts';
 import type { Update } from './updates.ts';
-import { applyUpdate, chunkOf, isInterrupted, isTerminal } from './updates.ts';
+import { applyUpdate, chunkOf, isInterrupted, isTerminal, outlivesDelivery } from './updates.ts';
 
 /** How long a task stays open for artifacts after its final status, or after a chunk of one, in milliseconds. */
 export const HOLD_MS = 1000;
@@ -95,7 +95,7 @@ export class HeldTask {
   /** Fails the attempt, unless the agent has finished it. */
   abandon(): void {
     if (!this.isFinal && !isInterrupted(this.task.status?.state))
-      this.#close(new Error('the agent closed its stream before it sent a final status'));
+      this.#close(withoutStack(new Error('the agent closed its stream before it sent a final status')));
   }
 
   async #write(chunk: object): Promise<void> {
@@ -123,7 +123,9 @@ export class HeldTask {
     this.#timer = this.isFinal
       ? this.#clock.after(holdMs, () => this.#close())
       : this.#clock.after(SILENCE_MS, () =>
-          this.#close(new PermanentError(`the agent sent no update for ${SILENCE_MS / 60_000} minutes`)),
+          this.#close(
+            withoutStack(new PermanentError(`the agent sent no update for ${SILENCE_MS / 60_000} minutes`)),
+          ),
         );
   }
 
@@ -140,14 +142,14 @@ export function settle({ status, artifacts }: Task, lease: Lease): object {
   if (status?.state === TaskState.COMPLETED) return resultOf({ status, artifacts });
   if (isInterrupted(status?.state))
     lease.suspend(textOf(status?.update?.content).slice(0, 4096).toWellFormed(), {});
-  throw new PermanentError(failureText(status));
+  throw withoutStack(new PermanentError(failureText(status)));
 }
 
-/** The final state that an earlier delivery has stored, if the broker stopped before it could end the task. */
-export function savedFinalState({ state }: Lease): TaskState | undefined {
+/** The state with which the agent has ended an earlier delivery, if the broker stopped before it could settle that. */
+export function savedState({ state }: Lease): TaskState | undefined {
   const saved = state?.kind === 'json' ? parseForStruct(state.text()) : undefined;
-  const final = isObject(saved) ? (saved['agentState'] as TaskState) : undefined;
-  return isTerminal(final) ? final : undefined;
+  const reported = isObject(saved) ? (saved['agentState'] as TaskState) : undefined;
+  return outlivesDelivery(reported) ? reported : undefined;
 }
 
 /** @throws HubError `invalid` if JSON can't express the result. */
@@ -159,4 +161,10 @@ function resultOf(fields: Partial<Pick<Task, 'status' | 'artifacts'>>): object {
 export function failureText(status: TaskStatus | undefined): string {
   const state = TaskStateSchema.value[status?.state ?? TaskState.FAILED]?.name;
   return textOf(status?.update?.content) || `the agent reported ${state}`;
+}
+
+/** A dead letter shows the stack of its error, but that of the broker says nothing about the agent. */
+function withoutStack(error: Error): Error {
+  error.stack = '';
+  return error;
 }

@@ -1,4 +1,3 @@
-import { isUtf8 } from 'node:buffer';
 import type { JsonObject, JsonValue } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { asBuffer } from '../../wire/codec/bytes.ts';
@@ -7,6 +6,7 @@ import type { Content } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Part } from '../../wire/gen/compat/a2a_pb.ts';
 import { MessageSchema, PartSchema } from '../../wire/gen/compat/a2a_pb.ts';
+import { mediaKind, payloadText } from '../../wire/native/payload-text.ts';
 import { fromTypedJson, isObject, parseForStruct, TYPE_KEY, typedJson } from './typed-json.ts';
 
 const TEXT = 'text/plain';
@@ -37,14 +37,16 @@ export function partsOf(body: Body): Part[] {
     return fromTypedJson(MessageSchema, value)?.content ?? [dataPart(data)];
   }
   if (payload.length === 0 && contentType !== TEXT) return [];
-  if (isTextual(contentType) && isUtf8(payload)) return [textPart(asBuffer(payload).toString())];
+  const text = payloadText(body);
+  if (text !== undefined) return [textPart(text)];
   const file = { file: { case: 'fileWithBytes', value: payload }, mimeType: contentType } as const;
   return [create(PartSchema, { part: { case: 'file', value: file } })];
 }
 
 /** The value of a JSON payload or of an event bus message; `undefined` for any other payload. */
-export function jsonOf({ payload, contentType }: Body): unknown {
-  if (isJson(contentType) && isUtf8(payload)) return parseForStruct(asBuffer(payload).toString());
+export function jsonOf(body: Body): unknown {
+  const { payload, contentType } = body;
+  if (mediaKind(contentType) === 'json') return parseForStruct(payloadText(body) ?? '');
   const struct = eventBusContent(contentType, payload);
   return struct && parseForStruct(JSON.stringify(struct));
 }
@@ -84,7 +86,8 @@ function plainBody({ part }: Part): Body | undefined {
   }
   if (part.case !== 'file') return undefined;
   const { file, mimeType, name } = part.value;
-  const isPlain = name === '' && /^[\w.+-]{1,100}\/[\w.+-]{1,100}$/.test(mimeType) && !isTextual(mimeType);
+  const isPlain =
+    name === '' && /^[\w.+-]{1,100}\/[\w.+-]{1,100}$/.test(mimeType) && mediaKind(mimeType) === 'data';
   return isPlain && file.case === 'fileWithBytes' && file.value.length > 0
     ? { payload: file.value, contentType: mimeType }
     : undefined;
@@ -96,12 +99,4 @@ function jsonBody(value: JsonObject): Body {
 
 function dataPart(data: JsonObject): Part {
   return create(PartSchema, { part: { case: 'data', value: { data } } });
-}
-
-function isJson(contentType: string): boolean {
-  return /^application\/(.+\+)?json\b/i.test(contentType);
-}
-
-function isTextual(contentType: string): boolean {
-  return contentType === '' || /^text\//i.test(contentType) || isJson(contentType);
 }

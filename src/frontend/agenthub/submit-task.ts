@@ -59,5 +59,5 @@ async function answer(
 }
 
 function isSuspending(run: Awaited<ReturnType<typeof readRun>>): boolean {
-  return run?.view.state === NativeState.RUNNING && isInterrupted(run.task.status?.state);
+  return run?.view.state !== NativeState.SUSPENDED && isInterrupted(run?.task.status?.state);
 }

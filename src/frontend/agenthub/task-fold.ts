@@ -15,6 +15,7 @@ import {
   brokerStatus,
   cancelledStatus,
   isInterrupted,
+  outlivesDelivery,
   updateOf,
 } from './updates.ts';
 
@@ -147,7 +148,7 @@ function stateFor(state: NativeState, reported: TaskState): TaskState {
   switch (state) {
     case NativeState.QUEUED:
     case NativeState.DELAYED:
-      return TaskState.SUBMITTED;
+      return outlivesDelivery(reported) ? reported : TaskState.SUBMITTED;
     case NativeState.RUNNING:
       return TaskState.WORKING;
     case NativeState.SUSPENDED:

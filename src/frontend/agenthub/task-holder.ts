@@ -5,20 +5,23 @@ import type { ReceivedTask } from '../../client/messages.ts';
 import { PRIORITIES } from '../../client/messages.ts';
 import type { Clock } from '../../std/clock.ts';
 import { decode } from '../../wire/codec/decode.ts';
-import { CancelTaskRequestSchema, TaskState as NativeState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task } from '../../wire/gen/compat/a2a_pb.ts';
 import { TaskState } from '../../wire/gen/compat/a2a_pb.ts';
 import { AgentEventSchema } from '../../wire/gen/compat/agenthub_pb.ts';
 import { traceContextOf, TRACEPARENT } from '../../wire/native/trace-context.ts';
 import { encodeEvent, eventIdOf } from './events.ts';
 import type { HeldTaskInfo } from './held-task.ts';
-import { failureText, HeldTask, savedFinalState, settle } from './held-task.ts';
+import { failureText, HeldTask, savedState, settle } from './held-task.ts';
 import { MAX_RUNS, runId, taskIdOf } from './names.ts';
 import { eventTypeOf, messageOf, messageOfInput, priorityOf } from './stored-message.ts';
 import { addMessage, appendRun, submittedTask } from './task-fold.ts';
-import { readRun, viewRun } from './task-reader.ts';
+import { readRun } from './task-reader.ts';
 import type { Update } from './updates.ts';
 import { brokerStatus } from './updates.ts';
+
+/** The reason for which the broker aborts a cancelled task. */
+const CANCELLED = /^cancelled(?:: (.*))?$/s;
 
 /** The dependencies of a {@link TaskHolder}. */
 export interface TaskHolderOptions {
@@ -51,10 +54,10 @@ export class TaskHolder {
   readonly handle = async (received: ReceivedTask, lease: TaskContext): Promise<object> => {
     const { client, agent } = this.#options;
     const task = await this.#restore(received, lease);
-    const final = savedFinalState(lease);
-    if (final === undefined) await this.#execute(task, received, lease);
-    else if (task.status?.state !== final)
-      task.status = brokerStatus(task, final, [], this.#options.clock.now());
+    const saved = savedState(lease);
+    if (saved === undefined) await this.#execute(task, received, lease);
+    else if (task.status?.state !== saved)
+      task.status = brokerStatus(task, saved, [], this.#options.clock.now());
     if (task.status?.state === TaskState.CANCELLED) {
       const request = { mailbox: agent, taskId: received.id, reason: failureText(task.status) };
       await client.cancelTask(create(CancelTaskRequestSchema, request));
@@ -77,7 +80,7 @@ export class TaskHolder {
 
   /** Sends the task, and waits until the agent has finished or interrupted it. */
   async #execute(task: Task, received: ReceivedTask, lease: TaskContext): Promise<void> {
-    const { client, clock, agent, write } = this.#options;
+    const { client, clock, agent, write, cancelled } = this.#options;
     const { type, requester } = received;
     const shown = await this.#withEarlierRuns(task, received.id);
     const held = new HeldTask(task, lease, clock);
@@ -91,8 +94,8 @@ export class TaskHolder {
     try {
       await held.ended;
     } catch (error) {
-      if (lease.signal.aborted && !held.isFinal)
-        void this.#tellIfCancelled(task, received.id, error as Error);
+      const cancellation = lease.signal.aborted && CANCELLED.exec((error as Error).message);
+      if (cancellation && !held.isFinal) cancelled(task, cancellation[1] ?? '');
       throw error;
     } finally {
       entries.delete(entry);
@@ -105,10 +108,10 @@ export class TaskHolder {
     const { client, agent } = this.#options;
     const task = submittedTask(messageOf(received), lease.acceptedAtMs);
     for (const input of lease.inputs) addMessage(task, messageOfInput(input.id, input, task), input.atMs);
-    const isFinal = savedFinalState(lease) !== undefined;
-    if (!isFinal && lease.inputs.length === 0) return task;
+    const isSettled = savedState(lease) !== undefined;
+    if (!isSettled && lease.inputs.length === 0) return task;
     const stored = (await readRun(client, agent, received.id))?.task;
-    return isFinal ? (stored ?? task) : { ...task, artifacts: stored?.artifacts ?? [] };
+    return isSettled ? (stored ?? task) : { ...task, artifacts: stored?.artifacts ?? [] };
   }
 
   /**
@@ -144,13 +147,6 @@ export class TaskHolder {
       },
       { atMs, trace: traceContextOf(received.headers[TRACEPARENT] ?? '') },
     );
-  }
-
-  /** An abort does not say whether the task was cancelled or has gone to another worker. */
-  async #tellIfCancelled(task: Task, nativeId: string, { message }: Error): Promise<void> {
-    const { client, agent, cancelled } = this.#options;
-    const view = await viewRun(client, agent, nativeId).catch(() => undefined);
-    if (view?.state === NativeState.CANCELLED) cancelled(task, message);
   }
 }
 

@@ -1,6 +1,7 @@
 import type { DescMessage, JsonObject, MessageShape } from '@bufbuild/protobuf';
 import { fromJson, toJson } from '@bufbuild/protobuf';
 import { HubError, messageOf } from '../../std/errors.ts';
+import { depthOf, hasInexactNumber } from '../../std/json-text.ts';
 
 /** The key that names the protobuf type of a JSON object. */
 export const TYPE_KEY = '@type';
@@ -16,7 +17,8 @@ const MAX_DEPTH = 30;
 export function typedJson<Desc extends DescMessage>(schema: Desc, message: MessageShape<Desc>): JsonObject {
   try {
     const json = { [TYPE_KEY]: schema.typeName, ...(toJson(schema, message) as JsonObject) };
-    if (!fits(json, MAX_DEPTH)) throw new Error(`it is nested more than ${MAX_DEPTH} levels deep`);
+    if (depthOf(JSON.stringify(json)) > MAX_DEPTH)
+      throw new Error(`it is nested more than ${MAX_DEPTH} levels deep`);
     return json;
   } catch (cause) {
     throw new HubError('invalid', `the ${schema.name} can't be stored as JSON: ${messageOf(cause)}`, {
@@ -42,7 +44,7 @@ export function fromTypedJson<Desc extends DescMessage>(
 export function parseForStruct(text: string): unknown {
   try {
     const value: unknown = JSON.parse(text);
-    return fits(value, MAX_DEPTH) ? value : undefined;
+    return depthOf(text) > MAX_DEPTH || hasInexactNumber(text) ? undefined : value;
   } catch {
     return undefined;
   }
@@ -51,10 +53,4 @@ export function parseForStruct(text: string): unknown {
 /** Whether a parsed value is a JSON object. */
 export function isObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function fits(value: unknown, depth: number): boolean {
-  if (typeof value === 'number') return Number.isFinite(value);
-  if (typeof value !== 'object' || value === null) return true;
-  return depth > 0 && Object.values(value).every((member) => fits(member, depth - 1));
 }

@@ -74,6 +74,11 @@ export function isInterrupted(state: TaskState | undefined): boolean {
   return state === TaskState.INPUT_REQUIRED || state === TaskState.AUTH_REQUIRED;
 }
 
+/** Whether a reported state stands if its task returns to the mailbox. A failure does not, so that it can be replayed. */
+export function outlivesDelivery(state: TaskState | undefined): boolean {
+  return state === TaskState.COMPLETED || state === TaskState.CANCELLED || isInterrupted(state);
+}
+
 /** A status that the broker sets, with a message if there are parts. */
 export function brokerStatus(
   { id, contextId }: Pick<Task, 'id' | 'contextId'>,

@@ -36,6 +36,12 @@ test.each([
   ['malformed JSON', 'application/json', '{', [text('{')]],
   ['JSON too deep for a Struct', 'application/json', DEEP, [text(DEEP)]],
   ['a number too large for a Struct', 'application/json', '1e999', [text('1e999')]],
+  [
+    'an integer that a Struct would round',
+    'application/json',
+    '9007199254740993',
+    [text('9007199254740993')],
+  ],
   ['UTF-8 without a type', '', 'a', [text('a')]],
   ['text that is not UTF-8', 'text/plain', BYTES, [file('text/plain')]],
   ['nothing', '', '', []],
