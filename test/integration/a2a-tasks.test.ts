@@ -102,12 +102,23 @@ describe('one broker', () => {
     const { id: taskId } = await booking.send('book', { contextId: 'trip' });
     expect(await booking.send('Monday', { taskId, contextId: 'other' })).toBe(-32602);
     const answer = { taskId, messageId: 'answer' };
-    for (const task of [await booking.send('Tuesday', answer), await booking.send('Friday', answer)]) {
+    for (const task of [await booking.send('Tuesday', answer), await booking.send('Tuesday', answer)]) {
       expect(task.history.map(({ parts }) => textOf(parts))).toEqual(['book', 'when?', 'Tuesday']);
       expect([task.contextId, textOf(task.artifacts[0].parts)]).toEqual(['trip', 'Tuesday']);
     }
     expect(await booking.send('Sunday', { taskId })).toBe(-32004);
     expect(await booking.send('Sunday', { taskId: 'unknown' })).toBe(-32001);
+  });
+
+  test('a follow-up that reuses a message id for another answer is not dropped', async () => {
+    await hub.work('form', (_task, { inputs, suspend }) =>
+      inputs.length < 2 ? suspend('next?') : inputs.map((input) => input.text()).join(),
+    );
+    const form = agent('form');
+    const answer = { taskId: (await form.send('start')).id, messageId: 'same' };
+    await form.send('a', answer);
+    for (let count = 0; count < 2; count++)
+      expect(textOf((await form.send('b', answer)).artifacts[0].parts)).toBe('a,b');
   });
 
   test('a running task shows its progress, refuses a message, and can be cancelled twice', async () => {

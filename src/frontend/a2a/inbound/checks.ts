@@ -3,6 +3,9 @@ import { Role } from '@a2a-js/sdk';
 import { RequestMalformedError, TaskNotFoundError } from '@a2a-js/sdk/errors';
 import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
 
+/** The id of an input is that of its message, and may have a suffix. */
+const MAX_MESSAGE_ID_BYTES = MAX_ID_BYTES - 16;
+
 /** The error for a field with an invalid value. */
 export function malformed(field: string, problem: string): Error {
   return new RequestMalformedError(`${field}: ${problem}`);
@@ -17,8 +20,8 @@ export function taskNotFound(id: string): Error {
 export function checkMessage(message: Message | undefined): asserts message is Message {
   if (!message) throw malformed('message', 'is required');
   const { messageId, role, parts } = message;
-  if (messageId === '' || Buffer.byteLength(messageId) > MAX_ID_BYTES)
-    throw malformed('message.messageId', `must have 1 to ${MAX_ID_BYTES} bytes`);
+  if (messageId === '' || Buffer.byteLength(messageId) > MAX_MESSAGE_ID_BYTES)
+    throw malformed('message.messageId', `must have 1 to ${MAX_MESSAGE_ID_BYTES} bytes`);
   if (role !== Role.ROLE_USER && role !== Role.ROLE_AGENT)
     throw malformed('message.role', 'must be ROLE_USER');
   if (parts.length === 0) throw malformed('message.parts', 'must not be empty');

@@ -14,7 +14,7 @@ import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context
 import { A2A_MEDIA_TYPE, A2aHeader } from '../mapping/media-type.ts';
 import { isInterrupted, isTerminal } from '../mapping/messages.ts';
 import type { AddressedRequest } from '../mapping/request.ts';
-import { bodyOf, inputOf } from '../mapping/request.ts';
+import { bodyOf, inputIdFor, inputOf } from '../mapping/request.ts';
 import { TaskFold } from '../mapping/task-fold.ts';
 import { checkHistoryLength, checkMessage, checkTaskId, malformed } from './checks.ts';
 import type { PushConfigs } from './push.ts';
@@ -76,17 +76,18 @@ export class MessageSender {
 
   async #continue(request: AddressedRequest, context: ServerCallContext): Promise<TaskFold> {
     const { client, mailbox, clock } = this.#options;
-    const { taskId, messageId: inputId } = request.message;
+    const { taskId, messageId } = request.message;
     checkTaskId(taskId, 'message.taskId');
     const task = await this.#reader.load(taskId);
     const { contextId, speaksA2a } = task.origin;
     if (![contextId, ''].includes(request.message.contextId))
       throw malformed('message.contextId', `the task ${taskId} belongs to the context ${contextId}`);
-    if (task.hasInput(inputId)) return task;
+    const content = inputOf({ ...request, message: { ...request.message, contextId } }, speaksA2a);
+    const inputId = inputIdFor(messageId, content, task.inputs);
+    if (inputId === undefined) return task;
     if (!isInterrupted(task.state)) throw notWaiting(taskId, isTerminal(task.state));
     const config = request.configuration?.taskPushNotificationConfig;
     if (config) await this.#push.create({ ...config, taskId }, context);
-    const content = inputOf({ ...request, message: { ...request.message, contextId } }, speaksA2a);
     const input = { mailbox, taskId, inputId, content, questionNumber: task.count };
     await client.sendInput(create(SendInputRequestSchema, input)).catch((error: unknown) => {
       throw toHubError(error).code === 'precondition' ? notWaiting(taskId, false) : error;

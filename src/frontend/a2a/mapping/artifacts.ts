@@ -14,9 +14,10 @@ export class Artifacts {
     return Array.from(this.#current.values(), copyOf);
   }
 
-  /** The parts of an artifact; undefined if there is no such artifact. */
-  partsOf(artifactId: string): readonly Part[] | undefined {
-    return this.#current.get(artifactId)?.parts;
+  /** A copy of an artifact, if it exists. */
+  get(artifactId: string): Artifact | undefined {
+    const artifact = this.#current.get(artifactId);
+    return artifact && copyOf(artifact);
   }
 
   /** Applies an update, and returns it as clients must get it: they drop parts that are appended to an unknown artifact. */

@@ -1,6 +1,6 @@
 import type { Message, Part } from '@a2a-js/sdk';
 import { Role, SendMessageRequest } from '@a2a-js/sdk';
-import { create } from '@bufbuild/protobuf';
+import { create, equals } from '@bufbuild/protobuf';
 import { depthOf } from '../../../std/json-text.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { Content, Input, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -53,7 +53,23 @@ export function firstMessageOf(task: TaskBody & Pick<Task, 'id'>): Message {
 /** The message that an input stands for. */
 export function followUpOf({ id, content = create(ContentSchema) }: Input): Message {
   const whole = content.value.case === 'json' ? messageIn(content.value.value) : undefined;
-  return whole?.messageId === id ? whole : messageOf(Role.ROLE_USER, id, partOf(content));
+  const isWhole = whole && (id === whole.messageId || id.startsWith(`${whole.messageId}#`));
+  return isWhole ? whole : messageOf(Role.ROLE_USER, id, partOf(content));
+}
+
+/**
+ * The id of the input for a follow-up message; undefined if the task has that message already. Some clients reuse a
+ * message id for another answer, which must not be dropped as a duplicate.
+ */
+export function inputIdFor(
+  messageId: string,
+  content: Content,
+  inputs: readonly Input[],
+): string | undefined {
+  const earlier = inputs.filter(({ id }) => id === messageId || id.startsWith(`${messageId}#`));
+  if (earlier.some((input) => input.content && equals(ContentSchema, input.content, content)))
+    return undefined;
+  return earlier.length === 0 ? messageId : `${messageId}#${inputs.length + 1}`;
 }
 
 function onlyPart({ parts }: Message): Part | undefined {

@@ -3,7 +3,7 @@ import { Role, TaskState } from '@a2a-js/sdk';
 import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState as NativeState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended, Question, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { Content, Result } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { Content, Input, Result } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { mediaKind, payloadText } from '../../../wire/native/payload-text.ts';
 import { Artifacts, plainText } from './artifacts.ts';
@@ -29,13 +29,14 @@ export class TaskFold {
   readonly origin: TaskOrigin;
   readonly #artifacts = new Artifacts();
   readonly #history: Message[];
-  readonly #inputIds = new Set<string>();
+  readonly #inputs: Input[] = [];
   #status: TaskStatus;
   #metadata: Record<string, unknown> | undefined;
   /** The terminal status that the worker has announced. Only the end of the task makes it true. */
   #announced: WorkerResponse | undefined;
   /** The id of the artifact for plain output. Each answer to a question begins a new one. */
   #outputId = 'output';
+  #hasOutput = false;
   #updates: StreamResponse[] = [];
 
   constructor(origin: TaskOrigin) {
@@ -53,9 +54,9 @@ export class TaskFold {
     return isTerminal(this.state) || isInterrupted(this.state);
   }
 
-  /** Whether the task has got the follow-up message with this id. */
-  hasInput(messageId: string): boolean {
-    return this.#inputIds.has(messageId);
+  /** The answers to the task's questions so far. */
+  get inputs(): readonly Input[] {
+    return this.#inputs;
   }
 
   /** The task now, with its last `historyLength` messages. */
@@ -83,7 +84,7 @@ export class TaskFold {
         break;
       case 'input':
         this.#history.push(this.#addressed(followUpOf(event.value)));
-        this.#outputId = `output-${this.#inputIds.add(event.value.id).size + 1}`;
+        this.#outputId = `output-${this.#inputs.push(event.value) + 1}`;
         this.#setStatus(WORKING, undefined, event.value.atMs);
         break;
       case 'end':
@@ -111,6 +112,7 @@ export class TaskFold {
 
   #output(content: Content): void {
     const response = this.#responseIn(content);
+    this.#hasOutput ||= !response;
     if (!response) return this.#send([this.#artifacts.appendChunk(this.#outputId, partOf(content))]);
     const message = this.#accept(response);
     if (response.status && isTerminal(response.status.state)) this.#announced = response;
@@ -166,14 +168,15 @@ export class TaskFold {
 
   /** Many workers stream a text, and then return all of it. A client would show it twice. */
   #repeatsOutput(part: Part): boolean {
-    const [output, ...others] = this.#artifacts.partsOf(this.#outputId) ?? [];
+    const [output, ...others] = this.#artifacts.get(this.#outputId)?.parts ?? [];
     return others.length === 0 && plainText(part) !== undefined && plainText(part) === plainText(output);
   }
 
-  /** An artifact must have a part, so the last chunk of plain output is an empty text. */
+  /** The last chunk of plain output is the whole artifact, because Google ADK keeps only that chunk. */
   #closeOutput(): void {
-    if (plainText(this.#artifacts.partsOf(this.#outputId)?.at(-1)) === undefined) return;
-    this.#send([{ ...this.#artifacts.appendChunk(this.#outputId, textPart('')), lastChunk: true }]);
+    const artifact = this.#hasOutput ? this.#artifacts.get(this.#outputId) : undefined;
+    if (artifact) this.#send([{ artifact, append: false, lastChunk: true, metadata: undefined }]);
+    this.#hasOutput = false;
   }
 
   #responseIn({ value }: Content): WorkerResponse | undefined {

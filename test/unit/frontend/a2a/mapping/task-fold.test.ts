@@ -189,3 +189,14 @@ test('a client that subscribes at any event, and applies the updates, has the ta
   });
   fc.assert(property, { seed: 1, numRuns: 1000 });
 });
+
+test('the last chunk of plain output has all of it, and the artifact of an A2A worker is not sent again', () => {
+  const updatesAfter = (...chunks) => {
+    const fold = newFold();
+    for (const one of [attempt, ...chunks.map(output)]) fold.apply(one);
+    return fold.apply(result('')).flatMap((one) => StreamResponse.toJSON(one).artifactUpdate ?? []);
+  };
+  const artifact = { artifactId: 'output', parts: [{ text: 'ab' }] };
+  expect(updatesAfter('a', 'b')).toEqual([{ taskId: 't', contextId: 'c', artifact, lastChunk: true }]);
+  expect(updatesAfter(update('output', 'a'))).toEqual([]);
+});
