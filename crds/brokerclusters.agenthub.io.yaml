@@ -1331,6 +1331,24 @@ spec:
                       required:
                         - secretName
                       description: AgentHub namespaces with their members and limits, as in docs/access.md. Changes need no restart.
+                webhookSecrets:
+                  type: object
+                  properties:
+                    secretName:
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      description: Name of the Secret, in the namespace of the cluster.
+                    key:
+                      default: secrets
+                      description: Key within the Secret.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                  required:
+                    - secretName
+                  description: Secrets that sign webhooks, one per line, as in docs/webhooks.md. Changes need no restart.
                 monitoring:
                   default:
                     public: true
@@ -1471,6 +1489,10 @@ spec:
                     history:
                       type: object
                       description: Keys of the section `history`.
+                      x-kubernetes-preserve-unknown-fields: true
+                    webhooks:
+                      type: object
+                      description: Keys of the section `webhooks`.
                       x-kubernetes-preserve-unknown-fields: true
                     metrics:
                       type: object
