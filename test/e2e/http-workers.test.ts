@@ -10,7 +10,7 @@ import { ServeProcess } from '../support/serve.ts';
 const POLICY = `rules: [{ who: ['cert:ann'], be: [ann], publish: [planner], admin: [describeCluster] }]`;
 const TASKS = '/v1/mailboxes/planner/tasks';
 
-test('with --workers, the HTTP API names callers by their certificates, and keeps administration private', async () => {
+test('with --workers, the HTTP API and A2A name callers by their certificates, and the port keeps administration private', async () => {
   await using open = new AsyncDisposableStack();
   const nats = open.adopt(await NatsServer.start(), (server) => server.remove());
   const authority = open.adopt(new Authority(), (one) => one.remove());
@@ -40,6 +40,12 @@ test('with --workers, the HTTP API names callers by their certificates, and keep
   expect((await as('ann', privatePort).get('/v1/cluster')).status).toBe(200);
 
   const stream = await ann.open(`${task}/events`);
+  const agent = (await ann.get('/a2a/planner/.well-known/agent-card.json')).json;
+  expect(agent.url).toBe(`https://127.0.0.1:${port}/a2a/planner/`);
+  const subscription = `/a2a/planner/tasks/${task.split('/').at(-1)}:subscribe?A2A-Version=1.0`;
+  expect([(await bob.get(subscription)).status, (await nobody.get(subscription)).status]).toEqual([404, 401]);
+  const updates = replyOf(await ann.open(subscription));
   const [reply, { code }] = await Promise.all([replyOf(stream), pod.end('SIGTERM')]);
+  expect((await updates).text).toMatch(/^data: \{"task":.*event: error\ndata: .*"UNAVAILABLE"/s);
   expect([reply.status, eventsIn(reply.text), code]).toEqual([200, [], 0]);
 });
