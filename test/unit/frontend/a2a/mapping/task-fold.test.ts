@@ -34,8 +34,8 @@ const newFold = (speaksA2a = true) =>
 const shown = (parts = []) => parts.map((part) => part.text ?? JSON.stringify(part.data)).join('');
 
 /** The state, the status message and the artifacts. */
-function summaryOf({ status: { state, message }, artifacts = [] }) {
-  const texts = artifacts.map(({ artifactId, parts }) => `${artifactId}=${shown(parts)}`);
+function summaryOf({ status: { state, message }, artifacts }) {
+  const texts = (artifacts ?? []).map(({ artifactId, parts }) => `${artifactId}=${shown(parts)}`);
   return [
     state.replace('TASK_STATE_', ''),
     shown(message?.parts),
