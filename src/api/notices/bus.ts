@@ -60,7 +60,7 @@ export class NoticeBus {
   }
 
   /** See `NoticeClient.listen`. */
-  listen({ name, agent, accepts, copies }: ListenRequest, caller: Caller, sink: StreamSink): void {
+  listen({ name, agent, accepts, missed, copies }: ListenRequest, caller: Caller, sink: StreamSink): void {
     const { broker, clock, random, logger, quotas } = this.#options;
     const { names } = caller;
     const field = 'agent_id';
@@ -88,7 +88,9 @@ export class NoticeBus {
     });
     const listener = (notice: Notice): void => {
       if (!mayHear(notice, caller.currentPermissions(), names) || !accepts(notice)) return;
-      if (!subscription.offer(notice.body)) broker.metrics.copiesDropped.add();
+      if (subscription.offer(notice.body)) return;
+      broker.metrics.copiesDropped.add();
+      missed?.(notice);
     };
     const removals = [agent, ''].map((to) => this.#listeners.add(names.namespace, to, listener));
     broker.sessions.connect(subscription);
@@ -119,6 +121,8 @@ export interface ListenRequest {
   readonly agent: string;
   /** Whether to write the body of a notice that the caller may hear. Must not throw. */
   readonly accepts: (notice: Notice) => boolean;
+  /** Called for an accepted notice that was dropped, because the stream is behind. Must not throw. */
+  readonly missed?: (notice: Notice) => void;
   /** A mailbox whose tasks the stream receives as well, without leases. */
   readonly copies?: {
     readonly mailbox: string;

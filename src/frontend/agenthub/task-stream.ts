@@ -42,7 +42,15 @@ export class TaskStream {
   async open(): Promise<void> {
     const { client, clock } = this.#context;
     const [stream, agent] = [this.#stream, this.#agent];
-    await client.notices.listen({ name: NAME, agent, accepts: (notice) => this.#accepts(notice) }, stream);
+    await client.notices.listen(
+      {
+        name: NAME,
+        agent,
+        accepts: (notice) => this.#accepts(notice),
+        missed: (notice) => this.#missed(notice),
+      },
+      stream,
+    );
     const holder = new TaskHolder({
       client,
       clock,
@@ -79,6 +87,11 @@ export class TaskStream {
       if (isAlsoInLog && !this.#ends.isNew('notice', subject.mailbox, taskId)) return false;
     }
     return matches(this.#types, taskType) && (state === undefined || matches(this.#states, number));
+  }
+
+  #missed({ labels, subject }: Notice): void {
+    if (subject.kind === 'task' && [subject.requester, subject.mailbox].includes(this.#agent))
+      this.#ends.miss(subject.mailbox, (labels as Labels).taskId ?? '');
   }
 
   async #forwardResults(hub: Hub): Promise<void> {
