@@ -82,7 +82,7 @@ export class TaskHolder {
   async #execute(task: Task, received: ReceivedTask, lease: TaskContext): Promise<void> {
     const { client, clock, agent, write, cancelled } = this.#options;
     const { type, requester } = received;
-    const shown = await this.#withEarlierRuns(task, received.id);
+    const shown = await this.#withEarlierRuns(task, received);
     const held = new HeldTask(task, lease, clock);
     if (this.#isAbandoned) held.abandon();
     const entry = { held, info: { type, requester } };
@@ -115,19 +115,23 @@ export class TaskHolder {
   }
 
   /**
-   * Adds the history of earlier runs. A message that repeats the id of the first one is a separate request from an agent
-   * whose ids collide, and such agents execute only the first message of a history.
+   * Adds the history of the requester's earlier runs. Those of other requesters stay out, because the output goes to this
+   * one. A message that repeats the id of the first one is a separate request from an agent whose ids collide, and such
+   * agents execute only the first message of a history.
    */
-  async #withEarlierRuns(task: Task, nativeId: string): Promise<Task> {
+  async #withEarlierRuns(task: Task, { id: nativeId, requester }: ReceivedTask): Promise<Task> {
     const { client, agent } = this.#options;
-    const first = nativeId === task.id ? undefined : (await readRun(client, agent, task.id))?.task;
-    if (!first || first.history[0]?.messageId === task.history[0]?.messageId) return task;
-    for (let run = 2; run <= MAX_RUNS && runId(task.id, run) !== nativeId; run++) {
+    let joined: Task | undefined;
+    for (let run = 1; run <= MAX_RUNS && runId(task.id, run) !== nativeId; run++) {
       const earlier = await readRun(client, agent, runId(task.id, run));
-      if (earlier) appendRun(first, earlier.task);
+      if (!earlier && run === 1) return task;
+      if (earlier?.view.requester !== requester) continue;
+      if (joined) appendRun(joined, earlier.task);
+      else if (earlier.task.history[0]?.messageId === task.history[0]?.messageId) return task;
+      else joined = earlier.task;
     }
-    appendRun(first, task);
-    return first;
+    if (joined) appendRun(joined, task);
+    return joined ?? task;
   }
 
   #taskEvent(task: Task, received: ReceivedTask): Buffer {
