@@ -67,6 +67,11 @@ export class NoticeClient {
     this.#services.recent.add(this.#caller.names.namespace, taskId, mailbox);
   }
 
+  /** Claims a task id at this broker for a while. Returns the function that frees the id, or `undefined` if it is taken. */
+  claim(taskId: string): (() => void) | undefined {
+    return this.#services.recent.claim(this.#caller.names.namespace, taskId);
+  }
+
   /** The mailboxes that any broker remembers for a task id. Use them only for lookups, which authorize the caller. */
   recall(taskId: string): Promise<string[]> {
     return this.#services.recent.find(this.#caller.names.namespace, taskId);

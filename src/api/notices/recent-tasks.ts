@@ -5,6 +5,7 @@ import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { callAll } from '../admin/call-all.ts';
 
 const CAPACITY = 32_768;
+const CLAIMS = 4096;
 
 /**
  * The mailboxes of the latest tasks, by id. An ended task is found only by mailbox and id, or in the search index, which
@@ -12,6 +13,7 @@ const CAPACITY = 32_768;
  */
 export class RecentTasks {
   readonly #mailboxes = new BoundedCache<string>(CAPACITY);
+  readonly #claims = new BoundedCache<true>(CLAIMS);
   readonly #rpc: BrokerRpc<string, string>;
 
   constructor({ router }: Broker) {
@@ -22,6 +24,14 @@ export class RecentTasks {
 
   add(namespace: string, taskId: string, mailbox: string): void {
     this.#mailboxes.set(`${namespace}/${taskId}`, mailbox);
+  }
+
+  /** See `NoticeClient.claim`. */
+  claim(namespace: string, taskId: string): (() => void) | undefined {
+    const key = `${namespace}/${taskId}`;
+    if (this.#claims.get(key)) return undefined;
+    this.#claims.set(key, true);
+    return () => this.#claims.delete(key);
   }
 
   /** Asks all brokers. */

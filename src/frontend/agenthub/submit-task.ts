@@ -25,9 +25,15 @@ export async function submitTask(context: CallContext, task: NativeTask, message
   const publish = async (run: number | string): Promise<boolean> =>
     !(await client.publishTask({ ...task, id: runId(id, run) }, { checkDuplicate: true })).isDuplicate;
   if (to === BROADCAST) {
-    // The broker can't tell whether the id of a broadcast is in use.
-    const isRepeat = (await viewRun(client, to, id)) !== undefined;
-    await publish(isRepeat ? random.token(8) : 1);
+    // A publish can't tell whether the id of a broadcast is in use, and a lookup misses concurrent and hidden tasks.
+    const free = client.notices.claim(id);
+    try {
+      const isRepeat = !free || (await viewRun(client, to, id)) !== undefined;
+      await publish(isRepeat ? random.token(8) : 1);
+    } catch (error) {
+      free?.();
+      throw error;
+    }
     return;
   }
   if (await publish(1)) return client.notices.remember(id, to);
