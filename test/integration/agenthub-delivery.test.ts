@@ -1,8 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { toBinary } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { Broker, TaskState as NativeState } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { AgentEventSchema } from '../../src/wire/gen/compat/agenthub_pb.ts';
 import { HubAgent, next, summary } from '../support/agenthub.ts';
 import { TestBroker } from '../support/broker.ts';
 import { until } from '../support/inbox.ts';
@@ -87,5 +89,15 @@ test('tasks without a recipient that share an id are all executed, even if they 
   await Promise.all(['one', 'two'].map((text) => agent('alice').request('', 'all', text)));
   await agent('bob').request('', 'all', 'three');
   expect((await next(stream, 3)).sort()).toEqual(['task all one', 'task all three', 'task all two']);
+  stream.cancel();
+});
+
+test('a task of more than half the message limit of gRPC clients reaches its agent', async () => {
+  const worker = agent('worker-large');
+  const stream = await worker.tasks();
+  await agent('alice').request(worker.id, 'large', 'x'.repeat(3e6));
+  const event = await stream.next();
+  expect(summary(event).length).toBeGreaterThan(3e6);
+  expect(toBinary(AgentEventSchema, event).length).toBeLessThanOrEqual(4 * 2 ** 20);
   stream.cancel();
 });

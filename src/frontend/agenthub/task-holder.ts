@@ -22,6 +22,8 @@ import { brokerStatus } from './updates.ts';
 
 /** The reason for which the broker aborts a cancelled task. */
 const CANCELLED = /^cancelled(?:: (.*))?$/s;
+/** What gRPC clients accept by default. A larger event ends the stream of the agent. */
+const MAX_EVENT_BYTES = 4 * 1024 * 1024;
 
 /** The dependencies of a {@link TaskHolder}. */
 export interface TaskHolderOptions {
@@ -90,7 +92,7 @@ export class TaskHolder {
     this.#entries.set(task.id, entries.add(entry));
     client.notices.remember(task.id, agent);
     // The task may end while the stream is full.
-    void write(() => (held.isOpen && !held.isFinal ? this.#taskEvent(shown, received) : undefined));
+    void write(() => (held.isOpen && !held.isFinal ? this.#fittingEvent(shown, task, received) : undefined));
     try {
       await held.ended;
     } catch (error) {
@@ -132,6 +134,13 @@ export class TaskHolder {
     }
     if (joined) appendRun(joined, task);
     return joined ?? task;
+  }
+
+  /** The event for a task. If it is too large, it has neither earlier runs nor the copy of the message in its status. */
+  #fittingEvent(shown: Task, own: Task, received: ReceivedTask): Buffer {
+    const event = this.#taskEvent(shown, received);
+    if (event.length <= MAX_EVENT_BYTES) return event;
+    return this.#taskEvent({ ...own, status: own.status && { ...own.status, update: undefined } }, received);
   }
 
   #taskEvent(task: Task, received: ReceivedTask): Buffer {
