@@ -9,6 +9,7 @@ import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers, TestBroker } from '../support/broker.ts';
 import { HttpClient } from '../support/http-api.ts';
 import { until } from '../support/inbox.ts';
+import type { Received } from '../support/webhook-receiver.ts';
 import { verified, WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
 
 const POLICY = `
@@ -269,7 +270,7 @@ describe('the push notifications of A2A', () => {
     await call('alice', 'SendMessage', { message: message('answer', taskId) });
     const updates = await updatesUntil('/push', 'COMPLETED');
     expect(updates.join().replaceAll('TASK_STATE_', '')).toBe(
-      'WORKING,INPUT_REQUIRED,WORKING,booked,,COMPLETED',
+      'WORKING,INPUT_REQUIRED,WORKING,booked,booked,COMPLETED',
     );
     expect(await call('alice', 'GetTaskPushNotificationConfig', { taskId, id: 'a' })).toEqual({
       id: 'a',
@@ -295,6 +296,30 @@ describe('the push notifications of A2A', () => {
       'TASK_STATE_CANCELED',
     ]);
     expect(receiver.pending('/old')).toEqual([]);
+  });
+
+  test('a configuration that comes with every message is one webhook, which repeats nothing', async () => {
+    const config = { url: `${receiver.origin}/every`, token: 'same' };
+    const taskId = await ask(config);
+    const first = await receiver.answer('/every');
+    await updatesUntil('/every', 'INPUT_REQUIRED');
+    const configuration = { taskPushNotificationConfig: config };
+    await call('alice', 'SendMessage', { message: message('answer', taskId), configuration });
+    expect(await idsOf('alice', taskId)).toHaveLength(1);
+    const next = await receiver.answer('/every');
+    expect(next.body).toContain('TASK_STATE_WORKING');
+    const webhookOf = ({ headers }: Received) => headers['webhook-id']!.split('_')[1];
+    expect(webhookOf(next)).toBe(webhookOf(first));
+    await updatesUntil('/every', 'COMPLETED');
+  });
+
+  test('a configuration that is a dead letter begins again when it is created again', async () => {
+    const config = { id: 'a', url: `${receiver.origin}/revived` };
+    const taskId = await ask(config);
+    await receiver.answer('/revived', 410);
+    await deadLetterOf(taskId);
+    await create('alice', { ...config, taskId });
+    expect(await updatesUntil('/revived', 'INPUT_REQUIRED')).toEqual(['task TASK_STATE_INPUT_REQUIRED']);
   });
 
   test('configurations of an ended task are limited in number, and can be deleted and created again', async () => {
@@ -458,6 +483,15 @@ describe('webhooks at a broker of their own', () => {
     expect((await tenant.get('/v1/mailboxes/offline/tasks/b')).status).toBe(404);
     expect((await publish(tenant, 'offline', receiver.origin, 'a')).status).toBe(202);
     expect((await publish(http, 'offline', receiver.origin, 'b')).status).toBe(202);
+  });
+
+  test('without the history, a repeated callback still has the result', async () => {
+    const started = await start({ backoffMs: 1 }, { history: { enabled: false } });
+    await using worker = await connect({ address: `127.0.0.1:${started.embedded.grpcPort}`, logger: false });
+    await worker.work('upper', (task) => task.text().toUpperCase());
+    await publish(httpOf(started), 'upper', `${receiver.origin}/forgetful`);
+    await receiver.answer('/forgetful', 500);
+    expect(verified(await receiver.answer('/forgetful'), SECRET).result.text).toBe('HELLO');
   });
 
   test('a restarted broker repeats an unanswered request, and still counts the webhook', async () => {

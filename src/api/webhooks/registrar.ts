@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
@@ -19,7 +20,7 @@ import type { AllowList } from './allow-list.ts';
 import { urlProblem } from './allow-list.ts';
 import type { Subscription, Target } from './subscription.ts';
 import { isTarget, SUBSCRIPTION_HEADER } from './subscription.ts';
-import type { SubscriptionStore } from './subscription-store.ts';
+import type { ListedSubscription, SubscriptionStore } from './subscription-store.ts';
 import type { NamedWebhook, TaskName, Webhook, WebhookClient, WebhookView } from './webhook-client.ts';
 
 /** Registers, lists and deletes webhooks for one caller. */
@@ -90,7 +91,11 @@ export class Registrar implements WebhookClient {
       other.webhook.name === webhook.name && this.#maySee(other);
     const hasRoom = (earlier: readonly Subscription[]): boolean =>
       earlier.filter((other) => !isReplaced(other)).length < maxPerTask;
-    if (!hasRoom(await this.#subscriptions(found))) throw tooMany(maxPerTask);
+    const existing = await this.#subscriptions(found);
+    // A replacement would drop the notifications that are not sent yet, and report the current state again.
+    const current = existing.findLast(isReplaced);
+    if (current && !current.isDead && isDeepStrictEqual(current.webhook, webhook)) return;
+    if (!hasRoom(existing)) throw tooMany(maxPerTask);
     await store.add(subscription);
     // Concurrent registrations have all passed the check above. The order in the mailbox decides between them.
     const all = await this.#subscriptions(found);
@@ -180,7 +185,7 @@ export class Registrar implements WebhookClient {
   }
 
   /** The named subscriptions of a task, oldest first. */
-  async #subscriptions({ name, response }: FoundTask): Promise<Subscription[]> {
+  async #subscriptions({ name, response }: FoundTask): Promise<ListedSubscription[]> {
     const all = await this.#enabled().store.list({ ...name, namespace: this.#caller.names.namespace });
     return all.filter((subscription) => isTarget(response, subscription));
   }

@@ -3,7 +3,11 @@ import { create } from '@bufbuild/protobuf';
 import { deadMailbox } from '../../core/mailbox-name.ts';
 import { DEFAULT_NAMESPACE_NAME } from '../../core/namespace.ts';
 import { PurgeMailboxRequestSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { CancelTaskRequestSchema, ListTasksRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  CancelTaskRequestSchema,
+  ListTasksRequestSchema,
+  TaskState,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -52,7 +56,7 @@ export class SubscriptionStore {
   }
 
   /** Returns the named subscriptions for all tasks with this id, dead letters included, oldest first. */
-  async list(target: TargetName): Promise<Subscription[]> {
+  async list(target: TargetName): Promise<ListedSubscription[]> {
     const { tasks } = await this.#client.listTasks(
       create(ListTasksRequestSchema, {
         mailbox: SUBSCRIPTIONS_MAILBOX,
@@ -62,7 +66,12 @@ export class SubscriptionStore {
         pageSize: 1000,
       }),
     );
-    const opened = await Promise.all(tasks.map(({ task }) => this.#seal.open(task!)));
+    const opened = await Promise.all(
+      tasks.map(async ({ task, state }) => {
+        const subscription = await this.#seal.open(task!);
+        return subscription && { ...subscription, isDead: state === TaskState.DEAD };
+      }),
+    );
     return opened.filter((subscription) => subscription !== undefined);
   }
 
@@ -78,6 +87,9 @@ export class SubscriptionStore {
     );
   }
 }
+
+/** A stored subscription, and whether it is a dead letter. */
+export type ListedSubscription = Subscription & { readonly isDead: boolean };
 
 type TargetName = Pick<Target, 'namespace' | 'mailbox' | 'taskId'>;
 

@@ -19,7 +19,10 @@ export interface WebhookClient {
     webhook: Webhook,
     options?: Pick<PublishTaskOptions, 'durability'>,
   ): Promise<PublishedTask>;
-  /** Adds a webhook to an existing task, in place of any with the same name. For an ended task it sends nothing. */
+  /**
+   * Adds a webhook to an existing task, in place of any with the same name. An equal webhook continues instead, unless it
+   * is a dead letter. For an ended task it sends nothing.
+   */
   register(task: TaskName, webhook: NamedWebhook): Promise<void>;
   /** Returns the named webhooks of a task, sorted by name. */
   list(task: TaskName): Promise<WebhookView[]>;

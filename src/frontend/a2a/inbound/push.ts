@@ -1,4 +1,4 @@
-import { randomUUID } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import type {
   DeleteTaskPushNotificationConfigRequest,
   GetTaskPushNotificationConfigRequest,
@@ -100,8 +100,8 @@ function webhookOf(config: TaskPushNotificationConfig, { requestedVersion }: Ver
       throw invalid('authentication.scheme', 'must name an HTTP authentication scheme, such as Bearer');
     headers['authorization'] = `${authentication.scheme} ${authentication.credentials}`;
   }
-  // In 0.3, a task has one configuration without an id.
-  const name = id || (isLegacy ? taskId : randomUUID());
+  // Clients send their configuration with every message. In 0.3, a task has only one without an id.
+  const name = id || (isLegacy ? taskId : createHash('sha256').update(url).digest('hex').slice(0, 32));
   return { name, url, headers, format: isLegacy ? 'a2a-0.3' : 'a2a-1.0' };
 }
 
