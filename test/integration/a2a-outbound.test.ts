@@ -190,6 +190,20 @@ describe('failures', () => {
     expect((await mailbox.turn(1)).taskId).not.toBe((await mailbox.turn(0)).taskId);
   });
 
+  test('a replay after the last attempt is a new task at the server, which has cancelled the first', async () => {
+    await using mailbox = await serve(twoSteps);
+    const stream = mailbox.send('count', { maxAttempts: 1 });
+    await next(stream, 'output');
+    mailbox.server.intercept = (operation, response) =>
+      operation === 'GetTask' && Boolean(response.writeHead(500).end());
+    mailbox.server.breakStreams();
+    await until(() => mailbox.server.cancelled.length > 0);
+    mailbox.server.intercept = () => false;
+    await hub.call(Admin.method.replayDeadLetters, { mailbox: mailbox.name });
+    (await mailbox.turn(1)).proceed();
+    await until(async () => (await hub.getTask(stream))?.state === 'succeeded');
+  });
+
   test('dead replay says that it skips the dead letter of an A2A client', async () => {
     await using mailbox = await serve((turn) => (turn.begin(), turn.status('FAILED')));
     const response = await fetch(
@@ -236,20 +250,65 @@ describe('failures', () => {
     },
   );
 
-  test('a follow-up that has not reached the server is sent again', async () => {
+  test('a snapshot that is older than the end of a subscription does not shorten the result', async () => {
+    await using mailbox = await serve(twoSteps);
+    const stream = mailbox.send('count');
+    await next(stream, 'output');
+    const { taskId } = await mailbox.turn(0);
+    const task = (text: string) => ({
+      id: taskId,
+      status: { state: 'TASK_STATE_WORKING' },
+      artifacts: [{ artifactId: 'answer', parts: [{ text }] }],
+    });
+    const events = [
+      { task: task('one two') },
+      { statusUpdate: { taskId, status: { state: 'TASK_STATE_COMPLETED' } } },
+    ];
+    mailbox.server.intercept = (operation, response, id) => {
+      const rpc = (result: object) => JSON.stringify({ jsonrpc: '2.0', id, result });
+      if (operation === 'GetTask') return Boolean(response.end(rpc(task('one '))));
+      if (operation !== 'SubscribeToTask') return false;
+      response.writeHead(200, { 'content-type': 'text/event-stream' });
+      return Boolean(response.end(events.map((event) => `data: ${rpc(event)}\n\n`).join('')));
+    };
+    mailbox.server.breakStreams();
+    expect([(await resultOf(stream)).text(), stream.text]).toEqual(['one two', 'one two']);
+  });
+
+  test.each([
+    ['its own id', 'second'],
+    ['the id of the first message', 'first'],
+  ])('a follow-up with %s that has not reached the server is sent again', async (_, id) => {
     await using mailbox = await serve(booking);
-    const stream = mailbox.send('book');
+    const stream = mailbox.send('book', { headers: { 'a2a-message-id': 'first' } });
     await next(stream, 'question');
     let sends = 0;
     mailbox.server.intercept = (operation, response) =>
       operation.startsWith('Send') && ++sends === 1 && Boolean(response.destroy());
-    await hub.answer(stream, 'Friday');
+    await hub.answer(stream, 'Friday', { id });
     (await mailbox.turn(1)).proceed();
     expect([(await resultOf(stream)).text(), stream.text, sends]).toEqual([
       'Rome, Friday',
       'Rome, Friday',
       2,
     ]);
+  });
+
+  test('a follow-up that reuses a message id keeps its metadata, and is sent once although the sidecar restarts', async () => {
+    await using mailbox = await serve(booking);
+    const stream = mailbox.send(request('book'), A2A);
+    await next(stream, 'question');
+    await hub.answer(stream, { ...request('Friday'), metadata: { user: 7 } }, { id: 'm-Friday#2' });
+    const second = await mailbox.turn(1);
+    await mailbox.stopSidecar();
+    mailbox.startSidecar();
+    await until(
+      () =>
+        mailbox.server.executions.length > 2 ||
+        mailbox.server.requests.at(-1)?.operation === 'SubscribeToTask',
+    );
+    expect(mailbox.server.executions.map(({ value }) => value)).toEqual(['book', 'Friday']);
+    expect(second.context.request.metadata).toEqual({ user: 7 });
   });
 
   test('a task that the server has lost runs again, unless it has asked a question', async () => {

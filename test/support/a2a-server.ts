@@ -49,7 +49,7 @@ export class TestA2aServer implements AsyncDisposable {
   /** The operation and the headers of every request. The operation is the JSON-RPC method, or the path. */
   readonly requests: { operation: string; headers: IncomingHttpHeaders }[] = [];
   /** Runs before a request is handled. If it returns true, it has dealt with the request. */
-  intercept: (operation: string, response: ServerResponse) => boolean = () => false;
+  intercept: (operation: string, response: ServerResponse, rpcId: unknown) => boolean = () => false;
   private readonly http = createServer((request, response) => void this.serve(request, response));
   private readonly streams = new Set<ServerResponse>();
   private readonly agent: Agent;
@@ -129,7 +129,7 @@ export class TestA2aServer implements AsyncDisposable {
     const body = (await json(request).catch(() => ({}))) as Record<string, unknown>;
     const operation = typeof body.method === 'string' ? body.method : pathname;
     this.requests.push({ operation, headers: request.headers });
-    if (this.intercept(operation, response)) return;
+    if (this.intercept(operation, response, body.id)) return;
     try {
       const result = await this.dispatch(pathname, body, request.headers);
       if (result === undefined) return void response.writeHead(404).end();

@@ -24,12 +24,18 @@ export function firstRequestOf(task: ReceivedTask): AddressedRequest {
   return withMessage(request, firstMessageOf(task));
 }
 
-/** The request that an input stands for, still with the broker's ids. */
-export function followUpRequestOf(input: Input): AddressedRequest {
+/**
+ * The request that the last input stands for, still with the broker's ids. Its message id is unique in the task, even
+ * if the caller has reused one, because only that id shows whether the server has the message.
+ */
+export function followUpRequestOf(task: ReceivedTask, inputs: readonly Input[]): AddressedRequest {
+  const input = inputs.at(-1)!;
   const content = { value: encodeContent(input, 'input'), contentType: input.contentType };
   const request = input.kind === 'json' ? requestIn(input.text()) : undefined;
   const message = followUpOf(create(InputSchema, { id: input.id, content }));
-  return withMessage(request?.message?.messageId === input.id ? request : undefined, message);
+  const isWhole = request?.message?.messageId === message.messageId;
+  const messageId = input.id === firstMessageOf(task).messageId ? `${input.id}#${inputs.length}` : input.id;
+  return withMessage(isWhole ? request : undefined, { ...message, messageId });
 }
 
 /** The URIs of the extensions that the caller has requested. */

@@ -8,6 +8,8 @@ const STATE = z.object({
   /** The server's ids. */
   taskId: z.string(),
   contextId: z.string(),
+  /** When the broker had accepted its task. A replay of the dead letter changes that time. */
+  acceptedAtMs: z.number(),
   /** How many inputs of the broker's task were sent, or were about to be sent. */
   inputs: z.number(),
   /** The question that the last of those inputs answers, until the server asks again. */

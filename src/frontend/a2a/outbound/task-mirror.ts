@@ -71,7 +71,8 @@ export class TaskMirror {
   }
 }
 
-function endsTurn({ state }: TaskStatus): boolean {
+/** Whether the server does nothing more until it gets a message. */
+export function endsTurn({ state }: TaskStatus): boolean {
   return isTerminal(state) || isInterrupted(state);
 }
 

@@ -1,6 +1,6 @@
-import type { StreamResponse, Task } from '@a2a-js/sdk';
+import type { Message, StreamResponse, Task } from '@a2a-js/sdk';
 import { TaskState, taskStateToJSON } from '@a2a-js/sdk';
-import type { Input, ReceivedTask, TaskContext } from '../../../client/index.ts';
+import type { ReceivedTask, TaskContext } from '../../../client/index.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
@@ -17,7 +17,7 @@ import { questionOf, savedStateIn, showsAnswered } from './saved-state.ts';
 import type { A2aServer } from './server.ts';
 import type { TaskIds } from './task-ids.ts';
 import type { TurnEnd } from './task-mirror.ts';
-import { TaskMirror } from './task-mirror.ts';
+import { endsTurn, TaskMirror } from './task-mirror.ts';
 import { pause, withDeadline } from './timers.ts';
 
 /** What a {@link TaskRelay} needs besides its task. */
@@ -98,13 +98,17 @@ export class TaskRelay {
         'the A2A server no longer knows the task that has asked for input; restarts and replicas need a shared task store',
       );
     }
+    // A sidecar cancels the server's task when the broker's task becomes a dead letter.
+    const isReplay = state.acceptedAtMs !== this.#context.acceptedAtMs;
+    if (isReplay && task.status?.state === TaskState.TASK_STATE_CANCELED) return this.#start();
     this.#deps.ids.add(this.#task.id, state.taskId);
-    const input = inputs.at(-1);
     const isEnded = task.status !== undefined && isTerminal(task.status.state);
-    if (!input || isEnded || (!isNewInput && hasReceived(task, input, state))) return this.#follow(task);
+    if (inputs.length === 0 || isEnded) return this.#follow(task);
+    const request = followUpRequestOf(this.#task, inputs);
+    if (!isNewInput && hasReceived(task, request.message, state)) return this.#follow(task);
     if (isNewInput) await this.#save({ ...state, inputs: inputs.length, answered: questionOf(task.status) });
     await this.#mirror.snapshot({ ...task, status: undefined });
-    return this.#send(followUpRequestOf(input), state.taskId, state.contextId);
+    return this.#send(request, state.taskId, state.contextId);
   }
 
   /** Sends a message, and follows its task until the turn ends. */
@@ -166,8 +170,10 @@ export class TaskRelay {
     let canSubscribe = this.#deps.server.canStream;
     let streamed: TurnEnd | undefined;
     for (let task = first, round = 1; ; task = await this.#get(0), round++) {
+      // The server's store may lag behind its stream, and would then shorten the artifacts.
+      if (streamed && !this.#showsEnd(task)) return streamed;
       if (!task) throw failureOfCall('it no longer knows the task', true);
-      const end = (await this.#applySnapshot(task)) ?? streamed;
+      const end = await this.#applySnapshot(task);
       if (end) return end;
       if (canSubscribe) ({ end: streamed, hasSnapshot: canSubscribe } = await this.#subscribe(task.id));
       if (!streamed) await pause(this.#deps.clock, backoff(round, POLL, 0), this.#context.signal);
@@ -187,6 +193,10 @@ export class TaskRelay {
       if (end) return { end, hasSnapshot };
     }
     return { end: undefined, hasSnapshot };
+  }
+
+  #showsEnd(task: Task | undefined): boolean {
+    return task?.status !== undefined && endsTurn(task.status) && !showsAnswered(this.#state!, task.status);
   }
 
   #applySnapshot(task: Task): Promise<TurnEnd | undefined> {
@@ -219,6 +229,7 @@ export class TaskRelay {
     void this.#save({
       taskId,
       contextId: payload.value.contextId,
+      acceptedAtMs: this.#context.acceptedAtMs,
       inputs: this.#context.inputs.length,
       passedOn: [],
     });
@@ -236,9 +247,9 @@ export class TaskRelay {
   }
 }
 
-/** Whether the server has the input that an earlier delivery was about to send. */
-function hasReceived({ status, history }: Task, input: Input, state: SavedState): boolean {
-  return !showsAnswered(state, status) || history.some(({ messageId }) => messageId === input.id);
+/** Whether the server has the message that an earlier delivery was about to send. */
+function hasReceived({ status, history }: Task, followUp: Message, state: SavedState): boolean {
+  return !showsAnswered(state, status) || history.some(({ messageId }) => messageId === followUp.messageId);
 }
 
 /** Ends where the stream fails. The snapshot that follows shows whether the server or the task has a problem. */
