@@ -6,6 +6,6 @@ export const A2aHeader = {
   messageId: 'a2a-message-id',
   /** The URIs of the extensions that the caller has requested, separated by commas. */
   extensions: 'a2a-extensions',
-  /** For a plain payload: the request as JSON without the content of its part, if it has metadata or a file name. */
+  /** For a plain payload: the request as JSON without the content of its part, if it has metadata, a file name or a media type. */
   request: 'a2a-request',
 } as const;

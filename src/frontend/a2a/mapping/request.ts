@@ -25,7 +25,7 @@ export function bodyOf(request: AddressedRequest, speaksA2a: boolean): TaskBody 
   if (!plain || plain.contentType === A2A_MEDIA_TYPE)
     return { payload: Buffer.from(serialize(request)), contentType: A2A_MEDIA_TYPE, headers };
   if (hasDetails(request, part)) {
-    const parts = [{ ...part, content: undefined }];
+    const parts = [emptied(part)];
     headers[A2aHeader.request] = serialize({ ...request, message: { ...message, parts } });
   }
   return { ...plain, headers };
@@ -44,10 +44,10 @@ export function firstMessageOf(task: TaskBody & Pick<Task, 'id'>): Message {
   const { payload, contentType, headers } = task;
   const whole = contentType === A2A_MEDIA_TYPE ? messageIn(asBuffer(payload).toString()) : undefined;
   if (whole) return whole;
-  const part = partOfPayload(task);
   const details = messageIn(headers[A2aHeader.request]);
-  if (details) return { ...details, parts: [{ ...part, ...details.parts[0], content: part.content }] };
-  return messageOf(Role.ROLE_USER, headers[A2aHeader.messageId] ?? task.id, part);
+  if (details)
+    return { ...details, parts: [details.parts[0] ? refilled(details.parts[0], task) : partOfPayload(task)] };
+  return messageOf(Role.ROLE_USER, headers[A2aHeader.messageId] ?? task.id, partOfPayload(task));
 }
 
 /** The message that an input stands for. */
@@ -79,8 +79,27 @@ function onlyPart({ parts }: Message): Part | undefined {
 function hasDetails({ message, metadata }: AddressedRequest, part: Part): boolean {
   return (
     (metadata ?? message.metadata ?? part.metadata) !== undefined ||
-    message.extensions.length + message.referenceTaskIds.length + part.filename.length > 0
+    message.extensions.length +
+      message.referenceTaskIds.length +
+      part.filename.length +
+      part.mediaType.length >
+      0
   );
+}
+
+/** The part without its content. An empty text or file keeps the kind, which the media type does not tell. */
+function emptied(part: Part): Part {
+  if (part.content?.$case === 'text') return { ...part, content: { $case: 'text', value: '' } };
+  if (part.content?.$case === 'raw') return { ...part, content: { $case: 'raw', value: Buffer.alloc(0) } };
+  return { ...part, content: undefined };
+}
+
+/** The reverse of {@link emptied}. */
+function refilled(part: Part, body: TaskBody): Part {
+  const bytes = asBuffer(body.payload);
+  if (part.content?.$case === 'text') return { ...part, content: { $case: 'text', value: bytes.toString() } };
+  if (part.content?.$case === 'raw') return { ...part, content: { $case: 'raw', value: bytes } };
+  return { ...part, content: partOfPayload(body).content };
 }
 
 /** Leaves out what is meant for the broker, above all the credentials of a push configuration. */

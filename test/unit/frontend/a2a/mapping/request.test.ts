@@ -21,6 +21,11 @@ describe('a new message', () => {
     [{ parts: [{ text: '# hi', mediaType: 'text/markdown' }] }, 'text/markdown', '# hi'],
     [{ parts: [{ data: { a: [1] } }] }, 'application/json', '{"a":[1]}'],
     [{ parts: [{ raw: 'aGk=', mediaType: 'image/png', filename: 'a.png' }] }, 'image/png', 'hi'],
+    [{ parts: [{ raw: 'aGk=', mediaType: 'text/plain', filename: 'a.txt' }] }, 'text/plain', 'hi'],
+    [{ parts: [{ raw: btoa('[ 1.0 ]'), mediaType: 'application/json' }] }, 'application/json', '[ 1.0 ]'],
+    [{ parts: [{ text: '[ 1.0 ]', mediaType: 'application/json' }] }, 'application/json', '[ 1.0 ]'],
+    [{ parts: [{ text: '<a/>', mediaType: 'application/xml' }] }, 'application/xml', '<a/>'],
+    [{ parts: [{ data: [1], mediaType: 'application/geo+json' }] }, 'application/json', '[1]'],
     [
       { parts: [{ text: 'hi', metadata: { b: 2 } }], metadata: { a: 1 }, referenceTaskIds: ['t'] },
       'text/plain',
