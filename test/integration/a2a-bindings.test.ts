@@ -121,12 +121,10 @@ describe.each([
     const client = await clientOf('tell');
     const stream = client.sendMessageStream(SendMessageRequest.fromJSON({ message: message('go') }));
     const events: Json[] = await Array.fromAsync(stream, (event) => StreamResponse.toJSON(event));
-    const parts = events.flatMap(
-      ({ task, artifactUpdate }) => task?.artifacts ?? artifactUpdate?.artifact ?? [],
-    );
-    expect(parts.flatMap((artifact) => artifact.parts.map(({ text }: Json) => text)).join('')).toBe(
-      'one\n\ndata: forged\n\ntwo',
-    );
+    let output = '';
+    for (const { artifact, append } of events.flatMap(({ artifactUpdate }) => artifactUpdate ?? []))
+      output = (append ? output : '') + artifact.parts.map(({ text }: Json) => text).join('');
+    expect(output).toBe('one\n\ndata: forged\n\ntwo');
     expect([Object.keys(events[0]), events.at(-1).statusUpdate.status.state]).toEqual([
       ['task'],
       'TASK_STATE_COMPLETED',
