@@ -1,5 +1,6 @@
 import type { Artifact, Part } from '@a2a-js/sdk';
 import { artifactOf } from './messages.ts';
+import { mergeInto } from './metadata.ts';
 import { textPart } from './parts.ts';
 import type { ArtifactUpdate } from './worker-response.ts';
 
@@ -31,7 +32,7 @@ export class Artifacts {
     for (const part of artifact.parts) known.parts.push(part);
     known.name = artifact.name || known.name;
     known.description = artifact.description || known.description;
-    if (artifact.metadata) known.metadata = { ...known.metadata, ...artifact.metadata };
+    if (artifact.metadata) known.metadata = mergeInto(known.metadata, artifact.metadata);
     return update;
   }
 
@@ -80,5 +81,5 @@ export function plainText(part: Part | undefined): string | undefined {
 }
 
 function copyOf(artifact: Artifact): Artifact {
-  return { ...artifact, parts: [...artifact.parts] };
+  return { ...artifact, parts: [...artifact.parts], metadata: artifact.metadata && { ...artifact.metadata } };
 }

@@ -8,6 +8,8 @@ import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { mediaKind, payloadText } from '../../../wire/native/payload-text.ts';
 import { Artifacts, plainText } from './artifacts.ts';
 import { artifactOf, isInterrupted, isTerminal, messageOf } from './messages.ts';
+import type { Metadata } from './metadata.ts';
+import { mergeInto } from './metadata.ts';
 import { partOf, partOfPayload, textPart } from './parts.ts';
 import { followUpOf } from './request.ts';
 import type { TaskOrigin } from './task-origin.ts';
@@ -31,7 +33,7 @@ export class TaskFold {
   readonly #history: Message[];
   readonly #inputs: Input[] = [];
   #status: TaskStatus;
-  #metadata: Record<string, unknown> | undefined;
+  #metadata: Metadata | undefined;
   /** The terminal status that the worker has announced. Only the end of the task makes it true. */
   #announced: WorkerResponse | undefined;
   /** The id of the artifact for plain output. Each answer to a question begins a new one. */
@@ -64,7 +66,8 @@ export class TaskFold {
     const { id, contextId } = this.origin;
     const history = this.#history.slice(Math.max(0, this.#history.length - historyLength));
     const artifacts = this.#artifacts.list();
-    return { id, contextId, status: this.#status, artifacts, history, metadata: this.#metadata };
+    const metadata = this.#metadata && { ...this.#metadata };
+    return { id, contextId, status: this.#status, artifacts, history, metadata };
   }
 
   /** Applies the next event, and returns the updates for a stream. */
@@ -132,7 +135,7 @@ export class TaskFold {
   }
 
   #end({ result, incomplete }: Ended): void {
-    if (incomplete) this.#metadata = { ...this.#metadata, 'agenthub.incomplete': true };
+    if (incomplete) this.#metadata = mergeInto(this.#metadata, { 'agenthub.incomplete': true });
     const { state, text } = outcomeOf(result);
     const response = result?.outcome === Outcome.SUCCEEDED ? this.#result(result) : undefined;
     if (!response) this.#closeOutput();
@@ -186,7 +189,7 @@ export class TaskFold {
   /** Applies the artifacts and the metadata of a response, and returns its message. */
   #accept({ updates, status, message, taskMetadata }: WorkerResponse): Message | undefined {
     this.#send(updates.map((update) => this.#artifacts.apply(update)));
-    if (taskMetadata) this.#metadata = { ...this.#metadata, ...taskMetadata };
+    if (taskMetadata) this.#metadata = mergeInto(this.#metadata, taskMetadata);
     return message ?? status?.message;
   }
 
@@ -209,12 +212,7 @@ export class TaskFold {
   }
 
   /** Output has no time, so `atMs` may be 0, which keeps the timestamp. */
-  #setStatus(
-    state: TaskState,
-    message: Message | undefined,
-    atMs: bigint,
-    metadata?: Record<string, unknown>,
-  ): void {
+  #setStatus(state: TaskState, message: Message | undefined, atMs: bigint, metadata?: Metadata): void {
     const isSame = state === this.state && !message && !this.#status.message && !metadata;
     this.#status = { state, message, timestamp: timestampOf(atMs) ?? this.#status.timestamp };
     if (isSame) return;

@@ -200,3 +200,26 @@ test('the last chunk of plain output has all of it, and the artifact of an A2A w
   expect(updatesAfter('a', 'b')).toEqual([{ taskId: 't', contextId: 'c', artifact, lastChunk: true }]);
   expect(updatesAfter(update('output', 'a'))).toEqual([]);
 });
+
+test('the metadata of many chunks is merged, and changes neither an earlier snapshot nor what a retry restores', () => {
+  const fold = newFold();
+  const add = (key: string) => {
+    const metadata = { [key]: 1 };
+    const artifact = { artifactId: 'x', parts: [{ text: 'a' }], metadata };
+    fold.apply(output({ artifactUpdate: { artifact, append: true } }));
+    fold.apply(output({ task: { ...status('WORKING').statusUpdate, metadata } }));
+  };
+  const countsIn = ({ artifacts, metadata }: Task) =>
+    [artifacts[0].metadata, metadata].map((one) => Object.keys(one).length);
+  add('first');
+  for (const one of [question('?'), input('i')]) fold.apply(one);
+  const earlier = fold.snapshot();
+  add('__proto__');
+  for (let key = 0; key < 5_000; key++) add(`key-${key}`);
+  expect([countsIn(earlier), countsIn(fold.snapshot())]).toEqual([
+    [1, 1],
+    [5_002, 5_002],
+  ]);
+  fold.apply(attempt);
+  expect(fold.snapshot().artifacts[0].metadata).toEqual({ first: 1 });
+});
