@@ -1,7 +1,10 @@
-import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { SessionBalancer } from '../../src/broker/session-balancer.ts';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
+import { systemClock, systemRandom } from '../../src/std/system.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { AgentHub } from '../../src/wire/gen/compat/agenthub_pb.ts';
 import type { TestBroker } from '../support/broker.ts';
 import { clusters } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
@@ -67,6 +70,29 @@ describe('three brokers', () => {
     }
     await until(() => seen.length >= sent.length);
     expect([...seen].sort()).toEqual([...sent].sort());
+  });
+
+  test('an in-process session stays at its broker, although a remote session of the same mailbox is redirected', async () => {
+    const cluster = await start(server, 2, { shards: 2 });
+    await until(() => cluster.served.join() === '1,1');
+    const other = cluster.brokers.find((one) => one !== cluster.ownerOf('clerk'))!;
+    const { broker } = other;
+    const workers = () =>
+      [...broker.sessions.values()].filter((session) =>
+        [...session.bindings()].some(({ mailbox }) => mailbox === 'clerk'),
+      );
+    // This service holds its leases with `Client.connect`.
+    const stream = other.subscribe(AgentHub.method.subscribeToTasks, { agentId: 'clerk' });
+    await until(() => workers().length === 1);
+    await (await hubOf(other)).work('clerk', () => {});
+    const redirects = workers().map((session) => jest.spyOn(session, 'goAway').mockReturnValue());
+    // New sessions are never redirected, and each run redirects only one.
+    const clock = { ...systemClock, now: () => systemClock.now() + 60_000 };
+    const balancer = new SessionBalancer({ broker, clock, random: systemRandom, mode: 'owner' });
+    for (let runs = 0; runs < 2; runs++) balancer.rebalance();
+    expect(redirects.map(({ mock }) => mock.calls.length)).toEqual([0, 1]);
+    jest.restoreAllMocks();
+    stream.cancel();
   });
 
   test('a busy publisher is redirected to the owner of its target mailbox, and its tasks keep their order', async () => {
