@@ -76,7 +76,7 @@ test('after the sending broker is killed, another one repeats only the unanswere
       ({ statusUpdate, artifactUpdate }) =>
         statusUpdate?.status.state ?? artifactUpdate.artifact.parts[0].text,
     ),
-  ).toEqual(['TASK_STATE_WORKING', '1', '2', '3', '4', '', 'TASK_STATE_COMPLETED']);
+  ).toEqual(['TASK_STATE_WORKING', '1', '2', '3', '4', '1234', 'TASK_STATE_COMPLETED']);
   expect(requests[2]!.headers['webhook-id']).toBe(unanswered.headers['webhook-id']);
   expect(new Set(requests.map(({ headers }) => headers['webhook-id'])).size).toBe(requests.length);
 
