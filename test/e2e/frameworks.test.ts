@@ -10,24 +10,27 @@ import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { JS_CLIENTS } from '../support/a2a-clients.ts';
 import { message, Reader } from '../support/a2a-scenarios.ts';
-import { sharedBroker } from '../support/broker.ts';
+import { TestBroker } from '../support/broker.ts';
 import type { Site } from '../support/browser.ts';
 import { startSite } from '../support/browser.ts';
-import { until } from '../support/inbox.ts';
+import { Inbox, until } from '../support/inbox.ts';
 import { freePort } from '../support/nats-server.ts';
 import { CliProcess } from '../support/serve.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
-const shared = sharedBroker();
+const broker = new TestBroker({ session: { graceMs: '100ms' }, delivery: { backoffInitialMs: 1 } });
+/** The model waits with its answer about the subject `patience` until a test calls the function. */
+const held = new Inbox<() => void>();
 const processes = new AsyncDisposableStack();
 let model: Site;
 let hub: Hub;
 
-const address = () => `127.0.0.1:${shared.broker.embedded.grpcPort}`;
-const agentUrl = (mailbox: string) => `http://127.0.0.1:${shared.broker.embedded.httpPort}/a2a/${mailbox}/`;
+const address = () => `127.0.0.1:${broker.embedded.grpcPort}`;
+const agentUrl = (mailbox: string) => `http://127.0.0.1:${broker.embedded.httpPort}/a2a/${mailbox}/`;
 
 beforeAll(async () => {
+  await broker.start();
   model = await startSite((request, response) => void complete(request, response));
   hub = await connect({ address: address(), env: {}, logger: false });
   await work('type:count-words', '--exec', 'wc -w', '--description', 'Counts words');
@@ -40,10 +43,13 @@ afterAll(async () => {
   await processes.disposeAsync();
   await hub.close();
   model.close();
+  await broker.remove();
 });
 
 describe.each(['adk', 'strands'])('examples/%s', (framework) => {
   const mailbox = `type:${framework}-poem`;
+  let serverUrl: string;
+  let sidecar: CliProcess;
 
   function run(script: string, ...args: string[]) {
     const python = join(ROOT, '.tools', framework, 'bin/python');
@@ -56,11 +62,16 @@ describe.each(['adk', 'strands'])('examples/%s', (framework) => {
     return promisify(execFile)(python, [join(ROOT, 'examples', framework, script), ...args], { env });
   }
 
+  async function startSidecar() {
+    sidecar = await work(mailbox, '--a2a', serverUrl);
+  }
+
   beforeAll(async () => {
     const port = await freePort();
     const server = run('server.py', `${port}`);
     processes.defer(async () => void (server.child.kill('SIGKILL') && (await once(server.child, 'exit'))));
-    await Promise.race([server, work(mailbox, '--a2a', `http://127.0.0.1:${port}`)]);
+    serverUrl = `http://127.0.0.1:${port}`;
+    await Promise.race([server, startSidecar()]);
   }, 120_000);
 
   test('the mailbox in front of the server has the description of the agent', async () => {
@@ -85,6 +96,24 @@ describe.each(['adk', 'strands'])('examples/%s', (framework) => {
     60_000,
   );
 
+  test('the server calls its model once for a task whose sidecar is killed', async () => {
+    const { streams } = broker.broker.ownerOf(mailbox)!.state;
+    const bytesBefore = streams.bytes;
+    const result = hub.request({ to: mailbox, payload: 'patience' });
+    const release = await held.next();
+    // Until the sidecar has saved the id of the server's task, a crash repeats the work.
+    await until(() => streams.bytes > bytesBefore);
+    await sidecar.end('SIGKILL');
+    await startSidecar();
+    release();
+    expect((await result).text().trim()).toBe('A poem about patience.');
+    expect(held.pending).toEqual([]);
+  }, 30_000);
+
+  test('a task fails if the model of the server refuses it', async () => {
+    await expect(hub.request({ to: mailbox, payload: 'taboo' })).rejects.toThrow(/task is FAILED/);
+  }, 60_000);
+
   test('the model of the client gets the result of a native worker', async () => {
     const { stdout } = await run('client.py', agentUrl('type:count-words'), 'to be or not to be');
     expect(stdout).toMatch(/The tool says \D*6\b/);
@@ -107,13 +136,14 @@ describe.each(['adk', 'strands'])('examples/%s', (framework) => {
 });
 
 /** Starts `agenthub work`, and waits until it takes tasks. */
-async function work(mailbox: string, ...flags: string[]): Promise<void> {
+async function work(mailbox: string, ...flags: string[]): Promise<CliProcess> {
   const worker = new CliProcess(['work', mailbox, '--broker', address(), ...flags]);
   processes.defer(async () => void (await worker.end('SIGKILL')));
   await until(async () => {
     if (!worker.running) throw new Error(`agenthub work has ended: ${worker.stderr}`);
-    return (await hub.getCard(mailbox))?.online === true;
+    return worker.stderr.includes(`Working on ${mailbox}`);
   });
+  return worker;
 }
 
 interface CompletionRequest {
@@ -137,6 +167,8 @@ function reply({ messages, tools }: CompletionRequest) {
 async function complete(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
   const request = (await json(incoming)) as CompletionRequest;
   const answer = { role: 'assistant', ...reply(request) };
+  if (answer.content?.includes('taboo')) return void response.writeHead(400).end('{"error":"refused"}');
+  if (answer.content?.includes('patience')) await new Promise<void>((resolve) => held.push(resolve));
   const end = { finish_reason: answer.tool_calls ? 'tool_calls' : 'stop' };
   const body = (choice: object) =>
     JSON.stringify({ id: 'id', model: 'mock', choices: [{ index: 0, ...choice }] });
