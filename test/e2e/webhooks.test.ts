@@ -1,10 +1,13 @@
 /** Webhooks in a cluster of processes. The short forms are in test/integration. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { HttpClient } from '../support/http-api.ts';
 import { until } from '../support/inbox.ts';
 import { ProcessCluster } from '../support/process-cluster.ts';
-import { CliProcess } from '../support/serve.ts';
+import { CliProcess, ServeProcess } from '../support/serve.ts';
 import { verified, WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
 
 const SECRET = webhookSecret();
@@ -85,4 +88,34 @@ test('after the sending broker is killed, another one repeats only the unanswere
   expect(await call(one, 'GetTaskPushNotificationConfig', named)).toMatchObject(named);
   await call(other, 'DeleteTaskPushNotificationConfig', named);
   expect((await call(one, 'ListTaskPushNotificationConfigs', { taskId: task.id })).configs ?? []).toEqual([]);
+}, 60_000);
+
+test('webhooks that have lost their broker twice do not wait for each other', async () => {
+  await using open = new AsyncDisposableStack();
+  const dir = open.adopt(mkdtempSync(join(tmpdir(), 'agenthub-webhooks-')), (path) =>
+    rmSync(path, { recursive: true }),
+  );
+  const own = open.adopt(await new WebhookReceiver().start(), (one) => one.close());
+  const flags = [
+    ...['--webhooks-allow', own.origin, '--webhooks-secrets', SECRET, '--webhooks-timeout-ms', '60s'],
+    ...['--shards', '4', '--session-grace-ms', '2s'],
+  ];
+  const start = async () =>
+    open.adopt(await ServeProcess.start(dir, flags), async (one) => void (await one.end('SIGKILL')));
+  let broker = await start();
+  const http = (headers = {}) => new HttpClient(Number(broker.http.split(':').at(-1)), { headers });
+  const paths = Array.from({ length: 20 }, (_, index) => `/${index}`);
+  for (const path of paths)
+    await http().post(`${await http().publish('offline', '', `callback=${own.origin}${path}`)}/cancel`);
+
+  // No request is answered. One at a time, three grace periods apart, they would take longer than this test may.
+  for (let losses = 0; losses < 2; losses++) {
+    await Promise.all(paths.map((path) => own.next(path)));
+    // The log is in order, so the leases are durable when a later write to their mailbox is.
+    await http({ 'agenthub-namespace': '_webhooks' }).publish('webhooks', '', 'delay=1h');
+    await broker.end('SIGKILL');
+    broker = await start();
+  }
+  const requests = await Promise.all(paths.map((path) => own.next(path)));
+  expect(requests.map((request) => verified(request, SECRET).state)).toEqual(paths.map(() => 'cancelled'));
 }, 60_000);

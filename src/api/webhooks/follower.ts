@@ -140,9 +140,7 @@ export class Follower implements Waiter {
         if (page.count > 0) yield page;
         if (page.isLast) return;
         if (page.count > 0 && last < cursor.known) continue;
-        // After two lost brokers a task may be a poison suspect, and a worker gets those one at a time.
-        if (this.#context.attempt > 2) this.evict();
-        else waiting = this.#services.slots.wait(this);
+        waiting = this.#services.slots.wait(this);
       }
     } finally {
       waiting?.[Symbol.dispose]();

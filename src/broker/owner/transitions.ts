@@ -1,5 +1,5 @@
 import { PendingReplies, type PendingReply } from '../../core/shard/pending-replies.ts';
-import { bareName } from '../../core/namespace.ts';
+import { bareName, isIn, WEBHOOKS_NAMESPACE } from '../../core/namespace.ts';
 import type { DeadLetterReason, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
@@ -274,6 +274,9 @@ export class Transitions {
   workerLost(slot: number, culprit: Suspect | undefined, now: number): void {
     const { state, leaseTable, poisonDetector, shard } = this.options;
     const { tasks } = state;
+    // The worker of a webhook is a broker. As suspects, all its webhooks would wait for each other for good.
+    if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(tasks.mailbox[slot]!)))
+      return this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, Flag.lost);
     const flags = tasks.flags[slot]!;
     const heldMs = now - leaseTable.since(slot);
     const task = { shard, order: tasks.order[slot]! };
