@@ -48,6 +48,7 @@ Content.text Content.json Content.content_type Input.id AttemptStarted.executor 
 SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type SearchTasksRequest.context_id
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
 SearchTasksResponse.next_page_token
+ListTasksRequest.context_id Card.a2a_card
 Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
 ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
 `;
