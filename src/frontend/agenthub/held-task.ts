@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { PermanentError } from '../../client/failures.ts';
 import type { TaskContext } from '../../client/job.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import { HubError, limitReached } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Task, TaskStatus } from '../../wire/gen/compat/a2a_pb.ts';
 import { TaskSchema, TaskState, TaskStateSchema } from '../../wire/gen/compat/a2a_pb.ts';
 import { textOf } from './parts.ts';
@@ -79,7 +79,7 @@ export class HeldTask {
       resultOf({ artifacts: [update.value.artifact] });
     const bytes = Buffer.byteLength(JSON.stringify(chunk));
     if (this.#bytes + bytes > MAX_BYTES)
-      throw limitReached('limits.streamBytes', `the updates of a task may have ${MAX_BYTES} bytes as JSON`);
+      throw new HubError('exhausted', `the updates of a task may have ${MAX_BYTES} bytes as JSON`);
     this.#bytes += bytes;
     applyUpdate(this.task, update);
     this.hasLastChunk = this.isFinal && update.case === 'artifactUpdate' && update.value.lastChunk;
