@@ -55,6 +55,7 @@ describe('TaskReader', () => {
           ...fieldsOf(message),
           retain: undefined,
           noReply: undefined,
+          noReplay: undefined,
         });
       }),
     );
