@@ -148,10 +148,15 @@ export class Client {
    * Iterates over the events of a task after the request's cursor, until the end event or until `signal` aborts. The
    * first page comes at once, and an empty one at least every five seconds. Nothing comes if the cursor is at the end.
    *
+   * @param options.waitsAtFirst saves the first page if it would be empty, for a caller that knows the task already
    * @throws HubError `not_found`, `permission`, `exhausted`, or `unavailable` if the reader should reconnect.
    */
-  events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
-    return this.#services.events.read(request, this.#caller, signal);
+  events(
+    request: pb.ReadEventsRequest,
+    signal: AbortSignal,
+    { waitsAtFirst = false } = {},
+  ): AsyncIterable<EventPage> {
+    return this.#services.events.read(request, this.#caller, signal, waitsAtFirst);
   }
 
   /** Returns the pages of events that exist now, without waiting. Rejects like {@link events}. */

@@ -39,6 +39,7 @@ export class TaskEvents {
     request: ReadEventsRequest,
     caller: Caller,
     signal: AbortSignal | undefined,
+    waitsAtFirst = false,
   ): AsyncGenerator<EventPage> {
     const { broker, clock } = this;
     const { names } = caller;
@@ -57,7 +58,7 @@ export class TaskEvents {
             mailbox,
             taskId,
             after,
-            signal !== undefined && checked !== undefined,
+            signal !== undefined && (waitsAtFirst || checked !== undefined),
             (error, result) => (error ? reject(error) : resolve(result)),
           );
         });

@@ -63,17 +63,15 @@ export class TaskReader {
 
   /** Like {@link waitUntilSettled}, but yields the updates. While there are no events, it also reports progress. */
   async *follow(task: TaskFold): AsyncGenerator<StreamResponse, void, undefined> {
-    let isFirst = true;
     for await (const { events } of this.#pages(task)) {
       for (const event of events) {
         yield* task.apply(event);
         if (task.isSettled) return;
       }
-      if (events.length === 0 && !isFirst) {
+      if (events.length === 0) {
         const found = await this.#lookUp(task.origin.id, false).catch(() => undefined);
         if (found?.task) yield* task.observe(found.task);
       }
-      isFirst = false;
     }
   }
 
@@ -82,7 +80,7 @@ export class TaskReader {
     const { client, clock, signal } = this.#options;
     while (!signal.aborted) {
       try {
-        for await (const page of client.events(this.#cursorOf(task), signal)) {
+        for await (const page of client.events(this.#cursorOf(task), signal, { waitsAtFirst: true })) {
           this.#hold(page.count === 0 ? 0 : page.bytes.length);
           yield page;
         }
