@@ -13,8 +13,8 @@ export const IN_FLIGHT = 200;
  * that its backlog delays no other.
  */
 export const LOADS = {
-  '1 KB': { kb: 1, inFlight: IN_FLIGHT, warmUpSeconds: 1.5, seconds: 2 },
-  '8 KB': { kb: 8, inFlight: IN_FLIGHT, warmUpSeconds: 1.5, seconds: 2.5 },
+  '1 KB': { kb: 1, inFlight: IN_FLIGHT, warmUpSeconds: 3, seconds: 2 },
+  '8 KB': { kb: 8, inFlight: IN_FLIGHT, warmUpSeconds: 3, seconds: 3 },
   'one at a time': { kb: 8, inFlight: 1, warmUpSeconds: 1.5, seconds: 2 },
   '100 KB': { kb: 100, inFlight: IN_FLIGHT, warmUpSeconds: 1, seconds: 2 },
 } as const;
