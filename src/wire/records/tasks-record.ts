@@ -17,8 +17,11 @@ import type { TextCache } from '../codec/text-cache.ts';
 const TASKS = 0x54;
 const HEADER = 24;
 
-/** The maximum size of a record in bytes, unless it holds a single larger task. */
-export const RECORD_BYTES = 256 * 1024;
+/**
+ * The maximum size of a record in bytes, unless it holds a single larger task. A shard has one record in flight, so this
+ * also limits how many large tasks share a commit.
+ */
+export const RECORD_BYTES = 1024 * 1024;
 
 /** Collects tasks for a shard into one record. */
 export class TasksRecordWriter {
