@@ -16,6 +16,7 @@ import type { NatsServerOptions } from './nats-server.ts';
 import { NatsServer } from './nats-server.ts';
 
 const RETRY_MS = 100;
+const RETRY_LIMIT_MS = 180_000;
 
 /** Opens NATS servers and their clients, and closes them after each test. Logs and stores have the prefix `t`. */
 export class NatsFixtures {
@@ -96,12 +97,17 @@ export async function streamNames(nats: NatsConnection): Promise<string[]> {
   return (await jsm.streams.names().next()).sort();
 }
 
-/** Repeats an operation until it succeeds, as is necessary while NATS servers elect leaders. */
+/**
+ * Repeats an operation until it succeeds, as is necessary while NATS servers elect leaders.
+ * After three minutes it rejects with the last error, which a timeout of the test would not show.
+ */
 export async function eventually<T>(operation: () => Promise<T>): Promise<T> {
+  const deadline = Date.now() + RETRY_LIMIT_MS;
   for (;;) {
     try {
       return await operation();
-    } catch {
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
       await sleep(systemClock, RETRY_MS);
     }
   }
