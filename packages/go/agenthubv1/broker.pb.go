@@ -139,6 +139,8 @@ const (
 	WaitCause_WAIT_CAUSE_SUSPECT WaitCause = 12
 	// It is suspended until its question is answered.
 	WaitCause_WAIT_CAUSE_INPUT WaitCause = 13
+	// Another task has its serial key, or the aborted handler of such a task may still be running.
+	WaitCause_WAIT_CAUSE_SERIAL_KEY WaitCause = 14
 )
 
 // Enum value maps for WaitCause.
@@ -158,6 +160,7 @@ var (
 		11: "WAIT_CAUSE_THROTTLE",
 		12: "WAIT_CAUSE_SUSPECT",
 		13: "WAIT_CAUSE_INPUT",
+		14: "WAIT_CAUSE_SERIAL_KEY",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -174,6 +177,7 @@ var (
 		"WAIT_CAUSE_THROTTLE":    11,
 		"WAIT_CAUSE_SUSPECT":     12,
 		"WAIT_CAUSE_INPUT":       13,
+		"WAIT_CAUSE_SERIAL_KEY":  14,
 	}
 )
 
@@ -352,8 +356,11 @@ type TaskView struct {
 	// events.
 	Question       *Question `protobuf:"bytes,25,opt,name=question,proto3" json:"question,omitempty"`
 	QuestionNumber uint32    `protobuf:"varint,26,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The keys of the task, if it has any.
+	SerialKey     string `protobuf:"bytes,27,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
+	FairnessKey   string `protobuf:"bytes,28,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -568,6 +575,20 @@ func (x *TaskView) GetQuestionNumber() uint32 {
 	return 0
 }
 
+func (x *TaskView) GetSerialKey() string {
+	if x != nil {
+		return x.SerialKey
+	}
+	return ""
+}
+
+func (x *TaskView) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
+}
+
 type GetTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -750,7 +771,10 @@ type TaskWait struct {
 	// The mailbox that its publisher named. If that is a partitioned capability, the task waits in one of its partitions.
 	Mailbox string `protobuf:"bytes,10,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// The error of its latest attempt, if the broker still has it.
-	Error         string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	// With `WAIT_CAUSE_SERIAL_KEY`: the id of the task that has the key; empty while an aborted handler has it. `ahead`
+	// then counts the tasks with that key.
+	BlockedBy     string `protobuf:"bytes,12,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -858,6 +882,13 @@ func (x *TaskWait) GetMailbox() string {
 func (x *TaskWait) GetError() string {
 	if x != nil {
 		return x.Error
+	}
+	return ""
+}
+
+func (x *TaskWait) GetBlockedBy() string {
+	if x != nil {
+		return x.BlockedBy
 	}
 	return ""
 }
@@ -2370,7 +2401,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xa0\a\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xe2\a\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -2404,7 +2435,10 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"dead_stack\x18\x18 \x01(\tR\tdeadStack\x121\n" +
 	"\bquestion\x18\x19 \x01(\v2\x15.agenthub.v1.QuestionR\bquestion\x12'\n" +
-	"\x0fquestion_number\x18\x1a \x01(\rR\x0equestionNumber\"\xd0\x01\n" +
+	"\x0fquestion_number\x18\x1a \x01(\rR\x0equestionNumber\x12\x1d\n" +
+	"\n" +
+	"serial_key\x18\x1b \x01(\tR\tserialKey\x12!\n" +
+	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\"\xd0\x01\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
@@ -2416,7 +2450,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
 	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
-	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"\xc2\x02\n" +
+	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"\xe1\x02\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -2430,7 +2464,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"holderGone\x12\x18\n" +
 	"\amailbox\x18\n" +
 	" \x01(\tR\amailbox\x12\x14\n" +
-	"\x05error\x18\v \x01(\tR\x05error\"^\n" +
+	"\x05error\x18\v \x01(\tR\x05error\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\f \x01(\tR\tblockedBy\"^\n" +
 	"\x11CancelTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
@@ -2570,7 +2606,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\xcd\x02\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\xe8\x02\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -2586,7 +2622,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x12\x17\n" +
 	"\x13WAIT_CAUSE_THROTTLE\x10\v\x12\x16\n" +
 	"\x12WAIT_CAUSE_SUSPECT\x10\f\x12\x14\n" +
-	"\x10WAIT_CAUSE_INPUT\x10\r2\xd1\x06\n" +
+	"\x10WAIT_CAUSE_INPUT\x10\r\x12\x19\n" +
+	"\x15WAIT_CAUSE_SERIAL_KEY\x10\x0e2\xd1\x06\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +

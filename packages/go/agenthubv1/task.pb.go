@@ -84,6 +84,67 @@ func (Priority) EnumDescriptor() ([]byte, []int) {
 	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{0}
 }
 
+// What a new task does if its serial key is busy.
+type BusyPolicy int32
+
+const (
+	// The same as `BUSY_POLICY_QUEUE`.
+	BusyPolicy_BUSY_POLICY_UNSPECIFIED BusyPolicy = 0
+	// Waits until the earlier tasks have ended.
+	BusyPolicy_BUSY_POLICY_QUEUE BusyPolicy = 1
+	// Cancels the earlier tasks that have not started, and waits for one that has.
+	BusyPolicy_BUSY_POLICY_REPLACE BusyPolicy = 2
+	// Cancels all earlier tasks, including one that runs.
+	BusyPolicy_BUSY_POLICY_INTERRUPT BusyPolicy = 3
+	// The publish is refused with ALREADY_EXISTS and the field `task.serial_key`. The id can be published again.
+	BusyPolicy_BUSY_POLICY_REJECT BusyPolicy = 4
+)
+
+// Enum value maps for BusyPolicy.
+var (
+	BusyPolicy_name = map[int32]string{
+		0: "BUSY_POLICY_UNSPECIFIED",
+		1: "BUSY_POLICY_QUEUE",
+		2: "BUSY_POLICY_REPLACE",
+		3: "BUSY_POLICY_INTERRUPT",
+		4: "BUSY_POLICY_REJECT",
+	}
+	BusyPolicy_value = map[string]int32{
+		"BUSY_POLICY_UNSPECIFIED": 0,
+		"BUSY_POLICY_QUEUE":       1,
+		"BUSY_POLICY_REPLACE":     2,
+		"BUSY_POLICY_INTERRUPT":   3,
+		"BUSY_POLICY_REJECT":      4,
+	}
+)
+
+func (x BusyPolicy) Enum() *BusyPolicy {
+	p := new(BusyPolicy)
+	*p = x
+	return p
+}
+
+func (x BusyPolicy) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BusyPolicy) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_task_proto_enumTypes[1].Descriptor()
+}
+
+func (BusyPolicy) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_task_proto_enumTypes[1]
+}
+
+func (x BusyPolicy) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BusyPolicy.Descriptor instead.
+func (BusyPolicy) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+}
+
 // How a task ended.
 type Outcome int32
 
@@ -132,11 +193,11 @@ func (x Outcome) String() string {
 }
 
 func (Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_agenthub_v1_task_proto_enumTypes[1].Descriptor()
+	return file_agenthub_v1_task_proto_enumTypes[2].Descriptor()
 }
 
 func (Outcome) Type() protoreflect.EnumType {
-	return &file_agenthub_v1_task_proto_enumTypes[1]
+	return &file_agenthub_v1_task_proto_enumTypes[2]
 }
 
 func (x Outcome) Number() protoreflect.EnumNumber {
@@ -145,7 +206,7 @@ func (x Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Outcome.Descriptor instead.
 func (Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{2}
 }
 
 // Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -209,7 +270,19 @@ type Task struct {
 	// Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
 	Continuation *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	// The task's dead letter is never replayed, because its publisher's protocol promises that an end is final.
-	NoReplay      bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
+	NoReplay bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
+	// Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
+	// last is preferred. Like all keys, it has at most 1,024 bytes, needs `Welcome.level` 3, and can't be set if `to` is
+	// `*`.
+	SerialKey string `protobuf:"bytes,23,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
+	// What happens if an earlier task with the same serial key has not ended. Requires `serial_key`.
+	IfBusy BusyPolicy `protobuf:"varint,24,opt,name=if_busy,json=ifBusy,proto3,enum=agenthub.v1.BusyPolicy" json:"if_busy,omitempty"`
+	// Within a mailbox and priority, fairness keys take turns. The tasks without one count as one more key.
+	FairnessKey string `protobuf:"bytes,25,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	// How many deliveries the fairness key gets per turn, at most 1,000. 0 means 1. Requires `fairness_key`.
+	FairnessWeight uint32 `protobuf:"varint,26,opt,name=fairness_weight,json=fairnessWeight,proto3" json:"fairness_weight,omitempty"`
+	// Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key.
+	AffinityKey   string `protobuf:"bytes,27,opt,name=affinity_key,json=affinityKey,proto3" json:"affinity_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +469,41 @@ func (x *Task) GetNoReplay() bool {
 		return x.NoReplay
 	}
 	return false
+}
+
+func (x *Task) GetSerialKey() string {
+	if x != nil {
+		return x.SerialKey
+	}
+	return ""
+}
+
+func (x *Task) GetIfBusy() BusyPolicy {
+	if x != nil {
+		return x.IfBusy
+	}
+	return BusyPolicy_BUSY_POLICY_UNSPECIFIED
+}
+
+func (x *Task) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
+}
+
+func (x *Task) GetFairnessWeight() uint32 {
+	if x != nil {
+		return x.FairnessWeight
+	}
+	return 0
+}
+
+func (x *Task) GetAffinityKey() string {
+	if x != nil {
+		return x.AffinityKey
+	}
+	return ""
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -946,7 +1054,7 @@ var File_agenthub_v1_task_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\x91\x06\n" +
+	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xd1\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -975,7 +1083,13 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x06retain\x18\x13 \x01(\bR\x06retain\x12\x19\n" +
 	"\bno_reply\x18\x14 \x01(\bR\anoReply\x12=\n" +
 	"\fcontinuation\x18\x15 \x01(\v2\x19.agenthub.v1.ContinuationR\fcontinuation\x12\x1b\n" +
-	"\tno_replay\x18\x16 \x01(\bR\bnoReplay\x1a:\n" +
+	"\tno_replay\x18\x16 \x01(\bR\bnoReplay\x12\x1d\n" +
+	"\n" +
+	"serial_key\x18\x17 \x01(\tR\tserialKey\x120\n" +
+	"\aif_busy\x18\x18 \x01(\x0e2\x17.agenthub.v1.BusyPolicyR\x06ifBusy\x12!\n" +
+	"\ffairness_key\x18\x19 \x01(\tR\vfairnessKey\x12'\n" +
+	"\x0ffairness_weight\x18\x1a \x01(\rR\x0efairnessWeight\x12!\n" +
+	"\faffinity_key\x18\x1b \x01(\tR\vaffinityKey\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
@@ -994,7 +1108,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xdb\x03\n" +
+	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xe1\x03\n" +
 	"\x06Result\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -1013,7 +1127,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"context_id\x18\r \x01(\tR\tcontextId\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x17\x10\x18\"\x82\x02\n" +
 	"\bProgress\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1c\n" +
@@ -1030,7 +1144,14 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x0fPRIORITY_MEDIUM\x10\x02\x12\x11\n" +
 	"\rPRIORITY_HIGH\x10\x03\x12\x15\n" +
 	"\x11PRIORITY_CRITICAL\x10\x04\x12\x13\n" +
-	"\x0fPRIORITY_URGENT\x10\x05*\x90\x01\n" +
+	"\x0fPRIORITY_URGENT\x10\x05*\x8c\x01\n" +
+	"\n" +
+	"BusyPolicy\x12\x1b\n" +
+	"\x17BUSY_POLICY_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11BUSY_POLICY_QUEUE\x10\x01\x12\x17\n" +
+	"\x13BUSY_POLICY_REPLACE\x10\x02\x12\x19\n" +
+	"\x15BUSY_POLICY_INTERRUPT\x10\x03\x12\x16\n" +
+	"\x12BUSY_POLICY_REJECT\x10\x04*\x90\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OUTCOME_SUCCEEDED\x10\x01\x12\x12\n" +
@@ -1052,36 +1173,38 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_task_proto_rawDescData
 }
 
-var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_agenthub_v1_task_proto_goTypes = []any{
 	(Priority)(0),        // 0: agenthub.v1.Priority
-	(Outcome)(0),         // 1: agenthub.v1.Outcome
-	(*Task)(nil),         // 2: agenthub.v1.Task
-	(*Content)(nil),      // 3: agenthub.v1.Content
-	(*Input)(nil),        // 4: agenthub.v1.Input
-	(*Continuation)(nil), // 5: agenthub.v1.Continuation
-	(*Repeat)(nil),       // 6: agenthub.v1.Repeat
-	(*Result)(nil),       // 7: agenthub.v1.Result
-	(*Progress)(nil),     // 8: agenthub.v1.Progress
-	nil,                  // 9: agenthub.v1.Task.HeadersEntry
-	nil,                  // 10: agenthub.v1.Result.HeadersEntry
+	(BusyPolicy)(0),      // 1: agenthub.v1.BusyPolicy
+	(Outcome)(0),         // 2: agenthub.v1.Outcome
+	(*Task)(nil),         // 3: agenthub.v1.Task
+	(*Content)(nil),      // 4: agenthub.v1.Content
+	(*Input)(nil),        // 5: agenthub.v1.Input
+	(*Continuation)(nil), // 6: agenthub.v1.Continuation
+	(*Repeat)(nil),       // 7: agenthub.v1.Repeat
+	(*Result)(nil),       // 8: agenthub.v1.Result
+	(*Progress)(nil),     // 9: agenthub.v1.Progress
+	nil,                  // 10: agenthub.v1.Task.HeadersEntry
+	nil,                  // 11: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	9,  // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	6,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
-	5,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
-	3,  // 4: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
-	3,  // 5: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
-	4,  // 6: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
-	1,  // 7: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	10, // 8: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	7,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	6,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
+	1,  // 4: agenthub.v1.Task.if_busy:type_name -> agenthub.v1.BusyPolicy
+	4,  // 5: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
+	4,  // 6: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
+	5,  // 7: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
+	2,  // 8: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
+	11, // 9: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_task_proto_init() }
@@ -1099,7 +1222,7 @@ func file_agenthub_v1_task_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,

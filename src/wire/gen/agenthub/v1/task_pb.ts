@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSKwBAoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlgKB0NvbnRlbnQSDgoEdGV4dBgBIAEoCUgAEg4KBGpzb24YAiABKAlIABIOCgRkYXRhGAMgASgMSAASFAoMY29udGVudF90eXBlGAQgASgJQgcKBXZhbHVlIkkKBUlucHV0EgoKAmlkGAEgASgJEiUKB2NvbnRlbnQYAiABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAMgASgDIlcKDENvbnRpbnVhdGlvbhIjCgVzdGF0ZRgBIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSIgoGaW5wdXRzGAIgAygLMhIuYWdlbnRodWIudjEuSW5wdXQiKQoGUmVwZWF0EgwKBGNyb24YASABKAkSEQoJdGltZV96b25lGAIgASgJItYCCgZSZXN1bHQSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRIlCgdvdXRjb21lGAUgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIQCghleGVjdXRvchgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRINCgVlcnJvchgJIAEoCRIQCghhdHRlbXB0cxgKIAEoDRIWCg5maW5pc2hlZF9hdF9tcxgLIAEoAxIxCgdoZWFkZXJzGAwgAygLMiAuYWdlbnRodWIudjEuUmVzdWx0LkhlYWRlcnNFbnRyeRISCgpjb250ZXh0X2lkGA0gASgJGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIqwBCghQcm9ncmVzcxIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEhEKCXJlcXVlc3RlchgDIAEoCRIQCghleGVjdXRvchgEIAEoCRIPCgdwZXJjZW50GAUgASgNEg8KB21lc3NhZ2UYBiABKAkSDwoHcGF5bG9hZBgHIAEoDBIUCgxjb250ZW50X3R5cGUYCCABKAkSFQoNdXBkYXRlZF9hdF9tcxgJIAEoAyqKAQoIUHJpb3JpdHkSGAoUUFJJT1JJVFlfVU5TUEVDSUZJRUQQABIQCgxQUklPUklUWV9MT1cQARITCg9QUklPUklUWV9NRURJVU0QAhIRCg1QUklPUklUWV9ISUdIEAMSFQoRUFJJT1JJVFlfQ1JJVElDQUwQBBITCg9QUklPUklUWV9VUkdFTlQQBSqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSKzBQoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiWAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAlCBwoFdmFsdWUiSQoFSW5wdXQSCgoCaWQYASABKAkSJQoHY29udGVudBgCIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAyABKAMiVwoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dCIpCgZSZXBlYXQSDAoEY3JvbhgBIAEoCRIRCgl0aW1lX3pvbmUYAiABKAki3AIKBlJlc3VsdBIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEiUKB291dGNvbWUYBSABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhAKCGV4ZWN1dG9yGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEg0KBWVycm9yGAkgASgJEhAKCGF0dGVtcHRzGAogASgNEhYKDmZpbmlzaGVkX2F0X21zGAsgASgDEjEKB2hlYWRlcnMYDCADKAsyIC5hZ2VudGh1Yi52MS5SZXN1bHQuSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFKBAgXEBgirAEKCFByb2dyZXNzEg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSEQoJcmVxdWVzdGVyGAMgASgJEhAKCGV4ZWN1dG9yGAQgASgJEg8KB3BlcmNlbnQYBSABKA0SDwoHbWVzc2FnZRgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRIVCg11cGRhdGVkX2F0X21zGAkgASgDKooBCghQcmlvcml0eRIYChRQUklPUklUWV9VTlNQRUNJRklFRBAAEhAKDFBSSU9SSVRZX0xPVxABEhMKD1BSSU9SSVRZX01FRElVTRACEhEKDVBSSU9SSVRZX0hJR0gQAxIVChFQUklPUklUWV9DUklUSUNBTBAEEhMKD1BSSU9SSVRZX1VSR0VOVBAFKowBCgpCdXN5UG9saWN5EhsKF0JVU1lfUE9MSUNZX1VOU1BFQ0lGSUVEEAASFQoRQlVTWV9QT0xJQ1lfUVVFVUUQARIXChNCVVNZX1BPTElDWV9SRVBMQUNFEAISGQoVQlVTWV9QT0xJQ1lfSU5URVJSVVBUEAMSFgoSQlVTWV9QT0xJQ1lfUkVKRUNUEAQqkAEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhUKEU9VVENPTUVfU1VDQ0VFREVEEAESEgoOT1VUQ09NRV9GQUlMRUQQAhIVChFPVVRDT01FX0NBTkNFTExFRBADEhMKD09VVENPTUVfRVhQSVJFRBAEEhUKEU9VVENPTUVfREVMSVZFUkVEEAViBnByb3RvMw");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -187,6 +187,43 @@ export type Task = Message<"agenthub.v1.Task"> & {
    * @generated from field: bool no_replay = 22;
    */
   noReplay: boolean;
+
+  /**
+   * Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
+   * last is preferred. Like all keys, it has at most 1,024 bytes, needs `Welcome.level` 3, and can't be set if `to` is
+   * `*`.
+   *
+   * @generated from field: string serial_key = 23;
+   */
+  serialKey: string;
+
+  /**
+   * What happens if an earlier task with the same serial key has not ended. Requires `serial_key`.
+   *
+   * @generated from field: agenthub.v1.BusyPolicy if_busy = 24;
+   */
+  ifBusy: BusyPolicy;
+
+  /**
+   * Within a mailbox and priority, fairness keys take turns. The tasks without one count as one more key.
+   *
+   * @generated from field: string fairness_key = 25;
+   */
+  fairnessKey: string;
+
+  /**
+   * How many deliveries the fairness key gets per turn, at most 1,000. 0 means 1. Requires `fairness_key`.
+   *
+   * @generated from field: uint32 fairness_weight = 26;
+   */
+  fairnessWeight: number;
+
+  /**
+   * Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key.
+   *
+   * @generated from field: string affinity_key = 27;
+   */
+  affinityKey: string;
 };
 
 /**
@@ -546,6 +583,61 @@ export const PrioritySchema: GenEnum<Priority> = /*@__PURE__*/
   enumDesc(file_agenthub_v1_task, 0);
 
 /**
+ * What a new task does if its serial key is busy.
+ *
+ * @generated from enum agenthub.v1.BusyPolicy
+ */
+export const BusyPolicy = {
+  /**
+   * The same as `BUSY_POLICY_QUEUE`.
+   *
+   * @generated from enum value: BUSY_POLICY_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * Waits until the earlier tasks have ended.
+   *
+   * @generated from enum value: BUSY_POLICY_QUEUE = 1;
+   */
+  QUEUE: 1,
+
+  /**
+   * Cancels the earlier tasks that have not started, and waits for one that has.
+   *
+   * @generated from enum value: BUSY_POLICY_REPLACE = 2;
+   */
+  REPLACE: 2,
+
+  /**
+   * Cancels all earlier tasks, including one that runs.
+   *
+   * @generated from enum value: BUSY_POLICY_INTERRUPT = 3;
+   */
+  INTERRUPT: 3,
+
+  /**
+   * The publish is refused with ALREADY_EXISTS and the field `task.serial_key`. The id can be published again.
+   *
+   * @generated from enum value: BUSY_POLICY_REJECT = 4;
+   */
+  REJECT: 4,
+} as const;
+
+/**
+ * What a new task does if its serial key is busy.
+ *
+ * @generated from enum agenthub.v1.BusyPolicy
+ */
+export type BusyPolicy = (typeof BusyPolicy)[keyof typeof BusyPolicy] | UnknownEnum;
+
+/**
+ * Describes the enum agenthub.v1.BusyPolicy.
+ */
+export const BusyPolicySchema: GenEnum<BusyPolicy> = /*@__PURE__*/
+  enumDesc(file_agenthub_v1_task, 1);
+
+/**
  * How a task ended.
  *
  * @generated from enum agenthub.v1.Outcome
@@ -603,5 +695,5 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome] | UnknownEnum;
  * Describes the enum agenthub.v1.Outcome.
  */
 export const OutcomeSchema: GenEnum<Outcome> = /*@__PURE__*/
-  enumDesc(file_agenthub_v1_task, 1);
+  enumDesc(file_agenthub_v1_task, 2);
 
