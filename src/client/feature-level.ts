@@ -1,6 +1,6 @@
 import { HubError } from '../std/errors.ts';
 
-/** The lowest feature level with task events, suspension, history and the registry. */
+/** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
 export const STREAMS_LEVEL = 3;
 
 /** The error for a feature of {@link STREAMS_LEVEL} on an older broker. */

@@ -154,7 +154,7 @@ export class Hub implements AsyncDisposable {
     return this.session.state;
   }
 
-  /** The feature level of the broker that was connected last. Streams, suspension, history and cards need level 3. */
+  /** The feature level of the broker that was connected last. Streams, suspension, history, cards and keys need level 3. */
   get featureLevel(): number {
     return this.session.featureLevel;
   }
@@ -172,8 +172,9 @@ export class Hub implements AsyncDisposable {
    * Temporary failures, such as a full mailbox or a lost connection, are retried; with `retry: false` a refusal is
    * final. Tasks for the same mailbox keep their order, unless one is retried.
    *
-   * @throws HubError `invalid` with the field; `exhausted` with the limit and a delay; `deadline` if there was no
-   * acknowledgement in time, in which case the task may have been accepted.
+   * @throws HubError `invalid` with the field; `exhausted` with the limit and a delay; `conflict` if `ifBusy` is
+   * `reject` and the serial key is busy; `deadline` if there was no acknowledgement in time, in which case the task
+   * may have been accepted.
    */
   async publish(
     task: TaskInput,
@@ -538,6 +539,8 @@ export class Hub implements AsyncDisposable {
       throw new HubError('precondition', message, { field: 'task.repeat' });
     }
     if (outgoing.retain) checkStreamsLevel(this.featureLevel, 'retained tasks', 'task.retain');
+    if (outgoing.serialKey) checkStreamsLevel(this.featureLevel, 'serial keys', 'task.serialKey');
+    if (outgoing.fairnessKey) checkStreamsLevel(this.featureLevel, 'fairness keys', 'task.fairnessKey');
     return outgoing;
   }
 

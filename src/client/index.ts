@@ -18,6 +18,7 @@ export type {
   TaskProgress,
   TaskResult,
 } from './messages.ts';
+export type { BusyPolicy, TaskKeys } from './task-keys.ts';
 export type { BatchOutcome, PublishOutcome, TaskHandle } from './publisher.ts';
 export type { OpenQuestion, TaskCause, TaskInfo, TaskQuery, TaskRecord, TaskState } from './task-query.ts';
 export type { HistoryGap, SearchFilters, TaskSearch } from './task-search.ts';

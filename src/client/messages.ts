@@ -17,6 +17,8 @@ import {
 } from './checks.ts';
 import { parseJson } from './json.ts';
 import { decodeText, encodePayload } from './payload.ts';
+import type { BusyPolicy, TaskKeys } from './task-keys.ts';
+import { BUSY_POLICIES, keyFieldsOf } from './task-keys.ts';
 
 export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
 /** A mailbox hands out higher priorities first; `urgent` is the highest. */
@@ -30,7 +32,7 @@ export type Durability = (typeof DURABILITIES)[number];
 export type Payload = Uint8Array | string | object | number | boolean | null | undefined;
 
 /** A task to publish. Either `to` or `capability` names its mailbox. */
-export interface TaskInput {
+export interface TaskInput extends TaskKeys {
   /** An agent, a mailbox such as `type:summarize`, or `*` for every agent that is attached to its own mailbox. */
   readonly to?: string | undefined;
   /** A capability: the task goes to one of the agents that have it. Short for `to: 'type:<capability>'`. */
@@ -123,6 +125,11 @@ const TASK = optionNames<TaskInput>({
   keepResult: true,
   retain: true,
   repeat: true,
+  serialKey: true,
+  ifBusy: true,
+  fairnessKey: true,
+  fairnessWeight: true,
+  affinityKey: true,
 });
 
 /** The payload of a task, a result or a progress report. */
@@ -167,6 +174,12 @@ export class ReceivedTask extends Body {
   readonly maxRunMs: number | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly contextId: string;
+  /** The keys and their options, as they were published; undefined if not set. */
+  readonly serialKey: string | undefined;
+  readonly ifBusy: BusyPolicy | undefined;
+  readonly fairnessKey: string | undefined;
+  readonly fairnessWeight: number | undefined;
+  readonly affinityKey: string | undefined;
 
   constructor(fields: ReadTaskFields, acceptedAtMs: number) {
     super(fields.payload, fields.contentType);
@@ -180,6 +193,11 @@ export class ReceivedTask extends Body {
     this.maxRunMs = fields.maxRunMs || undefined;
     this.headers = fields.headers;
     this.contextId = fields.contextId;
+    this.serialKey = fields.serialKey || undefined;
+    this.ifBusy = fields.ifBusy === 0 ? undefined : BUSY_POLICIES[fields.ifBusy - 1];
+    this.fairnessKey = fields.fairnessKey || undefined;
+    this.fairnessWeight = fields.fairnessWeight || undefined;
+    this.affinityKey = fields.affinityKey || undefined;
   }
 
   /**
@@ -317,6 +335,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     throw new HubError('invalid', message, { field: 'task.requester' });
   }
   checkHeaders(headers, 'task.headers');
+  const { serialKey, ifBusy, fairnessKey, fairnessWeight, affinityKey } = keyFieldsOf(task);
   return {
     id: name(id, 'task.id'),
     to,
@@ -338,6 +357,11 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     keepResult: task.keepResult === true,
     repeat: task.repeat && repeatOf(task.repeat),
     retain: task.retain === true,
+    serialKey,
+    ifBusy,
+    fairnessKey,
+    fairnessWeight,
+    affinityKey,
     hasChosenId: Boolean(task.id),
   };
 }

@@ -55,8 +55,8 @@ export function stateOf(state: WireState): TaskState {
 /**
  * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
  * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
- * (`suspect`); a `throttle`; or the broker (`log`, `owner`). A running task waits for the `work`, and then for its
- * `ending` to be stored. A suspended task waits for `input`.
+ * (`suspect`); a `throttle`; its `serial-key`; or the broker (`log`, `owner`). A running task waits for the `work`, and
+ * then for its `ending` to be stored. A suspended task waits for `input`.
  */
 export type TaskCause =
   | 'turn'
@@ -72,6 +72,7 @@ export type TaskCause =
   | 'throttle'
   | 'suspect'
   | 'input'
+  | 'serial-key'
   | 'unknown';
 
 /** The names of causes. */
@@ -90,6 +91,7 @@ export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
   [WaitCause.THROTTLE]: 'throttle',
   [WaitCause.SUSPECT]: 'suspect',
   [WaitCause.INPUT]: 'input',
+  [WaitCause.SERIAL_KEY]: 'serial-key',
 };
 
 /** Which tasks to list. */
@@ -148,6 +150,9 @@ export class TaskInfo {
   readonly heldSinceMs: number | undefined;
   /** What it waits for, if it is queued, delayed or suspended. */
   readonly waitsFor: TaskCause | undefined;
+  /** Undefined if it has no such key. */
+  readonly serialKey: string | undefined;
+  readonly fairnessKey: string | undefined;
   /** Set for a schedule, which was last due at `acceptedAtMs` and is next due at `notBeforeMs`. */
   readonly repeat: Repetition | undefined;
   /** Why the task was dead-lettered. */
@@ -184,6 +189,8 @@ export class TaskInfo {
     this.executor = view.executor;
     this.heldSinceMs = Number(view.heldSinceMs) || undefined;
     this.waitsFor = view.waitsFor === WaitCause.UNSPECIFIED ? undefined : CAUSES[view.waitsFor];
+    this.serialKey = view.serialKey || undefined;
+    this.fairnessKey = view.fairnessKey || undefined;
     this.repeat = view.repeat && { cron: view.repeat.cron, timeZone: view.repeat.timeZone || 'UTC' };
     this.deadReason = view.deadReason;
     this.deadError = view.deadError;

@@ -16,6 +16,7 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   throttle: 'throttled',
   suspect: 'suspected of crashing workers',
   input: 'waiting for input',
+  'serial-key': 'its serial key is busy',
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */

@@ -7,8 +7,18 @@ import { TextCache } from '../codec/text-cache.ts';
 import type { Continuation } from '../gen/agenthub/v1/task_pb.ts';
 import { ContinuationSchema } from '../gen/agenthub/v1/task_pb.ts';
 
+/** The scheduling keys of an `agenthub.v1.Task`, and their options. */
+export interface KeyFields {
+  readonly serialKey: string;
+  /** An `agenthub.v1.BusyPolicy`. */
+  readonly ifBusy: number;
+  readonly fairnessKey: string;
+  readonly fairnessWeight: number;
+  readonly affinityKey: string;
+}
+
 /** The fields of an `agenthub.v1.Task`. Those that are 0 or empty are not written. */
-export interface TaskFields {
+export interface TaskFields extends Partial<KeyFields> {
   readonly id: string;
   readonly to: string;
   readonly type: string;
@@ -38,7 +48,8 @@ export interface TaskFields {
 }
 
 /** The fields of a delivered task that concern its worker. The payload is a view of the original bytes. */
-export interface ReadTaskFields extends Omit<TaskFields, 'repeat' | 'retain' | 'noReply'> {
+export interface ReadTaskFields
+  extends Omit<TaskFields, 'repeat' | 'retain' | 'noReply' | keyof KeyFields>, KeyFields {
   readonly headers: Readonly<Record<string, string>>;
   readonly payload: Uint8Array;
   readonly continuation?: Continuation | undefined;
@@ -72,6 +83,11 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
   if (task.repeat !== undefined) writeRepeat(writer, task.repeat);
   number(writer, 0x98, task.retain ? 1 : 0);
   number(writer, 0xa0, task.noReply ? 1 : 0);
+  text(writer, 0xba, task.serialKey ?? '');
+  number(writer, 0xc0, task.ifBusy ?? 0);
+  text(writer, 0xca, task.fairnessKey ?? '');
+  number(writer, 0xd0, task.fairnessWeight ?? 0);
+  text(writer, 0xda, task.affinityKey ?? '');
 }
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
@@ -99,7 +115,7 @@ export function writeHeaders(
 
 function text(writer: ByteWriter, tag: number, value: string): void {
   if (value.length === 0) return;
-  writer.u8(tag);
+  writer.varint(tag);
   writer.string(value);
 }
 
@@ -136,6 +152,11 @@ export class TaskReader {
     let ttlMs = 0;
     let keepResult = false;
     let continuation: Continuation | undefined;
+    let serialKey = '';
+    let ifBusy = 0;
+    let fairnessKey = '';
+    let fairnessWeight = 0;
+    let affinityKey = '';
     task.open(bytes, start, end);
     while (task.next()) {
       const { field } = task;
@@ -199,6 +220,26 @@ export class TaskReader {
           task.expectBytes('task');
           continuation = decode(ContinuationSchema, bytes.subarray(task.start, task.stop));
           break;
+        case 23:
+          task.expectBytes('task');
+          serialKey = textOf(bytes, task.start, task.stop);
+          break;
+        case 24:
+          task.expectVarint('task');
+          ifBusy = task.value;
+          break;
+        case 25:
+          task.expectBytes('task');
+          fairnessKey = textOf(bytes, task.start, task.stop);
+          break;
+        case 26:
+          task.expectVarint('task');
+          fairnessWeight = task.value;
+          break;
+        case 27:
+          task.expectBytes('task');
+          affinityKey = textOf(bytes, task.start, task.stop);
+          break;
         default:
       }
     }
@@ -221,6 +262,11 @@ export class TaskReader {
       ttlMs,
       keepResult,
       continuation,
+      serialKey,
+      ifBusy,
+      fairnessKey,
+      fairnessWeight,
+      affinityKey,
     };
   }
 

@@ -3,10 +3,19 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import type { Task } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { TaskReader, writeTask } from '../../../../src/wire/native/task.ts';
-import { bytes, longText, task } from '../arbitrary.ts';
+import { bytes, longText, task as taskWithoutKeys, text } from '../arbitrary.ts';
+
+const keys = fc.record({
+  serialKey: text,
+  ifBusy: fc.constantFrom(...Object.values(BusyPolicy)),
+  fairnessKey: text,
+  fairnessWeight: fc.integer({ min: 0, max: 1000 }),
+  affinityKey: text,
+});
+const task = fc.tuple(taskWithoutKeys, keys).map(([message, added]): Task => ({ ...message, ...added }));
 
 function fieldsOf(message: Task): TaskFields {
   const { $typeName: _name, deadlineMs, notBeforeMs, delayMs, ttlMs, ...rest } = message;
