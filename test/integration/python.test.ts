@@ -37,12 +37,13 @@ describe('the Python SDK', () => {
     const programs = [...shown].map(([, program]) => program!.replace('localhost:50051', address));
     const [worker, author, editor] = programs.slice(0, 3).map((program) => python.evaluate(program));
     expect((await author!).stdout).toBe("counter {'words': 3}\n");
-    expect((await python.evaluate(programs[3]!)).stdout).toBe("{'euros': 3.5}\nTrue ['prices']\n");
-    expect((await python.evaluate(programs[4]!)).stdout).toBe("A\nAB\nABC\n{'letters': 3}\n");
-    expect((await python.evaluate(programs[5]!)).stdout).toBe('approved: 40 euros\n');
-    expect((await python.evaluate(programs[6]!)).stdout).toContain('counter type:count-words\n');
-    expect(programs).toHaveLength(8);
-    await python.evaluate(programs[7]!.replace('"agenthub"', '"./agenthub"'));
+    expect((await python.evaluate(programs[3]!)).stdout).toBe("['thread-42: Hi', 'thread-42: Bye']\n");
+    expect((await python.evaluate(programs[4]!)).stdout).toBe("{'euros': 3.5}\nTrue ['prices']\n");
+    expect((await python.evaluate(programs[5]!)).stdout).toBe("A\nAB\nABC\n{'letters': 3}\n");
+    expect((await python.evaluate(programs[6]!)).stdout).toBe('approved: 40 euros\n');
+    expect((await python.evaluate(programs[7]!)).stdout).toContain('counter type:count-words\n');
+    expect(programs).toHaveLength(9);
+    await python.evaluate(programs[8]!.replace('"agenthub"', '"./agenthub"'));
     const hub = await connect({ address, agent: 'asker' });
     expect((await hub.request({ capability: 'review', payload: 'two words' })).text()).toBe(
       '2 words, well chosen',

@@ -12,6 +12,7 @@ from agenthub.futures import Answer
 from agenthub.history import HistoryGap, TaskRecord
 from agenthub.hub import Hub
 from agenthub.job import Job
+from agenthub.keys import BusyPolicy
 from agenthub.messages import Message, Repeat, TaskFields, task
 from agenthub.publishing import PublishAck
 from agenthub.questions import InputAck
@@ -24,6 +25,7 @@ __all__ = [
     "AgentInfo",
     "Answer",
     "AttemptEvent",
+    "BusyPolicy",
     "Card",
     "Content",
     "EndEvent",

@@ -47,7 +47,7 @@ class TaskInfo:
     """The agent that holds the task, or that made the last attempt of a dead letter."""
     held_since_ms: int | None
     waits_for: str | None
-    """Why the task waits: a `WaitCause` of broker.proto, such as `no_worker`, `backoff` or `input`."""
+    """Why the task waits: a `WaitCause` of broker.proto, such as `no_worker`, `backoff`, `serial_key` or `input`."""
     repeat: Repeat | None
     dead_reason: str
     dead_error: str
@@ -64,6 +64,8 @@ class TaskInfo:
     """The question of a suspended task. Its content is empty unless the caller may read the task's events."""
     record: TaskRecord | None = None
     """The record of an ended task, if `include_history` was set and the history has the task."""
+    serial_key: str = ""
+    fairness_key: str = ""
 
 
 @dataclass(frozen=True)
@@ -208,6 +210,8 @@ def task_info(view: broker_pb2.TaskView, result: Message | None = None, record: 
         result=result,
         question=question_of(view.question_number, view.question) if view.question_number else None,
         record=record,
+        serial_key=view.serial_key,
+        fairness_key=view.fairness_key,
     )
 
 

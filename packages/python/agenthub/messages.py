@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict, Unpack
 
 from google.protobuf import message as protobuf
 
+from agenthub.keys import BusyPolicy, busy_policy_name, check_fairness_weight, check_required_keys
 from agenthub.v1 import broker_pb2, task_pb2
 from agenthub.values import encode
 
@@ -60,6 +61,13 @@ class Message(Payload):
     id: str
     priority: str
     """A priority of `TaskFields`, or `unspecified`, which means medium."""
+    serial_key: str
+    if_busy: str
+    """A policy of `TaskFields`, or `unspecified`, which means queue."""
+    fairness_key: str
+    fairness_weight: int
+    """0 means 1."""
+    affinity_key: str
     # Results and progress reports:
     task_id: str
     executor: str
@@ -156,13 +164,24 @@ class TaskFields(TypedDict, total=False):
     """The conversation that the task belongs to. It is copied to the result."""
     content_type: str
     """The media type of the payload. Default: derived from the payload."""
+    serial_key: str
+    """Tasks of a mailbox with the same serial key run one at a time, in the order in which the broker accepts them."""
+    if_busy: BusyPolicy
+    """What happens if an earlier task with the serial key has not ended: `queue` (the default) waits for it, `replace`
+    cancels the tasks that have not started, `interrupt` cancels all, and `reject` fails with ALREADY_EXISTS."""
+    fairness_key: str
+    """Within a mailbox and priority, fairness keys take turns. The tasks without one count as one more key."""
+    fairness_weight: int
+    """How many deliveries the fairness key gets per turn, from 1 (the default) to 1000."""
+    affinity_key: str
+    """Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key."""
 
 
 def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> task_pb2.Task:
     """Creates a task for an agent (`planner`), a capability (`type:summarize`), or all agents (`*`).
 
     The payload is bytes, text, or a JSON-serializable value. Raises TypeError with the path of a part that is not, and
-    ValueError if a field is unknown or invalid, or `keep_result` has no `id`.
+    ValueError if a field is unknown or invalid, or lacks a field that it needs, as `keep_result` needs `id`.
     """
     data, content_type = encode(payload)
     capability = mailbox.removeprefix("type:") if mailbox.startswith("type:") else ""
@@ -179,11 +198,20 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
                 for key, text in (value or {}).items():
                     checked_text(key, f"the name {key!r}")
                     checked_text(text, f"headers[{key!r}]")
+            elif value is None:
+                pass  # Protobuf treats it as unset.
+            elif name == "if_busy":
+                known = {name: busy_policy_name(value)}
+            elif name == "fairness_weight":
+                check_fairness_weight(value)
+            elif name.endswith("_key"):
+                checked_text(value, "a key")
             built.MergeFrom(task_pb2.Task(**known))
         except (AttributeError, TypeError, ValueError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from error
     if built.keep_result and not built.id:
         raise ValueError("keep_result needs an explicit id, to request the result again")
+    check_required_keys(built)
     return built
 
 

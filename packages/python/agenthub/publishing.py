@@ -88,7 +88,7 @@ class Publisher:
         span = self._traces.publish_batch(copies)
         headers = span.headers()
         # An older broker must get none of the tasks.
-        feature = "retained tasks" if any(task.retain for task in copies) else ""
+        feature = next(filter(None, map(required_feature, copies)), "")
         items = [item_of(task, headers, None, each, feature) for task, each in zip(copies, generated, strict=True)]
         if not items:
             # Only the broker's ack has the durability.
@@ -167,9 +167,18 @@ def item_of(
     """A task with a generated id counts as created. For any other, the broker is asked."""
     if headers:
         task.headers.update(headers)
-    item = Item("publish", task.SerializeToString(), on_answer, feature or ("retained tasks" if task.retain else ""))
+    item = Item("publish", task.SerializeToString(), on_answer, feature or required_feature(task))
     item.checks_duplicate, item.duplicate = not id_is_generated, False if id_is_generated else None
     return item
+
+
+def required_feature(task: task_pb2.Task) -> str:
+    """What the task uses of feature level 3, or ''. An affinity key is only a preference, which a broker may ignore."""
+    if task.serial_key:
+        return "serial keys"
+    if task.fairness_key:
+        return "fairness keys"
+    return "retained tasks" if task.retain else ""
 
 
 def combine_errors(items: Sequence[Item]) -> Exception | None:

@@ -216,7 +216,7 @@ class Session(Link):
             self._lock.notify_all()
 
     def _release(self, lease: bytes) -> None:
-        """Requeues a task without using an attempt. For an aborted lease, that frees its slot in the broker's throttle.
+        """Requeues a task without using an attempt. For an aborted lease, that frees its throttle slot and serial key.
 
         Sent once, and its ack is ignored: the broker also releases a lease that the session no longer lists.
         """
