@@ -23,6 +23,8 @@ type TaskInfo struct {
 	Attempts    int
 	MaxAttempts int
 	AcceptedAt  time.Time
+	SerialKey   string
+	FairnessKey string
 	// NotBefore is the earliest delivery of a delayed task.
 	NotBefore time.Time
 	Deadline  time.Time
@@ -30,7 +32,7 @@ type TaskInfo struct {
 	Executor string
 	// HeldSince is when the worker received a running task.
 	HeldSince time.Time
-	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle or input.
+	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle, serial-key or input.
 	WaitsFor string
 	// Question is set if the task is suspended.
 	Question *Question
@@ -197,6 +199,8 @@ func taskInfoOf(view *pb.TaskView) *TaskInfo {
 		Attempts:     int(view.Attempts),
 		MaxAttempts:  int(view.MaxAttempts),
 		AcceptedAt:   optionalTime(view.AcceptedAtMs),
+		SerialKey:    view.SerialKey,
+		FairnessKey:  view.FairnessKey,
 		NotBefore:    optionalTime(view.NotBeforeMs),
 		Deadline:     optionalTime(view.DeadlineMs),
 		Executor:     view.Executor,

@@ -18,7 +18,8 @@ type lease struct {
 	cancel context.CancelCauseFunc
 	// The end of the last time limit extension.
 	until time.Time
-	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot.
+	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot and
+	// the serial key.
 	aborted bool
 }
 
@@ -56,7 +57,8 @@ func (s *session) drop(held *lease, why error) {
 	s.changed.Broadcast()
 }
 
-// settle ends a lease, if it is still ours. An aborted lease is released instead, which frees its throttle slot.
+// settle ends a lease, if it is still ours. An aborted lease is released instead, which frees its throttle slot and
+// its serial key.
 func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	if held.aborted {
 		held.aborted = false

@@ -1,12 +1,17 @@
 package agenthub
 
-import "google.golang.org/grpc/codes"
+import (
+	"google.golang.org/grpc/codes"
 
-// The lowest feature levels of a broker that support schedules, task events with the history, and the registry.
+	pb "agenthub/agenthubv1"
+)
+
+// The lowest feature levels of a broker that support schedules, task events with the history, the registry, and keys.
 const (
 	repeatLevel   = 2
 	eventsLevel   = 3
 	registryLevel = 3
+	keysLevel     = 3
 )
 
 func errBrokerTooOld() *Error {
@@ -22,6 +27,20 @@ func (s *session) requireEvents() error {
 	defer s.mu.Unlock()
 	if s.level < eventsLevel {
 		return errBrokerTooOld()
+	}
+	return nil
+}
+
+// checkKeysSupported refuses tasks whose serial or fairness keys a broker of this level would ignore. An affinity key is
+// only a preference, and needs no support.
+func checkKeysSupported(level uint32, tasks []*pb.Task) error {
+	if level >= keysLevel {
+		return nil
+	}
+	for _, each := range tasks {
+		if each.SerialKey != "" || each.FairnessKey != "" {
+			return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for serial and fairness keys: upgrade the broker"}
+		}
 	}
 	return nil
 }

@@ -76,6 +76,19 @@ type TaskInput struct {
 	ContextID string
 	// Repeat runs the task on a schedule until it is cancelled. Each run is a separate task, whose ID ends with its time.
 	Repeat *Repeat
+	// SerialKey makes the tasks of a mailbox that share it run one at a time, in the order in which the broker accepts
+	// them.
+	SerialKey string
+	// IfBusy is what happens if an earlier task with the SerialKey has not ended. Default: [BusyQueue].
+	IfBusy BusyPolicy
+	// FairnessKey takes turns with the other fairness keys of its mailbox and priority. The tasks without one count as
+	// one more key.
+	FairnessKey string
+	// FairnessWeight is how many deliveries the FairnessKey gets per turn, at most 1000. Default: 1.
+	FairnessWeight int
+	// AffinityKey prefers the worker that had this key last, without ordering the tasks. It is ignored if there is a
+	// SerialKey.
+	AffinityKey string
 }
 
 // Repeat is the schedule of a repeating task.
@@ -122,10 +135,16 @@ func (t TaskInput) message() (*pb.Task, error) {
 		TtlMs:       int64(math.Ceil(t.TTL.Seconds() * 1000)),
 		KeepResult:  t.KeepResult,
 		Retain:      t.Retain,
+
+		SerialKey:      t.SerialKey,
+		IfBusy:         pb.BusyPolicy(t.IfBusy),
+		FairnessKey:    t.FairnessKey,
+		FairnessWeight: uint32(t.FairnessWeight),
+		AffinityKey:    t.AffinityKey,
 	}
 	err = cmp.Or(
 		checkText("ID", t.ID), checkText("To", t.To), checkText("Type", t.Type), checkText("Requester", t.Requester),
-		checkText("ContentType", contentType), checkText("ContextID", t.ContextID),
+		checkText("ContentType", contentType), checkText("ContextID", t.ContextID), t.checkKeys(),
 	)
 	if t.Repeat != nil {
 		task.Repeat = &pb.Repeat{Cron: t.Repeat.Cron, TimeZone: t.Repeat.TimeZone}
@@ -149,6 +168,8 @@ type Task struct {
 	ContentType string
 	Headers     map[string]string
 	ContextID   string
+	// SerialKey, FairnessKey and AffinityKey are those of the [TaskInput], or empty.
+	SerialKey, FairnessKey, AffinityKey string
 	// Attempt is the attempt number, from 1.
 	Attempt int
 	// AcceptedAt is when the broker accepted the task.
@@ -196,6 +217,9 @@ func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
 		ContentType: task.GetContentType(),
 		Headers:     task.GetHeaders(),
 		ContextID:   task.GetContextId(),
+		SerialKey:   task.GetSerialKey(),
+		FairnessKey: task.GetFairnessKey(),
+		AffinityKey: task.GetAffinityKey(),
 		Attempt:     int(attempt),
 		AcceptedAt:  time.UnixMilli(acceptedAtMs),
 	}
