@@ -19,6 +19,7 @@ import { TakeoverBarrier } from './remote/takeover-barrier.ts';
 import { RelayServer } from './remote/relay-server.ts';
 import { Ingress } from './ingress/ingress.ts';
 import { DuplicateReporter } from './tasks/duplicate-report.ts';
+import { RejectionCheck } from './tasks/rejection-check.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { LayoutFollower } from './layout.ts';
 import { MemoryWatermark } from './ingress/memory-watermark.ts';
@@ -152,6 +153,7 @@ export class Broker {
   private readonly cancellations: Cancellations;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
+  private readonly rejectionCheck: RejectionCheck;
   private readonly maintenance: MaintenanceScheduler;
   private current: Phase = 'starting';
   private whenReady = (): void => {};
@@ -196,6 +198,7 @@ export class Broker {
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
       checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
+      checkRejections: (shard, tasks, done) => this.rejectionCheck.check(shard, tasks, done),
       capacity: {
         logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
         full: (shard, mailbox) => this.capacity.full(shard, mailbox),
@@ -298,6 +301,7 @@ export class Broker {
     }
     this.duplicateCheck = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
     this.duplicateReporter = new DuplicateReporter(this.router, (shard) => shards.owner(shard));
+    this.rejectionCheck = new RejectionCheck(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
     this.records = new RecordReader(this.router, this, history);
     this.events = new EventReader(this.router, this, history, this.records);

@@ -119,7 +119,7 @@ function mailboxView(
   const suspended = mailboxes.suspended[id]!;
   const queued = mailboxes.queued[id]! - suspended;
   const dead = mailbox.startsWith('dead:');
-  const delayed = dead ? 0 : Math.max(0, queued - ready.count(id));
+  const delayed = dead ? 0 : Math.max(0, queued - ready.count(id) - ready.blockedCount(id));
   const since = (dead ? oldestDeadLetter(owner, id) : ready.oldest(id)) ?? now;
   return create(MailboxViewSchema, {
     mailbox,

@@ -1,14 +1,19 @@
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
 import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
+import { Kind } from '../../core/shard/task-table.ts';
 import type { Log } from '../../log/log.ts';
 import { backoffFor } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
-import type { HubError } from '../../std/errors.ts';
+import type { Done } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
+import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskScan } from '../../wire/native/task-scan.ts';
 import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
+import type { StoredTasks } from '../tasks/rejection-check.ts';
+import { Admission } from '../tasks/rejection-check.ts';
 import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
 import type { ImportedEntry } from './import-export.ts';
 import type { Refusals } from './refusals.ts';
@@ -28,6 +33,8 @@ export interface TaskAppenderOptions {
     entries: StoredEntries,
     done: (statuses: readonly DuplicateStatus[]) => void,
   ) => void;
+  /** Asks the owner for the `Admission` of tasks with the busy policy `reject`. */
+  readonly checkRejections: (shard: number, tasks: StoredTasks, done: Done<readonly number[]>) => void;
 }
 
 /** The callers that wait for the outcome of one record. */
@@ -36,6 +43,8 @@ interface Waiters {
   readonly batches: { readonly ack: BatchAck; readonly indexes: number[] }[];
   /** The tasks whose publishers want to know whether they are duplicates. `entry` is the index in the record. */
   readonly checks: (BatchItem & { readonly entry: number; readonly duplicates: DuplicateReports })[];
+  /** The tasks that are refused if their serial keys are busy. */
+  readonly rejectable: (BatchItem & { readonly hash: Uint32Array })[];
   readonly forwards: ((error: HubError | undefined) => void)[];
   /** See {@link TaskAppender.afterPending}. */
   readonly followers: (() => void)[];
@@ -100,6 +109,8 @@ export class TaskAppender {
     const queue = this.reserve(shard, end - start);
     queue.writer.add(scan.mailbox, scan.type, scan.head, bytes, start, end);
     if (duplicates) queue.waiters.checks.push({ ack, index, entry: queue.writer.count - 1, duplicates });
+    if (scan.keys.ifBusy === BusyPolicy.REJECT && scan.head.kind === Kind.task)
+      queue.waiters.rejectable.push({ ack, index, hash: scan.head.hash.slice() });
     this.track(queue, index, ack);
   }
 
@@ -207,6 +218,7 @@ export class TaskAppender {
       if (!error) metrics.appendBytes.add(bytes.length);
       // A retried append may have stored the record twice, and the second copy would be all duplicates.
       if (!error && attempt === 0) this.reportDuplicates(queue.shard, sequence, record);
+      if (!error) this.refuseRejected(queue.shard, sequence, record);
       this.notify(queue.shard, record, error);
       this.flush(queue, isUnavailable ? since : undefined);
     });
@@ -231,6 +243,21 @@ export class TaskAppender {
     });
   }
 
+  /** Delays the acknowledgement of the rejectable tasks in a stored record until the owner has decided. */
+  private refuseRejected(shard: number, sequence: number, { waiters: { rejectable } }: SealedRecord): void {
+    if (rejectable.length === 0) return;
+    for (const { ack } of rejectable) ack.expectOneMore();
+    const hashes = rejectable.map(({ hash }) => hash);
+    this.options.checkRejections(shard, { sequence, hashes }, (error, admissions) => {
+      for (const [at, { ack, index }] of rejectable.entries()) {
+        const admission = admissions?.[at];
+        if (admission === Admission.admitted) ack.done(1);
+        else
+          this.refusals.refuse(ack, index, admission === Admission.rejected ? keyBusy() : undecided(error));
+      }
+    });
+  }
+
   private notify(shard: number, { bytes, waiters }: SealedRecord, error: HubError | undefined): void {
     if (error) {
       const items = waiters.batches.flatMap(({ ack, indexes }) => indexes.map((index) => ({ ack, index })));
@@ -242,5 +269,15 @@ export class TaskAppender {
 }
 
 function noWaiters(): Waiters {
-  return { batches: [], checks: [], forwards: [], followers: [] };
+  return { batches: [], checks: [], rejectable: [], forwards: [], followers: [] };
+}
+
+function keyBusy(): HubError {
+  const message = 'the serial key is busy: an earlier task with that key has not ended; publish again later';
+  return new HubError('conflict', message, { field: 'task.serial_key' });
+}
+
+function undecided(cause: HubError | undefined): HubError {
+  const message = 'it is not known yet whether the serial key is busy; publish the same id again';
+  return new HubError('unavailable', message, { retryAfterMs: 200, cause });
 }

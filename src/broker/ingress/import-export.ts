@@ -31,6 +31,7 @@ import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { originOf } from '../owner/task-fields.ts';
 import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
+import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
 
@@ -117,7 +118,7 @@ export class TaskImporter {
     const named = isCopy ? task.mailbox : scan.mailbox;
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
       throw invalid('mailbox', 'must be that of an agent or a capability');
-    const mailbox = shardMap.partitionOf(named, head.hash[1]!);
+    const mailbox = shardMap.partitionOf(named, partitionWord(scan.keys, head.hash[1]!));
     const hash = Uint32Array.from(head.hash);
     hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
     const words = sessionWords(task.sessionId);
@@ -150,7 +151,10 @@ export class TaskImporter {
       throw invalid('result.to', 'must be an agent or a capability in the namespace of its mailbox');
     const hash = new Uint32Array(4);
     taskHash(this.key, to, taskId, hash);
-    const mailbox = this.shardMap.partitionOf(to, hash[1]!);
+    const mailbox = this.shardMap.partitionOf(
+      to,
+      partitionWord(readTaskKeys(body, 0, body.length), hash[1]!),
+    );
     hash[0] = rehashed(hash[0]!, to, mailbox);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };

@@ -2,7 +2,7 @@ import { checkRepeat } from '../../core/cron.ts';
 import { DEFAULT_NAMESPACE, isIn } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
-import { Flag, Kind } from '../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
@@ -10,6 +10,7 @@ import { idKey } from '../../std/hash/id-hash.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { MAX_DATE_MS, rehashed, TaskScan, withId, taskHash } from '../../wire/native/task-scan.ts';
+import { partitionWord } from '../../wire/native/task-keys.ts';
 import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
@@ -229,7 +230,17 @@ export class Ingress {
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
     if (scan.retain) requireFeature(this.options.level(), STREAMS_VERSION, 'task.retain');
+    if (scan.head.flags & KEY_FLAGS) this.checkKeys();
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
+  }
+
+  /** Refuses the keys of the current task if some brokers would ignore them. An affinity key is only a preference. */
+  private checkKeys(): void {
+    const { head } = this.scan;
+    const level = this.options.level();
+    if (head.flags & Flag.serial) requireFeature(level, STREAMS_VERSION, 'task.serial_key');
+    if (head.flags & Flag.fair) requireFeature(level, STREAMS_VERSION, 'task.fairness_key');
+    if (level < STREAMS_VERSION) head.flags &= ~Flag.affinity;
   }
 
   /** Validates the current task as a schedule, and returns its first due time. */
@@ -283,7 +294,7 @@ export class Ingress {
     const { shardMap } = this.options;
     if (shardMap.isPlain) return shardMap.shardOfHash(scan.mailbox, scan.mailboxHash);
     const { hash } = scan.head;
-    const mailbox = shardMap.partitionOf(scan.mailbox, hash[1]!);
+    const mailbox = shardMap.partitionOf(scan.mailbox, partitionWord(scan.keys, hash[1]!));
     if (mailbox !== scan.mailbox) {
       hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
       scan.mailbox = mailbox;

@@ -24,6 +24,7 @@ import type { Throttling } from './throttling.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
+import type { WorkerAffinity } from './worker-affinity.ts';
 import { withContinuation } from '../../wire/native/stream-events.ts';
 
 /** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
@@ -59,6 +60,7 @@ export interface DispatcherOptions {
   /** Whether tasks must wait because settling them could fill the log. Results are still delivered. */
   readonly deliveryBlocked: () => boolean;
   readonly throttling: Throttling;
+  readonly affinity: WorkerAffinity;
   readonly poisonDetector: PoisonDetector;
   readonly scheduler: NamespaceScheduler;
   readonly ownership: OwnershipCheck;
@@ -277,7 +279,7 @@ export class Dispatcher {
       if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
         const eligible = isSuspect ? this.acceptsSuspects : undefined;
-        const worker = subscriptions.choose(receivers, type, this.hasCredit, eligible);
+        const worker = this.chooseWorker(slot, receivers, type, eligible);
         if (worker) {
           if (listeners.length > 0) this.copyTo(listeners, slot, type);
           this.deliverTo(slot, worker);
@@ -303,6 +305,23 @@ export class Dispatcher {
       left -= 1 + RECEIVER_COST * (subscriptions.workers(receivers).length + listeners.length);
     }
   };
+
+  /** Chooses the worker that had the task's key last, if it can take the task now, and otherwise any worker. */
+  private chooseWorker(
+    slot: number,
+    mailbox: number,
+    type: string,
+    eligible: ((worker: Consumer) => boolean) | undefined,
+  ): Consumer | undefined {
+    const { subscriptions, affinity } = this.options;
+    const key = affinity.keyOf(slot);
+    const last = key === undefined ? undefined : affinity.workerOf(key, mailbox);
+    const fits = last && last.free > 0 && acceptsType(last, type) && eligible?.(last) !== false;
+    const worker =
+      fits && this.hasCredit(last) ? last : subscriptions.choose(mailbox, type, this.hasCredit, eligible);
+    if (worker && key !== undefined) affinity.remember(key, worker);
+    return worker;
+  }
 
   /**
    * Dispatches the mailbox again after a delay. By then its workers may have finished suspects from other mailboxes, or
@@ -396,7 +415,7 @@ export class Dispatcher {
    * and skips them after a timeout. Returns false if no copy was sent.
    */
   private copyToAll(listeners: readonly Consumer[], slot: number, type: string): boolean {
-    const { state, metrics, transitions } = this.options;
+    const { state, ready, metrics, transitions } = this.options;
     const readyListeners: Consumer[] = [];
     const late: Consumer[] = [];
     for (const listener of this.interested(listeners, slot, type))
@@ -409,6 +428,7 @@ export class Dispatcher {
     metrics.delivered.add(readyListeners.length);
     metrics.copiesDropped.add(late.length);
     metrics.routing.observe((this.now - state.tasks.accepted[slot]!) / 1000);
+    ready.remove(slot, true);
     transitions.delivered(slot, this.now);
     return true;
   }

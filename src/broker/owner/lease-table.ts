@@ -38,6 +38,8 @@ export interface LeaseTableOptions {
   readonly poisonDetector: PoisonDetector;
   /** The run-time limit for tasks that set none, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
+  /** Whether a session may reclaim a task that the log shows as queued. */
+  readonly allowsReclaim: (slot: number) => boolean;
   /** Called when a session reclaims a task that the log shows as queued. */
   readonly reclaimed: (slot: number) => void;
   /** Called when the holder of a task is told to abort, before the lease is released. */
@@ -158,6 +160,7 @@ export class LeaseTable {
       this.bindHolder(slot, sink, lease);
       return true;
     }
+    if (!this.options.allowsReclaim(slot)) return false;
     const isQueued = transition === PendingTransition.none && tasks.state[slot] === State.queued;
     const isLost = isRequeuePending
       ? tasks.state[slot] === State.leased && !this.reclaimedEarly.has(slot)
@@ -209,7 +212,7 @@ export class LeaseTable {
   /** Removes the task from the ready queues, cancels its deadline timer and starts its run-time limit. */
   private dequeue(slot: number): void {
     const { ready, timers } = this.options;
-    ready.remove(slot);
+    ready.remove(slot, true);
     timers.clear(slot);
     this.limitRun(slot);
   }

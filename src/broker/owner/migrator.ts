@@ -10,9 +10,10 @@ import { scheduleOf } from '../../core/cron.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { entryHash } from '../../wire/records/entry.ts';
 import { rehashed, taskHash } from '../../wire/native/task-scan.ts';
+import { partitionWord } from '../../wire/native/task-keys.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Transitions } from './transitions.ts';
-import { addresseeOf, fieldsOf } from './task-fields.ts';
+import { addresseeOf, fieldsOf, keysOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import { snapshotOf } from '../../wire/records/task-snapshot.ts';
 
@@ -169,7 +170,7 @@ export class Migrator {
         const hash = new Uint32Array(4);
         // A run stays in the partition of its schedule, which has to see when the run ends.
         taskHash(idKey, mailbox, scheduleOf(id), hash);
-        mailbox = shardMap.partitionOf(mailbox, hash[1]!);
+        mailbox = shardMap.partitionOf(mailbox, partitionWord(keysOf(state, slot), hash[1]!));
       }
     }
     mailbox = prefix + mailbox;

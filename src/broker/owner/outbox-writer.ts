@@ -18,7 +18,9 @@ import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
 import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { outputBytes, writeResult } from '../../wire/native/result.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
+import { writePartitionKey } from '../../wire/native/task-keys.ts';
 import type { Journal } from './journal.ts';
+import { keysOf } from './task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
@@ -111,6 +113,7 @@ export class OutboxWriter {
     const record = batches.bytes(tasks.batch[slot]!);
     const encoded = new ByteWriter(256);
     writeResult(encoded, record, this.fields, resultOutcome, output);
+    writePartitionKey(encoded, keysOf(state, slot));
     journal.record.copy(
       {
         order: tasks.order[slot]!,

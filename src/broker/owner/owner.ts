@@ -6,8 +6,8 @@ import { Subscriptions } from '../../core/shard/subscription.ts';
 import { isDue, isOverdue, ReadyQueues } from '../../core/shard/ready-queues.ts';
 import { RecentDuplicates } from '../../core/shard/recent-duplicates.ts';
 import type { Epoch } from '../../core/shard/state.ts';
-import { outranks, ShardState } from '../../core/shard/state.ts';
-import { Kind, NONE, sequenceOf, State } from '../../core/shard/task-table.ts';
+import { Outcome, outranks, ShardState } from '../../core/shard/state.ts';
+import { Flag, Kind, NONE, sequenceOf, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Log, ReadHandle, Subject } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
@@ -37,7 +37,6 @@ import { Journal } from './journal.ts';
 import { ReplyQueues } from './reply-queues.ts';
 import { Migrator } from './migrator.ts';
 import { OutboxWriter } from './outbox-writer.ts';
-import type { ThrottlingOptions } from './throttling.ts';
 import { Throttling } from './throttling.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
@@ -57,6 +56,14 @@ import { EventWriter } from './event-writer.ts';
 import type { StreamLimits } from './stream-quota.ts';
 import { StreamQuota } from './stream-quota.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
+import { FairTurns } from '../../core/shard/fair-turns.ts';
+import { SerialKeys } from '../../core/shard/serial-keys.ts';
+import type { AbortedLeasesOptions } from './aborted-leases.ts';
+import { AbortedLeases } from './aborted-leases.ts';
+import { BusyPolicies } from './busy-policies.ts';
+import { KeyScheduler } from './key-scheduler.ts';
+import { keysOf } from './task-fields.ts';
+import { WorkerAffinity } from './worker-affinity.ts';
 
 /** How many schedules create their runs before the timer yields. Computing the times of one takes 0.2 ms. */
 const MAX_SCHEDULES_PER_TICK = 10;
@@ -83,7 +90,7 @@ export interface OwnerOptions {
   readonly history: History;
   /** The feature level of the cluster. */
   readonly level: () => number;
-  readonly abortGraceMs?: ThrottlingOptions['abortGraceMs'];
+  readonly abortGraceMs?: AbortedLeasesOptions['abortGraceMs'];
   /** These four are shared by all owners of a broker. */
   readonly groupCommit: GroupCommitWindow;
   readonly poisonDetector: PoisonDetector;
@@ -119,6 +126,7 @@ export class Owner implements StateListener {
   readonly shard: number;
   readonly state: ShardState;
   readonly ready: ReadyQueues;
+  readonly serialKeys: SerialKeys;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly audience: Audience;
   readonly uncommitted = new Uncommitted();
@@ -129,6 +137,7 @@ export class Owner implements StateListener {
   readonly readBarrier: ReadBarrier;
   readonly dispatcher: Dispatcher;
   readonly throttling: Throttling;
+  readonly abortedLeases: AbortedLeases;
   readonly poisonDetector: PoisonDetector;
   readonly watchBuffer: WatchBuffer;
   readonly events: EventWriter;
@@ -148,6 +157,8 @@ export class Owner implements StateListener {
   private readonly options: OwnerOptions;
   private readonly replayer: Replayer;
   private readonly timers: TaskTimers;
+  private readonly keyScheduler: KeyScheduler;
+  private readonly busyPolicies: BusyPolicies;
   private readonly replyQueues: ReplyQueues;
   private readonly schedules: Schedules;
   private readonly broadcasts: Broadcasts;
@@ -169,7 +180,9 @@ export class Owner implements StateListener {
     this.idKey = idKey(log.generation);
     this.replayer = new Replayer(state, options.textCache, this.idKey);
     this.readBarrier = new ReadBarrier({ log, shard, applied: () => state.sequence });
-    this.ready = new ReadyQueues(state);
+    this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey);
+    this.ready = new ReadyQueues(state, this.serialKeys, new FairTurns(state, (slot) => keysOf(state, slot)));
+    this.abortedLeases = new AbortedLeases(options);
     this.subscriptions = new Subscriptions(options.balance);
     this.audience = new Audience(state, this.subscriptions);
     this.journal = new Journal({
@@ -186,6 +199,8 @@ export class Owner implements StateListener {
       idKey: this.idKey,
       state,
       ready: this.ready,
+      serialKeys: this.serialKeys,
+      abortedLeases: this.abortedLeases,
       subscriptions: this.subscriptions,
       uncommitted: this.uncommitted,
       journal: this.journal,
@@ -193,16 +208,22 @@ export class Owner implements StateListener {
       replyQueues: this.replyQueues,
       readBarrier: this.readBarrier,
       ownership: new OwnershipCheck({ ...options, journal: this.journal }),
+      mark: (mailbox: number) => this.dispatcher.mark(mailbox),
       poll: (mailbox: number) => this.dispatcher.poll(mailbox),
     };
     const leaseTable = (this.leaseTable = new LeaseTable({
       ...parts,
       maxRunMs: options.delivery.maxRunMs,
+      allowsReclaim: (slot) => this.keyScheduler.allowsReclaim(slot),
       reclaimed: (slot) => {
+        this.keyScheduler.reclaimed(slot);
         this.throttling.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
         this.watchBuffer.record(slot, TaskState.RUNNING);
       },
-      aborted: (slot) => this.throttling.aborted(slot),
+      aborted: (slot) => {
+        this.throttling.aborted(slot);
+        this.keyScheduler.aborted(slot);
+      },
       freed: (consumer) => this.dispatcher.markFor(consumer),
       ended: (slot) => {
         this.throttling.ended(slot);
@@ -229,7 +250,17 @@ export class Owner implements StateListener {
     this.broadcasts = new Broadcasts({ ...parts, transitions, audience: this.audience });
     this.migrator = new Migrator({ ...parts, transitions });
     const throttling = (this.throttling = new Throttling({ ...parts, leaseTable }));
-    this.dispatcher = new Dispatcher({ ...parts, leaseTable, transitions, watchBuffer, throttling });
+    this.keyScheduler = new KeyScheduler({ ...parts, leaseTable });
+    this.busyPolicies = new BusyPolicies({ ...parts, leaseTable, transitions });
+    const affinity = new WorkerAffinity(parts);
+    this.dispatcher = new Dispatcher({
+      ...parts,
+      leaseTable,
+      transitions,
+      watchBuffer,
+      throttling,
+      affinity,
+    });
     this.outboxRelay = new OutboxRelay(parts);
   }
 
@@ -294,6 +325,7 @@ export class Owner implements StateListener {
     this.broadcasts.open();
     this.timers.open();
     this.migrator.scanAll();
+    this.busyPolicies.open(clock.now());
     this.dispatcher.open();
   }
 
@@ -345,6 +377,7 @@ export class Owner implements StateListener {
     this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     // If the clock was set back since a back-off was written, measure from the log's time, or it would last too long.
     const since = Math.max(this.now, this.replayer.latest);
+    this.keyScheduler.rebuild();
     this.ready.rebuild(this.now, (slot) => this.timers.due(slot, since));
     const { tasks, mailboxes } = this.state;
     for (const slot of tasks.slots()) {
@@ -353,7 +386,9 @@ export class Owner implements StateListener {
       if (tasks.kind[slot] === Kind.broadcast) this.timers.after(slot, this.options.graceMs);
       else if (tasks.state[slot] === State.leased) this.leaseTable.inherit(slot, this.now);
       else if (this.ready.has(slot) || tasks.state[slot] === State.suspended) this.timers.expiry(slot);
+      this.busyPolicies.add(slot);
     }
+    this.busyPolicies.run(this.now);
     for (const [, mailbox] of mailboxes.entries()) this.dispatcher.mark(mailbox);
     this.outboxRelay.runAll();
     for (const record of this.state.records.values()) this.archiver.add(record);
@@ -369,6 +404,7 @@ export class Owner implements StateListener {
     this.applySafely(sequence, () => this.replayer.apply(sequence, subject, bytes));
     if (subject === 'owner') this.journal.caughtUp();
     if (this.phase !== 'serving') return;
+    this.busyPolicies.run(this.now);
     this.readBarrier.advanced();
     this.waiters.run();
     this.outboxRelay.run();
@@ -398,6 +434,7 @@ export class Owner implements StateListener {
       this.replyQueues.track(tasks.mailbox[slot]!);
     }
     this.watchBuffer.arrived(slot);
+    this.busyPolicies.add(slot);
     this.queued(slot);
   }
 
@@ -407,6 +444,7 @@ export class Owner implements StateListener {
     if (tasks.kind[slot] === Kind.result) this.replyQueues.track(tasks.mailbox[slot]!);
     this.uncommitted.ensureCapacity(tasks.capacity);
     this.migrator.movedHere(slot);
+    this.keyScheduler.entered(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
     else if (tasks.state[slot] === State.suspended) this.timers.expiry(slot);
   }
@@ -423,6 +461,7 @@ export class Owner implements StateListener {
     // The task may have ended while its requeue was being written.
     if (this.uncommitted.transition[slot]! >= PendingTransition.ending) return;
     this.leaseTable.clear(slot);
+    this.keyScheduler.entered(slot);
     if (isDue(this.state, slot, this.now)) this.makeReady(slot);
     else this.timers.due(slot);
   }
@@ -463,6 +502,7 @@ export class Owner implements StateListener {
     this.waiters.changed(slot);
     this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.leaseTable.clear(slot);
+    this.keyScheduler.ended(slot);
     this.migrator.consider(slot);
   }
 
@@ -472,6 +512,7 @@ export class Owner implements StateListener {
     this.leaseTable.clear(slot);
     this.waiters.changed(slot);
     this.events.clear(slot);
+    this.keyScheduler.ended(slot);
   }
 
   duplicate(order: number, tag: number): void {
@@ -612,9 +653,15 @@ export class Owner implements StateListener {
     return this.options.deliveryBlocked();
   }
 
-  /** Whether a task with this id hash is live, or was accepted recently. */
+  /** Whether a task with this id hash is live, or was accepted recently. A task that may still be rejected is not. */
   isKnown(hash: Uint32Array): boolean {
-    return this.state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!) >= 0;
+    const { dedup, tasks } = this.state;
+    const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    if (entry < 0) return false;
+    const slot = dedup.slot(entry);
+    return slot === NONE
+      ? dedup.outcome(entry) !== Outcome.rejected
+      : !(tasks.flags[slot]! & Flag.busyPolicy);
   }
 
   /** Cancels a task, and calls `cancelled` when that is committed. Returns false if the task has already ended. */

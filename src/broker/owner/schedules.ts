@@ -1,9 +1,16 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import type { ShardState } from '../../core/shard/state.ts';
-import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, Kind, NONE } from '../../core/shard/task-table.ts';
 import { runId, CronSchedule } from '../../core/cron.ts';
 import type { Logger } from '../../std/logger.ts';
-import { encodeEntry, entryBody, entryHash, entryHead, entryMaxAttempts } from '../../wire/records/entry.ts';
+import {
+  encodeEntry,
+  entryBody,
+  entryFlags,
+  entryHash,
+  entryHead,
+  entryMaxAttempts,
+} from '../../wire/records/entry.ts';
 import { MAX_DATE_MS, runOf, taskHash } from '../../wire/native/task-scan.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
@@ -12,7 +19,7 @@ import type { Journal } from './journal.ts';
 import type { OutboxWriter } from './outbox-writer.ts';
 
 /** The flags that a run inherits from its schedule. */
-const INHERITED = Flag.wantsResult | Flag.runLimit;
+const INHERITED = Flag.wantsResult | Flag.runLimit | KEY_FLAGS | Flag.busyPolicy;
 
 /** The retry interval for a schedule that this broker can't evaluate, in milliseconds. */
 const UNSUPPORTED_RETRY_MS = 3_600_000;
@@ -77,7 +84,7 @@ export class Schedules {
     const offset = tasks.offset[slot]!;
     const mailbox = mailboxes.name(tasks.mailbox[slot]!);
     const head = entryHead(Kind.task, tasks.priority[slot]!, this.hash(mailbox, id));
-    head.flags = tasks.flags[slot]! & INHERITED;
+    head.flags = entryFlags(record, offset) & INHERITED;
     head.maxAttempts = entryMaxAttempts(record, offset);
     if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
     const entry = encodeEntry(head, runOf(entryBody(record, offset), id));

@@ -25,8 +25,8 @@ export function settle(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { leaseTable, transitions, throttling, events } = owner;
-  throttling.settled(lease);
+  const { leaseTable, transitions, abortedLeases, events } = owner;
+  abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);

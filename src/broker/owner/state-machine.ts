@@ -2,7 +2,7 @@ import type { IncomingTask, DeadLetterReason } from '../../core/shard/state.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../core/namespace.ts';
 import { outranks, type ShardState } from '../../core/shard/state.ts';
-import { Flag, Kind, NONE, orderOf, sequenceOf, State } from '../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../../core/shard/task-table.ts';
 import type { Subject } from '../../log/log.ts';
 import { HubError } from '../../std/errors.ts';
 import { ByteReader } from '../../wire/codec/bytes.ts';
@@ -414,7 +414,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.accepted = task.accepted;
     incoming.notBefore = task.notBefore;
     incoming.deadline = task.deadline;
-    incoming.flags = task.flags;
+    incoming.flags = task.flags | (incoming.flags & KEY_FLAGS);
     if (task.flags & Flag.once) {
       // A copy of a broadcast stores the entry of the broadcast.
       incoming.kind = Kind.task;
@@ -518,6 +518,11 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
 
   archived(mailbox: string, id: string, sequence: number): void {
     this.state.records.delete(mailbox, id, sequence);
+  }
+
+  admit(order: number, tag: number, hint: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot !== NONE) this.state.admit(slot);
   }
 
   private duplicate({ order, tag }: Pick<IncomingTask, 'order' | 'tag'> = this.incoming): void {

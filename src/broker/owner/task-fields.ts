@@ -1,9 +1,11 @@
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
-import { Flag, State } from '../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, State } from '../../core/shard/task-table.ts';
 import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { readTaskFields } from '../../wire/native/task-scan.ts';
-import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
+import type { TaskKeys } from '../../wire/native/task-keys.ts';
+import { NO_KEYS, readTaskKeys } from '../../wire/native/task-keys.ts';
+import { entryBody, entryBodyStart, entryOrigin } from '../../wire/records/entry.ts';
 import { INDEXED_PAYLOAD_BYTES } from '../../history/history.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { NO_BYTES } from '../../wire/native/delivery.ts';
@@ -14,6 +16,15 @@ import { sourceMailbox } from '../../core/mailbox-name.ts';
 /** Decodes the fields of the task in this slot. */
 export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
   return readTaskFields(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+}
+
+/** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
+export function keysOf(state: ShardState, slot: number): TaskKeys {
+  const { tasks, batches } = state;
+  if ((tasks.flags[slot]! & KEY_FLAGS) === 0 && !state.isKept(slot)) return NO_KEYS;
+  const bytes = batches.bytes(tasks.batch[slot]!);
+  const offset = tasks.offset[slot]!;
+  return readTaskKeys(bytes, entryBodyStart(bytes, offset), offset + tasks.length[slot]!);
 }
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */

@@ -1,14 +1,13 @@
 import type { ShardState } from '../../core/shard/state.ts';
 import type { MailboxLimits } from '../../core/throttles.ts';
 import { RateLimiter, Throttles } from '../../core/throttles.ts';
-import type { Clock, Timer } from '../../std/clock.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { AbortedLeases } from './aborted-leases.ts';
+import { leaseKey } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
 
 /** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
 const MIN_PRUNE_SIZE = 1000;
-
-const ABORT_GRACE_MS = 10_000;
 
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
@@ -19,14 +18,7 @@ export interface ThrottlingOptions {
   /** Dispatches the mailbox. */
   readonly poll: (mailbox: number) => void;
   readonly clock: Clock;
-  /** How long an aborted handler counts as running if its worker does not settle it, in milliseconds. Default: 10 s. */
-  readonly abortGraceMs?: number | undefined;
-}
-
-/** An aborted lease whose handler may still be running. */
-interface AbortedLease {
-  readonly mailbox: string;
-  readonly grace: Timer;
+  readonly abortedLeases: AbortedLeases;
 }
 
 /**
@@ -34,15 +26,14 @@ interface AbortedLease {
  * the tasks of a mailbox. When another broker takes over the shard, or the throttles change, the starts of the current
  * period are forgotten. Running tasks still count.
  *
- * An aborted task counts as running until its worker settles the lease or the grace period ends. That state is only in
- * the memory of the owner that aborted it.
+ * An aborted task counts as running for as long as its lease is in {@link AbortedLeases}.
  */
 export class Throttling {
   private readonly options: ThrottlingOptions;
   private throttles = Throttles.none;
   private readonly gates = new Map<string, Gate>();
-  /** By {@link leaseKey}. */
-  private readonly abortedLeases = new Map<string, AbortedLease>();
+  /** The mailboxes of the aborted leases that count as running, by {@link leaseKey}. */
+  private readonly abortedIn = new Map<string, string>();
   private pruneAt = MIN_PRUNE_SIZE;
 
   constructor(options: ThrottlingOptions) {
@@ -72,31 +63,20 @@ export class Throttling {
 
   /** Call when the holder of a task is told to abort. The lease keeps counting against a concurrency limit. */
   aborted(slot: number): void {
-    const { state, leaseTable, clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
+    const { state, leaseTable, abortedLeases, clock } = this.options;
     const gate = this.gate(state.tasks.mailbox[slot]!);
     if (!gate?.limitsRunning) return;
-    const key = leaseKey(leaseTable.leaseOf(slot));
+    const lease = leaseTable.leaseOf(slot);
+    const key = leaseKey(lease);
     gate.addRunning(key);
-    this.abortedLeases.set(key, {
-      mailbox: gate.name,
-      grace: clock.after(abortGraceMs, () => this.release(key)),
+    this.abortedIn.set(key, gate.name);
+    abortedLeases.whenStopped(lease, () => {
+      this.abortedIn.delete(key);
+      const current = this.gates.get(gate.name);
+      current?.ended(key);
+      // Deferred, because the caller may be in the middle of a batch of settlements.
+      clock.soon(() => current?.poll());
     });
-  }
-
-  /** Call when a worker has settled a lease, which may have been aborted. */
-  settled(lease: LeaseId): void {
-    if (this.abortedLeases.size > 0) this.release(leaseKey(lease));
-  }
-
-  private release(key: string): void {
-    const abortedLeases = this.abortedLeases.get(key);
-    if (!abortedLeases) return;
-    abortedLeases.grace.cancel();
-    this.abortedLeases.delete(key);
-    const gate = this.gates.get(abortedLeases.mailbox);
-    gate?.ended(key);
-    // Deferred, because the caller may be in the middle of a batch of settlements.
-    this.options.clock.soon(() => gate?.poll());
   }
 
   private createGate(name: string, limits: MailboxLimits): Gate {
@@ -120,12 +100,8 @@ export class Throttling {
     for (const slot of state.tasks.slots()) {
       if (leaseTable.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
     }
-    for (const [key, { mailbox }] of this.abortedLeases) this.gateOf(mailbox)?.addRunning(key);
+    for (const [key, mailbox] of this.abortedIn) this.gateOf(mailbox)?.addRunning(key);
   }
-}
-
-function leaseKey({ order, tag, delivery }: LeaseId): string {
-  return `${order}/${tag}/${delivery}`;
 }
 
 /** Limits the tasks of one mailbox. */

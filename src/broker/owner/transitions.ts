@@ -110,6 +110,15 @@ export class Transitions {
     return true;
   }
 
+  /** Ends a new task whose serial key is busy. It has no result and no record, because its publish is refused. */
+  reject(slot: number, now: number): void {
+    const { state, journal, watchBuffer } = this.options;
+    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
+    journal.touch();
+    watchBuffer.record(slot, TaskState.CANCELLED, 'its serial key is busy');
+    this.markPending(slot, PendingTransition.ending, now);
+  }
+
   /** Finishes a task that only listeners received. If its requester wants a result, records a pending reply. */
   delivered(slot: number, now: number): void {
     const { state, journal } = this.options;

@@ -18,7 +18,7 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, fieldsOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf, keysOf } from '../owner/task-fields.ts';
 import { causeOf } from './wait-reason.ts';
 import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -72,7 +72,8 @@ export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string
     if (slot !== NONE && owner.state.isKept(slot))
       return { owner, outcome: keptResult(owner.state, slot).outcome, kept: slot };
     if (slot !== NONE) return { owner, slot };
-    if (outcome !== undefined && outcome !== Outcome.moved) ended = { owner, outcome };
+    if (outcome !== undefined && outcome !== Outcome.moved && outcome !== Outcome.rejected)
+      ended = { owner, outcome };
   }
   return ended;
 }
@@ -265,12 +266,14 @@ export function viewSlot(
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   const isSuspended = taskState === TaskState.SUSPENDED;
+  const { serialKey, fairnessKey } = keysOf(state, slot);
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
     ...(waits || isSuspended ? { waitsFor: causeOf(owner, slot, now) } : {}),
     ...(isSuspended ? viewQuestion(state, slot) : {}),
+    ...(isKept ? {} : { serialKey, fairnessKey }),
     type: fields.type,
     requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),

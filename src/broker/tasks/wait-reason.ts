@@ -4,7 +4,7 @@ import { acceptsType } from '../../core/shard/subscription.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../owner/task-fields.ts';
 import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 
@@ -43,6 +43,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
     mailbox,
     error,
     ahead: ready.has(slot) ? ready.ahead(slot, MAX_AHEAD) : 0,
+    blockedBy: ready.isBlocked(slot) ? blockerOf(owner, slot) : '',
     workers: workers.length,
     willing: accepting.length,
     credit: accepting.reduce((sum, { free }) => sum + free, 0),
@@ -62,6 +63,7 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   if (workers.length === 0) return WaitCause.NO_WORKER;
   const type = types.text(tasks.type[slot]!);
   if (!workers.some((worker) => acceptsType(worker, type))) return WaitCause.TYPE;
+  if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
   if (!owner.dispatcher.canDeliver(now)) return WaitCause.OWNER;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
   const free = workers.filter((worker) => worker.free > 0 && acceptsType(worker, type));
@@ -70,6 +72,12 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   if (isSuspect && !free.some(({ session }) => owner.poisonDetector.accepts(session, now)))
     return WaitCause.SUSPECT;
   return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
+}
+
+/** The id of the other task that has the serial key of a blocked task, or ''. */
+function blockerOf({ state, serialKeys }: Owner, slot: number): string {
+  const holder = serialKeys.queueOf(slot)?.holder ?? slot;
+  return holder === slot ? '' : fieldsOf(state, holder).id;
 }
 
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */

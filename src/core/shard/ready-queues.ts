@@ -1,22 +1,26 @@
 import { grown } from '../../std/collections/typed-array.ts';
+import type { FairTurns } from './fair-turns.ts';
+import type { SerialKeys } from './serial-keys.ts';
 import type { ShardState } from './state.ts';
+import type { TaskHeap } from './task-heaps.ts';
+import { TaskHeaps } from './task-heaps.ts';
 import { Flag, Kind, NONE, State } from './task-table.ts';
 
 /** The number of priority levels. */
 export const PRIORITY_LEVELS = 5;
 
-/** The structure that holds a queued task. */
-const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4 } as const;
+/** The structure that holds a queued task. A `fair` task is in `FairTurns` only, and a `blocked` one in `SerialKeys`. */
+const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4, fair: 5, blocked: 6 } as const;
 
 /** The parked tasks of a mailbox, in binary heaps. */
 interface ParkedTasks {
   /** By {@link ReadyQueues.groupOf}. */
   readonly groups: Map<number, Group>;
-  readonly unwanted: number[];
+  readonly unwanted: TaskHeap;
 }
 
 interface Group {
-  readonly heap: number[];
+  readonly heap: TaskHeap;
   /** Whether the group is unparked: its first task is back in the queue, and the next follows when that is removed. */
   isUnparked: boolean;
 }
@@ -29,20 +33,29 @@ interface Group {
  * the two heads. To avoid head-of-line blocking, tasks that no worker accepts at the moment (because of their type, or
  * because they are poison suspects) are parked in groups. A parked group costs nothing until it is unparked.
  *
+ * A task that lacks its serial key is blocked, and does not count as deliverable. Once a mailbox has a task with a fairness
+ * key, and until it is empty, its tasks are ordered by {@link FairTurns}.
+ *
  * The queues are derived from the state and the time, and are rebuilt after a replay.
  */
 export class ReadyQueues {
   private readonly state: ShardState;
+  private readonly serialKeys: SerialKeys;
+  private readonly fairTurns: FairTurns;
+  private readonly heaps = new TaskHeaps((a, b) => this.before(a, b));
   private heads = new Uint32Array(0);
   private tails = new Uint32Array(0);
   private counts = new Uint32Array(0);
-  /** Out-of-order tasks, by mailbox: a binary heap of slots, whose positions are in the column `prev`. */
-  private readonly returned = new Map<number, number[]>();
+  private blockedCounts = new Uint32Array(0);
+  /** Out-of-order tasks, by mailbox. */
+  private readonly returned = new Map<number, TaskHeap>();
   private readonly parked = new Map<number, ParkedTasks>();
   private locations = new Uint8Array(0);
 
-  constructor(state: ShardState) {
+  constructor(state: ShardState, serialKeys: SerialKeys, fairTurns: FairTurns) {
     this.state = state;
+    this.serialKeys = serialKeys;
+    this.fairTurns = fairTurns;
   }
 
   /** The number of tasks in that mailbox that may be delivered now. */
@@ -50,21 +63,64 @@ export class ReadyQueues {
     return mailbox < this.counts.length ? this.counts[mailbox]! : 0;
   }
 
-  /** Whether the task is in the queues, parked or not. */
+  /** The number of tasks in that mailbox that are due, but wait for their serial keys. */
+  blockedCount(mailbox: number): number {
+    return mailbox < this.blockedCounts.length ? this.blockedCounts[mailbox]! : 0;
+  }
+
+  /** Whether the task is due, but waits for its serial key. */
+  isBlocked(slot: number): boolean {
+    return this.locations[slot] === Location.blocked;
+  }
+
+  /** Whether the task is in the queues, even if it is parked or blocked. */
   has(slot: number): boolean {
     return slot < this.locations.length && this.locations[slot] !== Location.none;
   }
 
-  /** Adds a task that may be delivered now. */
+  /** Adds a task that is due. If it is blocked, remove and add it again when it gets its serial key. */
   add(slot: number): void {
     const { tasks } = this.state;
     if (slot >= this.locations.length) this.locations = grown(this.locations, tasks.capacity);
     const mailbox = tasks.mailbox[slot]!;
     if (mailbox >= this.counts.length) this.growMailboxes();
+    const flags = tasks.flags[slot]!;
+    if (flags & Flag.serial && !this.serialKeys.admits(slot)) {
+      this.locations[slot] = Location.blocked;
+      this.blockedCounts[mailbox]!++;
+      return;
+    }
     this.counts[mailbox]!++;
+    if (this.fairTurns.covers(mailbox)) this.addFairly(slot, mailbox);
+    else if (flags & Flag.fair)
+      for (const one of [...this.unlinkAll(mailbox), slot]) this.addFairly(one, mailbox);
+    else this.link(slot, mailbox);
+  }
+
+  private addFairly(slot: number, mailbox: number): void {
+    const behind = this.fairTurns.add(slot, this.groupOf(slot));
+    if (behind !== NONE && behind !== slot) this.withdraw(behind, mailbox);
+    if (behind !== NONE) this.locations[behind] = Location.fair;
+    if (behind !== slot) this.link(slot, mailbox);
+  }
+
+  /** Unlinks all tasks of the mailbox except the unwanted ones, and returns them. */
+  private unlinkAll(mailbox: number): number[] {
+    const { next } = this.state.tasks;
+    const slots: number[] = [];
+    for (let level = mailbox * PRIORITY_LEVELS; level < (mailbox + 1) * PRIORITY_LEVELS; level++)
+      for (let at = this.heads[level]!; at !== NONE; at = next[at]!) slots.push(at);
+    for (const heap of this.heapsOf(mailbox))
+      for (const slot of heap) if (this.locations[slot] !== Location.unwanted) slots.push(slot);
+    for (const slot of slots) this.unlink(slot, mailbox);
+    return slots;
+  }
+
+  private link(slot: number, mailbox: number): void {
+    const { tasks } = this.state;
     const level = mailbox * PRIORITY_LEVELS + tasks.priority[slot]!;
     const tail = this.tails[level]!;
-    if (tail === NONE || tasks.order[tail]! < tasks.order[slot]!) {
+    if (tail === NONE || this.before(tail, slot)) {
       if (tail === NONE) this.heads[level] = slot;
       else tasks.next[tail] = slot;
       tasks.prev[slot] = tail;
@@ -143,19 +199,18 @@ export class ReadyQueues {
     return returned !== undefined && (first === NONE || this.before(returned, first)) ? returned : first;
   }
 
-  /** How many tasks of its mailbox precede a queued task, counting up to `max`. */
+  /** How many tasks of its mailbox, or of its serial key if it is blocked, precede a queued task. Counts up to `max`. */
   ahead(slot: number, max: number): number {
     const { tasks } = this.state;
     const mailbox = tasks.mailbox[slot]!;
+    if (this.isBlocked(slot)) return this.serialKeys.ahead(slot, max);
+    if (this.fairTurns.covers(mailbox)) return this.fairTurns.ahead(slot, max);
     let count = 0;
     for (let level = PRIORITY_LEVELS - 1; level >= tasks.priority[slot]!; level--) {
       let at = this.heads[mailbox * PRIORITY_LEVELS + level] ?? NONE;
       for (; at !== NONE && this.before(at, slot) && count < max; at = tasks.next[at]!) count++;
     }
-    for (const heap of this.heaps(mailbox)) {
-      for (let index = 0; index < heap.length && count < max; index++)
-        if (this.before(heap[index]!, slot)) count++;
-    }
+    for (const heap of this.heapsOf(mailbox)) count += this.heaps.countBefore(heap, slot, max - count);
     return count;
   }
 
@@ -168,20 +223,31 @@ export class ReadyQueues {
       const head = this.heads[level]!;
       if (head !== NONE) oldest = Math.min(oldest, accepted[head]!);
     }
+    if (this.fairTurns.covers(mailbox))
+      for (const slot of this.fairTurns.firstTasks(mailbox)) oldest = Math.min(oldest, accepted[slot]!);
     // Fast path: this is called for all mailboxes at once, and few have heaps.
     if (!this.returned.has(mailbox) && !this.parked.has(mailbox)) return oldest;
-    for (const heap of this.heaps(mailbox))
+    for (const heap of this.heapsOf(mailbox))
       for (const slot of heap) oldest = Math.min(oldest, accepted[slot]!);
     return oldest;
   }
 
-  /** Removes a task, wherever it waits. */
-  remove(slot: number): void {
+  /** Removes a task, wherever it waits. `isDelivered` says that it has used up the turn of its fairness key. */
+  remove(slot: number, isDelivered = false): void {
     if (!this.has(slot)) return;
     const mailbox = this.state.tasks.mailbox[slot]!;
-    this.counts[mailbox]!--;
+    const location = this.locations[slot];
+    (location === Location.blocked ? this.blockedCounts : this.counts)[mailbox]!--;
+    if (location === Location.blocked || location === Location.fair) this.locations[slot] = Location.none;
+    else this.withdraw(slot, mailbox);
+    const next = this.fairTurns.isEmpty ? NONE : this.fairTurns.remove(slot, isDelivered);
+    if (next !== NONE) this.link(next, mailbox);
+  }
+
+  /** Unlinks a task, and unparks the next of its group if necessary. */
+  private withdraw(slot: number, mailbox: number): void {
     // The rest of the group may be parked only because no worker accepted this task.
-    const wasFirst = this.locations[slot] === Location.parked && this.state.tasks.prev[slot] === 0;
+    const wasFirst = this.locations[slot] === Location.parked && this.parkedGroupOf(slot)!.heap[0] === slot;
     this.unlink(slot, mailbox);
     const group = this.parkedGroupOf(slot);
     if (group && (group.isUnparked || wasFirst)) this.unparkFirst(group, mailbox);
@@ -199,14 +265,7 @@ export class ReadyQueues {
       else tasks.prev[next] = prev;
     } else {
       const heap = this.heapOf(slot, mailbox);
-      const at = tasks.prev[slot]!;
-      const last = heap.pop()!;
-      if (last !== slot) {
-        heap[at] = last;
-        tasks.prev[last] = at;
-        this.siftUp(heap, at);
-        this.siftDown(heap, tasks.prev[last]);
-      }
+      this.heaps.remove(heap, slot);
       if (heap.length === 0) this.deleteHeap(slot, mailbox);
     }
     this.locations[slot] = Location.none;
@@ -229,13 +288,13 @@ export class ReadyQueues {
   }
 
   /** The heaps of the mailbox, which hold all tasks that are not in its lists. */
-  private heaps(mailbox: number): readonly (readonly number[])[] {
+  private heapsOf(mailbox: number): readonly Readonly<TaskHeap>[] {
     const parked = this.parked.get(mailbox);
     const groups = Array.from(parked?.groups.values() ?? [], ({ heap }) => heap);
     return [this.returned.get(mailbox) ?? [], parked?.unwanted ?? [], ...groups];
   }
 
-  private returnedTo(mailbox: number): number[] {
+  private returnedTo(mailbox: number): TaskHeap {
     let heap = this.returned.get(mailbox);
     if (!heap) this.returned.set(mailbox, (heap = []));
     return heap;
@@ -260,7 +319,7 @@ export class ReadyQueues {
     this.push(this.returnedTo(mailbox), first, Location.heap);
   }
 
-  private heapOf(slot: number, mailbox: number): number[] {
+  private heapOf(slot: number, mailbox: number): TaskHeap {
     if (this.locations[slot] === Location.heap) return this.returned.get(mailbox)!;
     return this.locations[slot] === Location.parked
       ? this.parkedGroupOf(slot)!.heap
@@ -277,56 +336,23 @@ export class ReadyQueues {
     if (parked.groups.size + parked.unwanted.length === 0) this.parked.delete(mailbox);
   }
 
-  private push(heap: number[], slot: number, location: number): void {
+  private push(heap: TaskHeap, slot: number, location: number): void {
     this.locations[slot] = location;
-    this.state.tasks.prev[slot] = heap.length;
-    heap.push(slot);
-    this.siftUp(heap, heap.length - 1);
+    this.heaps.push(heap, slot);
   }
 
   private before(a: number, b: number): boolean {
     const { priority, order } = this.state.tasks;
-    return priority[a] === priority[b] ? order[a]! < order[b]! : priority[a]! > priority[b]!;
-  }
-
-  private siftUp(heap: number[], from: number): void {
-    const { prev } = this.state.tasks;
-    const slot = heap[from]!;
-    let at = from;
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      const above = heap[parent]!;
-      if (!this.before(slot, above)) break;
-      heap[at] = above;
-      prev[above] = at;
-      at = parent;
-    }
-    heap[at] = slot;
-    prev[slot] = at;
-  }
-
-  private siftDown(heap: number[], from: number): void {
-    const { prev } = this.state.tasks;
-    const slot = heap[from]!;
-    let at = from;
-    for (;;) {
-      let child = 2 * at + 1;
-      if (child >= heap.length) break;
-      if (child + 1 < heap.length && this.before(heap[child + 1]!, heap[child]!)) child++;
-      const below = heap[child]!;
-      if (!this.before(below, slot)) break;
-      heap[at] = below;
-      prev[below] = at;
-      at = child;
-    }
-    heap[at] = slot;
-    prev[slot] = at;
+    if (priority[a] !== priority[b]) return priority[a]! > priority[b]!;
+    const turns = this.fairTurns.isEmpty ? 0 : this.fairTurns.turnOf(a) - this.fairTurns.turnOf(b);
+    return turns === 0 ? order[a]! < order[b]! : turns < 0;
   }
 
   private growMailboxes(): void {
     const size = this.state.mailboxes.queued.length;
     const from = this.counts.length * PRIORITY_LEVELS;
     this.counts = grown(this.counts, size);
+    this.blockedCounts = grown(this.blockedCounts, size);
     this.heads = grown(this.heads, size * PRIORITY_LEVELS);
     this.heads.fill(NONE, from);
     this.tails = grown(this.tails, size * PRIORITY_LEVELS);

@@ -15,7 +15,7 @@ import { namespaceOf } from '../namespace.ts';
 
 /**
  * How a task ended, with the numbers of `agenthub.v1.Outcome`. In addition, `moved` means that the task has not ended,
- * but lives in another shard.
+ * but lives in another shard, and `rejected` that its publish was refused because its serial key was busy.
  */
 export const Outcome = {
   succeeded: 1,
@@ -23,6 +23,7 @@ export const Outcome = {
   cancelled: 3,
   expired: 4,
   delivered: 5,
+  rejected: 254,
   moved: 255,
 } as const;
 
@@ -157,13 +158,13 @@ export class ShardState {
     return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
   }
 
-  /** Adds a task. If its id is already known, changes nothing and returns `NONE`. */
+  /** Adds a task. If its id is already known, and was not rejected, changes nothing and returns `NONE`. */
   enqueue(incoming: IncomingTask): number {
     if (!this.dedupRestored) return this.insert(incoming);
     // A schedule stays out of the ring, so that its id is free when it ends and can be published with other times.
     if (incoming.kind === Kind.schedule) return this.isKnown(incoming) ? NONE : this.adopt(incoming);
     const entry = this.dedup.admit(incoming.a, incoming.b, incoming.c, incoming.d);
-    if (entry < 0) return NONE;
+    if (entry < 0) return this.hasEndedAs(incoming, Outcome.rejected) ? this.adopt(incoming) : NONE;
     const slot = this.insert(incoming);
     this.tasks.entry[slot] = entry;
     this.dedup.move(entry, slot);
@@ -172,14 +173,13 @@ export class ShardState {
 
   /** Like {@link enqueue}, for a task migrated from another shard. A task that was migrated away may return. */
   enqueueMigrated(incoming: IncomingTask): number {
-    const { a, b, c, d } = incoming;
-    const entry = this.dedupRestored ? this.dedup.find(a, b, c, d) : -1;
-    const wasMigrated =
-      entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === Outcome.moved;
-    if (!wasMigrated) return this.enqueue(incoming);
-    const slot = this.insert(incoming);
-    this.registerId(slot, a, b, c, d);
-    return slot;
+    const wasMigrated = this.dedupRestored && this.hasEndedAs(incoming, Outcome.moved);
+    return wasMigrated ? this.adopt(incoming) : this.enqueue(incoming);
+  }
+
+  private hasEndedAs({ a, b, c, d }: IncomingTask, outcome: number): boolean {
+    const entry = this.dedup.find(a, b, c, d);
+    return entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === outcome;
   }
 
   /** Adds a task from a copy that the owner wrote, without checking for a duplicate. */
@@ -291,6 +291,11 @@ export class ShardState {
   resume(slot: number, now: number): void {
     this.makeQueued(slot);
     this.tasks.notBefore[slot] = now;
+  }
+
+  /** Records that the busy policy of the task was applied. */
+  admit(slot: number): void {
+    this.tasks.flags[slot] = this.tasks.flags[slot]! & ~Flag.busyPolicy;
   }
 
   /** Sets the times of a schedule: its last run was due at `last`, and its next one is due at `next`. */

@@ -36,7 +36,18 @@ export const Flag = {
   lost: 64,
   /** The task may be crashing its workers, see `broker/owner/poison-detector.ts`. */
   suspect: 128,
+  /** The task has a serial key. */
+  serial: 0x100,
+  /** The task has a fairness key. */
+  fair: 0x200,
+  /** The task has an affinity key. */
+  affinity: 0x400,
+  /** The task has a busy policy that no owner has applied yet. */
+  busyPolicy: 0x800,
 } as const;
+
+/** The flags that say which keys a task has. They never change, so only its entry stores them. */
+export const KEY_FLAGS = Flag.serial | Flag.fair | Flag.affinity;
 
 /** The identity of a task in the log: the sequence number of its first record, and its index in that record. */
 export function orderOf(sequence: number, index: number): number {
@@ -64,7 +75,7 @@ export class TaskTable {
   state = new Uint8Array(0);
   kind = new Uint8Array(0);
   priority = new Uint8Array(0);
-  flags = new Uint8Array(0);
+  flags = new Uint16Array(0);
   /** Failed or expired deliveries, which count against `max_attempts`. */
   attempts = new Uint8Array(0);
   /** All deliveries, including released ones, up to {@link MAX_DELIVERIES}. Part of a lease id. */

@@ -10,6 +10,8 @@ import { ByteWriter, textOf } from '../codec/bytes.ts';
 import type { Priority } from '../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../records/entry.ts';
 import { checkEntry, checkUtf8, Scanner } from '../codec/scanner.ts';
+import type { TaskKeys } from './task-keys.ts';
+import { KeyField, keyFlags, NO_KEYS, readTaskKeys } from './task-keys.ts';
 import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 import { isAscii } from '../codec/text-cache.ts';
@@ -38,6 +40,7 @@ export const TaskField = {
   noReply: 20,
   continuation: 21,
   noReplay: 22,
+  ...KeyField,
 } as const;
 
 /** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
@@ -65,6 +68,7 @@ export class TaskScan {
   /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
   ttl = 0;
   retain = false;
+  keys: TaskKeys = NO_KEYS;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NO_REPEAT;
   /** FNV-1a-32 of the mailbox, which determines its shard. */
@@ -120,6 +124,7 @@ export class TaskScan {
     this.retain = false;
     let repeats = false;
     let noReply = false;
+    let hasKeys = false;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       switch (scanner.field) {
@@ -192,6 +197,13 @@ export class TaskScan {
         case TaskField.noReplay:
           scanner.expectVarint('task.no_replay');
           break;
+        case TaskField.serialKey:
+        case TaskField.ifBusy:
+        case TaskField.fairnessKey:
+        case TaskField.fairnessWeight:
+        case TaskField.affinityKey:
+          hasKeys = true;
+          break;
         case TaskField.continuation:
           throw invalidField('task.continuation', 'is set by the broker, and must not be published');
         case TaskField.repeat:
@@ -236,6 +248,7 @@ export class TaskScan {
     const toAll = this.qualified ? isBroadcast(this.mailbox) : this.mailbox === BROADCAST;
     head.kind = toAll ? Kind.broadcast : Kind.task;
     if (repeats) this.checkSchedule();
+    this.keys = hasKeys ? this.readKeys(bytes, start, end) : NO_KEYS;
     this.type = '';
     if (typeEnd > typeStart) {
       this.types.set(bytes, typeStart, typeEnd);
@@ -250,6 +263,16 @@ export class TaskScan {
     hashId(bytes, this.idStart, this.idEnd, this.key, head.hash);
     this.mailboxHash = this.mailboxes.hash;
     head.hash[0] = head.hash[0]! ^ this.mailboxHash;
+  }
+
+  /** Reads the keys of the task, and sets their flags. */
+  private readKeys(bytes: Uint8Array, start: number, end: number): TaskKeys {
+    const keys = readTaskKeys(bytes, start, end);
+    const flags = keyFlags(keys);
+    if (flags !== 0 && this.head.kind === Kind.broadcast)
+      throw invalidField('task.to', 'must not be * if the task has a serial, fairness or affinity key');
+    this.head.flags |= flags;
+    return keys;
   }
 
   /** Marks the task as a schedule. Throws if its other fields are incompatible with that. */

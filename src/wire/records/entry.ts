@@ -1,4 +1,4 @@
-import { Flag, Kind } from '../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 import type { ByteReader } from '../codec/bytes.ts';
 import { asBuffer, ByteWriter } from '../codec/bytes.ts';
@@ -8,7 +8,7 @@ import { asBuffer, ByteWriter } from '../codec/bytes.ts';
  * version that their contents allow, and are written only when the cluster's feature level is at least that version.
  */
 export const SCHEDULE_VERSION = 2;
-/** The version of records with task events, suspensions or task records. */
+/** The version of records with task events, suspensions, task records or keys. */
 export const STREAMS_VERSION = 3;
 /** The latest version of records that this code reads. */
 const RECORD_VERSION = STREAMS_VERSION;
@@ -18,10 +18,14 @@ export const HAS_EXTENSIONS = 0x80;
 /** The position of that byte in the body of a moved entry. */
 const MOVED_REASON_AT = 29;
 
+/** The priority is in the low half of its byte. The high half holds the flags from `Flag.serial` on. */
+const PRIORITY_MASK = 0x0f;
+const HIGH_FLAGS_SHIFT = 4;
+
 /**
  * The size of an entry's header. An entry is one task in a record of the log, little-endian, with these byte offsets:
  * ```
- * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u8 priority |
+ * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u4 priority, u4 key flags |
  * 10 u8 flags | 11 u8 max attempts (0: default) | 12 16 bytes id hash | 28 8 bytes origin session |
  * 36 f64 deadline (if Flag.deadline) | f64 not before (if Flag.delay) | the envelope, untouched
  * ```
@@ -100,7 +104,7 @@ export function beginEntry(writer: ByteWriter, mailbox: number, type: number, he
   view.setUint16(at + 4, mailbox, true);
   view.setUint16(at + 6, type, true);
   view.setUint8(at + 8, head.kind);
-  view.setUint8(at + 9, head.priority);
+  view.setUint8(at + 9, head.priority | ((flags >>> HIGH_FLAGS_SHIFT) & ~PRIORITY_MASK));
   view.setUint8(at + 10, flags);
   view.setUint8(at + 11, head.maxAttempts);
   view.setUint32(at + 12, hash[0]!, true);
@@ -175,6 +179,16 @@ export function setEntryHash(record: Uint8Array, offset: number, hash: Uint32Arr
   hash.forEach((word, index) => writer.writeUInt32LE(word, offset + 12 + 4 * index));
 }
 
+/** The priority of the entry at `offset`. */
+export function entryPriority(record: Uint8Array, offset: number): number {
+  return record[offset + 9]! & PRIORITY_MASK;
+}
+
+/** The flags that the task of the entry at `offset` had when it was published. */
+export function entryFlags(record: Uint8Array, offset: number): number {
+  return record[offset + 10]! | ((record[offset + 9]! & ~PRIORITY_MASK) << HIGH_FLAGS_SHIFT);
+}
+
 /** The number of attempts after which the task is dead-lettered; 0 means the default. */
 export function entryMaxAttempts(record: Uint8Array, offset: number): number {
   return record[offset + 11]!;
@@ -226,8 +240,8 @@ export class Entry {
     this.type = reader.u16At(offset + 6);
     const { bytes } = reader;
     this.kind = bytes[offset + 8]!;
-    this.priority = bytes[offset + 9]!;
-    this.flags = bytes[offset + 10]!;
+    this.priority = entryPriority(bytes, offset);
+    this.flags = entryFlags(bytes, offset);
     this.a = reader.u32At(offset + 12);
     this.b = reader.u32At(offset + 16);
     this.c = reader.u32At(offset + 20);
@@ -245,6 +259,7 @@ export class Entry {
 
 /** The minimum version of a record that contains this entry. */
 export function versionOf(entry: Uint8Array): number {
+  if (entryFlags(entry, 0) & KEY_FLAGS) return STREAMS_VERSION;
   const isMoved = entry[8] === Kind.moved;
   const body = entryBodyStart(entry, 0);
   if (isMoved && entry[body + MOVED_REASON_AT]! & HAS_EXTENSIONS) return STREAMS_VERSION;

@@ -1,6 +1,14 @@
-import { Kind } from '../../core/shard/task-table.ts';
+import { KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
-import { beginEntry, endEntry, entryBodyStart, entryHead, setEntryHash } from './entry.ts';
+import {
+  beginEntry,
+  endEntry,
+  entryBodyStart,
+  entryFlags,
+  entryHead,
+  entryPriority,
+  setEntryHash,
+} from './entry.ts';
 import type { TaskSnapshot } from './task-snapshot.ts';
 import { readSnapshotTail, writeSnapshotTail } from './task-snapshot.ts';
 
@@ -19,7 +27,10 @@ export interface MovedTask extends TaskSnapshot {
  */
 export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array): Buffer {
   const writer = new ByteWriter(entry.length + 128);
-  const at = beginEntry(writer, 0, 0, entryHead(Kind.moved, task.priority, hash));
+  const at = beginEntry(writer, 0, 0, {
+    ...entryHead(Kind.moved, task.priority, hash),
+    flags: task.flags & KEY_FLAGS,
+  });
   writer.u8(task.kind);
   writer.u8(task.flags);
   writer.u8(task.attempts);
@@ -41,14 +52,14 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
 export function readMoved(record: Uint8Array, offset: number): { task: MovedTask; start: number } {
   const reader = new ByteReader(record, entryBodyStart(record, offset));
   const kind = reader.u8();
-  const flags = reader.u8();
+  const flags = reader.u8() | (entryFlags(record, offset) & KEY_FLAGS);
   const attempts = reader.u8();
   const deliveries = reader.u16();
   const accepted = reader.f64();
   const notBefore = reader.f64();
   const deadline = reader.f64();
   const tail = readSnapshotTail(reader);
-  const priority = record[offset + 9]!;
+  const priority = entryPriority(record, offset);
   return {
     task: { kind, flags, priority, attempts, deliveries, accepted, notBefore, deadline, ...tail },
     start: reader.at,

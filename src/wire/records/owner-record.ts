@@ -123,6 +123,8 @@ export interface OwnerOperations {
   copyRecord(record: EndedRecord): void;
   /** The history has the record that the log record `sequence` created. */
   archived(mailbox: string, id: string, sequence: number): void;
+  /** The busy policy of the task was applied. Follows the cancellations that the policy has caused. */
+  admit(order: number, tag: number, slot: number): void;
 }
 
 /** The size of a task reference in an operation: `u48 sequence | u16 index | u32 tag | u32 slot`. */
@@ -160,6 +162,7 @@ const Op = {
   retain: 19,
   copyRecord: 20,
   archived: 21,
+  admit: 22,
 } as const;
 
 /** Collects an owner's operations into one record. */
@@ -403,6 +406,11 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.recordOp(Op.archived, mailbox, id, sequence);
   }
 
+  admit(order: number, tag: number, slot: number): void {
+    this.streamsOp(Op.admit);
+    this.name(order, tag, slot);
+  }
+
   private recordOp(code: number, mailbox: string, id: string, sequence: number): void {
     this.streamsOp(code);
     this.writer.text(mailbox);
@@ -642,6 +650,9 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
         break;
       case Op.archived:
         visitor.archived(name(), reader.text(), reader.u48());
+        break;
+      case Op.admit:
+        visitor.admit(order(), reader.u32(), reader.u32());
         break;
       default:
         throw tooNew();

@@ -1,7 +1,15 @@
-import { Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
+import { KEY_FLAGS, Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
-import { ENTRY_HEADER, isReadable, SCHEDULE_VERSION, unreadable, versionOf, writeEntry } from './entry.ts';
+import {
+  ENTRY_HEADER,
+  isReadable,
+  SCHEDULE_VERSION,
+  STREAMS_VERSION,
+  unreadable,
+  versionOf,
+  writeEntry,
+} from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 
 /**
@@ -48,6 +56,7 @@ export class TasksRecordWriter {
     const typeName = this.name(type);
     writeEntry(this.writer, mailboxName, typeName, head, body, start, end);
     if (head.kind === Kind.schedule) this.raiseVersion(SCHEDULE_VERSION);
+    if (head.flags & KEY_FLAGS) this.raiseVersion(STREAMS_VERSION);
     this.count++;
   }
 

@@ -1,0 +1,80 @@
+import { Outcome } from '../../core/shard/state.ts';
+import { Flag, NONE } from '../../core/shard/task-table.ts';
+import type { Done } from '../../std/done.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import type { Owner } from '../owner/owner.ts';
+import type { Codec } from '../rpc/method.ts';
+import type { Router, ShardRpc } from '../rpc/router.ts';
+
+/** What the owner has decided about a task with the busy policy `reject`. */
+export const Admission = { unknown: 0, admitted: 1, rejected: 2 } as const;
+
+/** Tasks in a stored record, by the hashes of their ids. */
+export interface StoredTasks {
+  readonly sequence: number;
+  readonly hashes: readonly Uint32Array[];
+}
+
+/** Asks the local or remote owner of a shard which tasks it has rejected because their serial keys were busy. */
+export class RejectionCheck {
+  private readonly rpc: ShardRpc<StoredTasks, readonly number[]>;
+
+  constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
+    this.rpc = router.defineShardRpc(
+      { name: 'RejectedTasks', request: storedTasks, response: admissions },
+      true,
+      ({ sequence, hashes }, [shard], done) => {
+        const owner = ownerOf(shard!)!;
+        const { readBarrier, journal } = owner;
+        const respond = (): void =>
+          done(
+            undefined,
+            hashes.map((hash) => admissionOf(owner, hash)),
+          );
+        // Only a committed decision counts, because the next owner may make another one.
+        readBarrier.waitFor(sequence, () =>
+          journal.after(() => readBarrier.waitFor(journal.written, respond)),
+        );
+      },
+    );
+  }
+
+  /** Calls `done` once, with the {@link Admission} of each task. */
+  check(shard: number, tasks: StoredTasks, done: Done<readonly number[]>): void {
+    this.rpc.call(shard, tasks, done);
+  }
+}
+
+function admissionOf({ state: { dedup, tasks } }: Owner, hash: Uint32Array): number {
+  const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  if (entry < 0) return Admission.unknown;
+  const slot = dedup.slot(entry);
+  if (slot === NONE)
+    return dedup.outcome(entry) === Outcome.rejected ? Admission.rejected : Admission.admitted;
+  return tasks.flags[slot]! & Flag.busyPolicy ? Admission.unknown : Admission.admitted;
+}
+
+/** `f64 sequence | 4 × u32 hash …` */
+const storedTasks: Codec<StoredTasks> = {
+  write({ sequence, hashes }) {
+    const writer = new ByteWriter(8 + 16 * hashes.length);
+    writer.f64(sequence);
+    for (const hash of hashes) for (const word of hash) writer.u32(word);
+    return writer.take();
+  },
+  read(bytes) {
+    const reader = new BoundedReader('a rejection check from another broker');
+    reader.open(bytes, 0, bytes.length);
+    const sequence = reader.f64();
+    const hashes: Uint32Array[] = [];
+    while (!reader.done) hashes.push(Uint32Array.from({ length: 4 }, () => reader.u32()));
+    return { sequence, hashes };
+  },
+};
+
+/** One byte for each task. */
+const admissions: Codec<readonly number[]> = {
+  write: (values) => Uint8Array.from(values),
+  read: (bytes) => [...bytes],
+};
