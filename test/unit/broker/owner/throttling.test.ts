@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { AbortedLeases } from '../../../../src/broker/owner/aborted-leases.ts';
 import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
 import type { LeaseTable } from '../../../../src/broker/owner/lease-table.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
@@ -171,7 +172,15 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
   const state = new ShardState(1);
   const throttles = new Throttles([{ mailboxes: '*', max: 1, perMs: 1000 }]);
   const leaseTable = { isHeld: () => false } as unknown as LeaseTable;
-  const throttling = new Throttling({ state, leaseTable, clock, throttles: () => throttles, poll() {} });
+  const abortedLeases = new AbortedLeases({ clock });
+  const throttling = new Throttling({
+    state,
+    leaseTable,
+    abortedLeases,
+    clock,
+    throttles: () => throttles,
+    poll() {},
+  });
   const begin = (name: string): number => {
     const mailbox = state.mailboxes.acquire(name);
     const gate = throttling.gate(mailbox)!;

@@ -13,7 +13,7 @@ import { WatchBuffer } from '../../../../src/broker/owner/watch-buffer.ts';
 import { GroupCommitWindow } from '../../../../src/broker/owner/group-commit.ts';
 import { PoisonDetector } from '../../../../src/broker/owner/poison-detector.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
-import { ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
+import { KeyedQueues } from '../../../support/keyed-queues.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Subscriptions } from '../../../../src/core/shard/subscription.ts';
 import { Flag, State } from '../../../../src/core/shard/task-table.ts';
@@ -64,13 +64,14 @@ class TransitionsFixture {
   private readonly leaseTable = new LeaseTable({
     shard: 0,
     state: this.state,
-    ready: new ReadyQueues(this.state),
+    ready: new KeyedQueues(this.state).ready,
     timers: new TaskTimers(this.state, this.clock, () => {}),
     subscriptions: new Subscriptions('round-robin'),
     uncommitted: this.uncommitted,
     journal: this.journal,
     poisonDetector: new PoisonDetector(1000),
     maxRunMs: 0,
+    allowsReclaim: () => true,
     reclaimed: () => {},
     aborted: () => {},
     freed: () => {},

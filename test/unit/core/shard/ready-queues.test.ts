@@ -2,46 +2,13 @@
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { isDue, isOverdue, ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
-import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
+import { isDue, isOverdue } from '../../../../src/core/shard/ready-queues.ts';
+import { Outcome } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE } from '../../../../src/core/shard/task-table.ts';
-import { StateFeeder, type TaskSpec } from '../../../support/shard.ts';
-
-class Shard {
-  readonly state = new ShardState(1);
-  readonly ready = new ReadyQueues(this.state);
-  readonly feeder = new StateFeeder(this.state);
-
-  arrive(sketch: TaskSpec = {}): number {
-    const slot = this.feeder.task(sketch);
-    this.ready.add(slot);
-    return slot;
-  }
-
-  mailbox(name = 'planner'): number {
-    return this.state.mailboxes.find(name);
-  }
-
-  take(name?: string): number {
-    const slot = this.ready.peek(this.mailbox(name));
-    if (slot !== NONE) this.ready.remove(slot);
-    return slot;
-  }
-
-  unparkAll(): void {
-    this.ready.unpark(this.mailbox());
-    this.ready.reconsider(this.mailbox());
-  }
-
-  takeAll(name?: string): number[] {
-    const all: number[] = [];
-    for (let slot = this.take(name); slot !== NONE; slot = this.take(name)) all.push(slot);
-    return all;
-  }
-}
+import { KeyedQueues } from '../../../support/keyed-queues.ts';
 
 /** Sorts slots into delivery order. */
-function order(waiting: readonly number[], { state: { tasks } }: Shard): number[] {
+function order(waiting: readonly number[], { state: { tasks } }: KeyedQueues): number[] {
   return waiting.toSorted(
     (a, b) => tasks.priority[b]! - tasks.priority[a]! || tasks.order[a]! - tasks.order[b]!,
   );
@@ -49,13 +16,13 @@ function order(waiting: readonly number[], { state: { tasks } }: Shard): number[
 
 describe('ReadyQueues', () => {
   test('tasks are ordered by priority, then by acceptance', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const [low, usual, urgent, other] = [0, 1, 4, 1].map((priority) => shard.arrive({ priority }));
     expect(shard.takeAll()).toEqual([urgent, usual, other, low]);
   });
 
   test('a requeued task precedes those that were accepted after it', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const [first, second, third] = [shard.arrive(), shard.arrive(), shard.arrive()];
     expect([shard.take(), shard.take()]).toEqual([first, second]);
     shard.ready.add(second);
@@ -64,7 +31,7 @@ describe('ReadyQueues', () => {
   });
 
   test('each mailbox has its own queue', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const mine = shard.arrive({ mailbox: 'planner' });
     const others = shard.arrive({ mailbox: 'coder', priority: 4 });
     expect(shard.takeAll('planner')).toEqual([mine]);
@@ -73,7 +40,7 @@ describe('ReadyQueues', () => {
   });
 
   test('peeking does not remove a task, and removing it twice is harmless', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const slot = shard.arrive();
     expect([shard.ready.peek(shard.mailbox()), shard.ready.peek(shard.mailbox())]).toEqual([slot, slot]);
     expect([shard.ready.has(slot), shard.ready.count(shard.mailbox())]).toEqual([true, 1]);
@@ -83,7 +50,7 @@ describe('ReadyQueues', () => {
   });
 
   test('parked tasks are skipped until their type is unparked or they are reconsidered', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const { ready } = shard;
     const [song, picture, other, last] = ['sing', 'paint', 'sing', 'paint'].map((type) =>
       shard.arrive({ type }),
@@ -102,7 +69,7 @@ describe('ReadyQueues', () => {
   });
 
   test('a task is not parked behind a removed task or a task that follows it', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const { ready } = shard;
     const [first, second] = [shard.arrive(), shard.arrive()];
     ready.park(first);
@@ -115,7 +82,7 @@ describe('ReadyQueues', () => {
   });
 
   test('oldest returns the earliest acceptance time, wherever that task is queued', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const arrive = (priority: number, at: number): number => {
       const slot = shard.arrive({ priority });
       shard.state.tasks.accepted[slot] = at;
@@ -147,8 +114,8 @@ describe('ReadyQueues', () => {
     const operation = fc.tuple(fc.nat(4), fc.nat(1000), fc.nat(4), fc.constantFrom('a', 'b', 'c'));
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 150 }), (operations) => {
-        const plain = new Shard();
-        const sorted = new Shard();
+        const plain = new KeyedQueues();
+        const sorted = new KeyedQueues();
         const waiting = [plain.arrive()];
         sorted.arrive();
         for (const [what, pick, priority, type] of operations) {
@@ -186,7 +153,7 @@ describe('ReadyQueues', () => {
     const operation = fc.tuple(fc.nat(6), fc.nat(1000), fc.nat(4), fc.nat(2));
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 200 }), (operations) => {
-        const shard = new Shard();
+        const shard = new KeyedQueues();
         const { tasks } = shard.state;
         const waiting = new Map<string, number[]>(['a', 'b', 'c'].map((name) => [name, []]));
         const away: number[] = [];
@@ -233,7 +200,7 @@ describe('ReadyQueues', () => {
 
 describe('rebuilding after a replay', () => {
   test('a rebuild queues the due tasks in order, and reports those that are not due', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const slots = [{}, { notBefore: 500 }, { priority: 4 }, { notBefore: 501 }, {}].map((sketch) =>
       shard.feeder.task(sketch),
     );
@@ -246,7 +213,7 @@ describe('rebuilding after a replay', () => {
   });
 
   test('a rebuild orders tasks by acceptance, not by slot', () => {
-    const shard = new Shard();
+    const shard = new KeyedQueues();
     const first = shard.feeder.task();
     const second = shard.feeder.task();
     shard.state.finish(first, Outcome.succeeded);
@@ -258,7 +225,7 @@ describe('rebuilding after a replay', () => {
 });
 
 test('a task is due at its time, and overdue at its deadline, if it has one', () => {
-  const { state, feeder } = new Shard();
+  const { state, feeder } = new KeyedQueues();
   const slot = feeder.task({ notBefore: 10, deadline: 20, flags: Flag.deadline });
   expect([isDue(state, slot, 9), isDue(state, slot, 10)]).toEqual([false, true]);
   expect([isOverdue(state, slot, 19), isOverdue(state, slot, 20)]).toEqual([false, true]);

@@ -86,7 +86,7 @@ const COPIED = {
   deadLetter: DEAD_LETTER,
 };
 
-type Level3Operation = 'events' | 'suspend' | 'resume' | 'retain' | 'copyRecord' | 'archived';
+type Level3Operation = 'events' | 'suspend' | 'resume' | 'retain' | 'copyRecord' | 'archived' | 'admit';
 
 /** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
 const LEVEL_1: Readonly<
@@ -238,6 +238,7 @@ describe('records of feature level 3', () => {
     retain: [FIRST, 9, 4, { mailbox: 'planner', id: 'id', startedAt: 1_800_000_000_000, result: BODY }],
     copyRecord: [{ mailbox: 'planner', id: 'id', sequence: 7, bytes: BODY }],
     archived: ['planner', 'id', 7],
+    admit: [FIRST, 9, 4],
     copy: [{ ...COPIED, extensions }, ENTRY],
   };
   const golden: Record<string, string> = {
@@ -249,6 +250,7 @@ describe('records of feature level 3', () => {
     retain:
       '13070000000000010009000000040000000700706c616e6e657202006964000000c585317a42060000006120626f6479',
     copyRecord: '140700706c616e6e657202006964070000000000060000006120626f6479',
+    admit: '1607000000000001000900000004000000',
     archived: '150700706c616e6e657202006964070000000000',
     copy:
       '08080000000000000009000000030000000700706c616e6e65720400706c616e00008056febc78420203000000000000' +
