@@ -89,7 +89,7 @@ export class FairTurns {
 
   /**
    * Removes a task, if it was added. Only a delivery uses up a turn. Returns the task that has become the first of the
-   * queue, or `NONE`.
+   * queue, or the first task of another queue that has got the unused turn, or `NONE`.
    */
   remove(slot: number, isDelivered: boolean): number {
     const queue = this.find(slot);
@@ -107,7 +107,7 @@ export class FairTurns {
     key.queues.delete(queue.group);
     if (key.queues.size === 0) mailbox.keys.delete(key.name);
     if (mailbox.keys.size === 0) this.mailboxes.delete(this.state.tasks.mailbox[slot]!);
-    return NONE;
+    return isDelivered || key.queues.size === 0 ? NONE : passOnTurn(queue);
   }
 
   /** The first task of each queue of the mailbox. */
@@ -155,6 +155,18 @@ export class FairTurns {
     key.weight = fairnessWeight;
     return key;
   }
+}
+
+/**
+ * Gives the unused turn of a deleted queue to the last queue of its key, or each cancelled task would delay the key
+ * further. Returns the first task of that queue if its turn has changed, and otherwise `NONE`.
+ */
+function passOnTurn({ key, turn }: Queue): number {
+  const last = [...key.queues.values()].reduce((a, b) => (a.turn > b.turn ? a : b));
+  if (Math.max(turn, last.turn) === key.lastTurn) key.lastTurn -= 1 / key.weight;
+  if (last.turn <= turn) return NONE;
+  last.turn = turn;
+  return last.tasks[0]!;
 }
 
 /** Assigns the key its next turn. */

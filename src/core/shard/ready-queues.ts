@@ -241,7 +241,9 @@ export class ReadyQueues {
     if (location === Location.blocked || location === Location.fair) this.locations[slot] = Location.none;
     else this.withdraw(slot, mailbox);
     const next = this.fairTurns.isEmpty ? NONE : this.fairTurns.remove(slot, isDelivered);
-    if (next !== NONE) this.link(next, mailbox);
+    if (next === NONE) return;
+    if (this.locations[next] !== Location.fair) this.withdraw(next, mailbox);
+    this.link(next, mailbox);
   }
 
   /** Unlinks a task, and unparks the next of its group if necessary. */
