@@ -10,6 +10,12 @@ export interface AbortedLeasesOptions {
   readonly abortGraceMs?: number | undefined;
 }
 
+interface AbortedLease {
+  readonly epoch: number | undefined;
+  readonly grace: Timer;
+  readonly callbacks: (() => void)[];
+}
+
 /**
  * Tracks aborted leases whose handlers may still be running: until the worker settles the lease, or the grace period
  * ends. That state is only in the memory of the owner that aborted them.
@@ -17,25 +23,31 @@ export interface AbortedLeasesOptions {
 export class AbortedLeases {
   private readonly options: AbortedLeasesOptions;
   /** By {@link leaseKey}. */
-  private readonly leases = new Map<string, { readonly grace: Timer; readonly callbacks: (() => void)[] }>();
+  private readonly leases = new Map<string, AbortedLease>();
 
   constructor(options: AbortedLeasesOptions) {
     this.options = options;
   }
 
-  /** Calls `stopped` when the handler of an aborted lease no longer counts as running. */
-  whenStopped(lease: LeaseId, stopped: () => void): void {
+  /**
+   * Calls `stopped` when the handler of an aborted lease no longer counts as running. `knowsEpoch` says whether the lease
+   * has the epoch that its holder uses.
+   */
+  whenStopped(lease: LeaseId, knowsEpoch: boolean, stopped: () => void): void {
     const { clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
     const key = leaseKey(lease);
     const known = this.leases.get(key);
-    if (known) known.callbacks.push(stopped);
-    else
-      this.leases.set(key, { grace: clock.after(abortGraceMs, () => this.stop(key)), callbacks: [stopped] });
+    if (known) return void known.callbacks.push(stopped);
+    const grace = clock.after(abortGraceMs, () => this.stop(key));
+    this.leases.set(key, { epoch: knowsEpoch ? lease.epoch : undefined, grace, callbacks: [stopped] });
   }
 
   /** Call when a worker has settled a lease, which may have been aborted. */
   settled(lease: LeaseId): void {
-    if (this.leases.size > 0) this.stop(leaseKey(lease));
+    if (this.leases.size === 0) return;
+    const key = leaseKey(lease);
+    // After a crash, another worker may have the same delivery number from an earlier epoch.
+    if ((this.leases.get(key)?.epoch ?? lease.epoch) === lease.epoch) this.stop(key);
   }
 
   private stop(key: string): void {

@@ -37,7 +37,10 @@ export class KeyScheduler {
     const slots: number[] = [];
     for (const slot of tasks.slots()) if (this.needsKey(slot)) slots.push(slot);
     // A task that has started keeps its key, although a replayed dead letter may be earlier.
-    const rank = (slot: number): number => HOLDERS_FIRST.indexOf(tasks.state[slot]!);
+    const rank = (slot: number): number => {
+      if (tasks.state[slot] === State.leased) return 0;
+      return tasks.deliveries[slot]! > 0 && !(tasks.flags[slot]! & Flag.replayed) ? 1 : 2;
+    };
     slots.sort((a, b) => rank(a) - rank(b) || tasks.order[a]! - tasks.order[b]!);
     for (const slot of slots) this.options.serialKeys.add(slot);
   }
@@ -45,6 +48,11 @@ export class KeyScheduler {
   /** Call when a task has entered its mailbox, before it is added to the ready queues. */
   entered(slot: number): void {
     if (this.needsKey(slot)) this.options.serialKeys.add(slot);
+  }
+
+  /** Call when it is committed that the busy policy of a task was applied. */
+  admitted(slot: number): void {
+    this.reconsider(slot);
   }
 
   /** Call when the end of a task is committed. */
@@ -58,7 +66,7 @@ export class KeyScheduler {
     const { state, serialKeys, leaseTable, abortedLeases, clock, poll } = this.options;
     if (!serialKeys.queueOf(slot)) return;
     const unlock = serialKeys.lock(slot);
-    abortedLeases.whenStopped(leaseTable.leaseOf(slot), () => {
+    abortedLeases.whenStopped(leaseTable.leaseOf(slot), leaseTable.isReachable(slot), () => {
       const holder = unlock();
       if (holder === NONE) return;
       const mailbox = state.tasks.mailbox[holder]!;
@@ -95,5 +103,3 @@ export class KeyScheduler {
     mark(state.tasks.mailbox[slot]!);
   }
 }
-
-const HOLDERS_FIRST: readonly number[] = [State.leased, State.suspended, State.queued];

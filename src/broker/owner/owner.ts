@@ -16,6 +16,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { LeaseId } from '../../wire/native/lease.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { TaskTimers } from './task-timers.ts';
 import { Replayer } from './replay.ts';
@@ -482,6 +483,10 @@ export class Owner implements StateListener {
       this.uncommitted.transition[slot] = PendingTransition.none;
   }
 
+  admitted(slot: number): void {
+    this.keyScheduler.admitted(slot);
+  }
+
   eventsAdded(slot: number): void {
     this.waiters.changed(slot);
   }
@@ -653,15 +658,15 @@ export class Owner implements StateListener {
     return this.options.deliveryBlocked();
   }
 
-  /** Whether a task with this id hash is live, or was accepted recently. A task that may still be rejected is not. */
-  isKnown(hash: Uint32Array): boolean {
+  /** Whether a task with this id hash is live, or was accepted recently. `undefined` if it may still be rejected. */
+  isKnown(hash: Uint32Array): boolean | undefined {
     const { dedup, tasks } = this.state;
     const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
     if (entry < 0) return false;
     const slot = dedup.slot(entry);
-    return slot === NONE
-      ? dedup.outcome(entry) !== Outcome.rejected
-      : !(tasks.flags[slot]! & Flag.busyPolicy);
+    if (slot === NONE) return dedup.outcome(entry) !== Outcome.rejected;
+    const isPending = tasks.flags[slot]! & Flag.busyPolicy && tasks.kind[slot] === Kind.task;
+    return isPending && keysOf(this.state, slot).ifBusy === BusyPolicy.REJECT ? undefined : true;
   }
 
   /** Cancels a task, and calls `cancelled` when that is committed. Returns false if the task has already ended. */

@@ -38,6 +38,8 @@ export interface StateListener {
   broadcast(slot: number): void;
   /** The lease of the task is committed. */
   leased(slot: number): void;
+  /** It is committed that the busy policy of the task was applied. */
+  admitted(slot: number): void;
   /** The task has new events. */
   eventsAdded(slot: number): void;
   /** The task waits for input. */
@@ -63,6 +65,7 @@ export const NO_LISTENER: StateListener = {
   queued() {},
   broadcast() {},
   leased() {},
+  admitted() {},
   eventsAdded() {},
   suspended() {},
   recordAdded() {},
@@ -287,6 +290,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     restoreSnapshot(state, slot, task);
+    // Its publisher was told that it is accepted.
+    state.admit(slot);
     // The epochs of this shard may repeat those of the other, so no lease here may count as the writer.
     const stream = state.streams.get(slot);
     if (stream?.writer) stream.writer = { ...stream.writer, delivery: 0 };
@@ -522,7 +527,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
 
   admit(order: number, tag: number, hint: number): void {
     const slot = this.state.find(order, tag, hint);
-    if (slot !== NONE) this.state.admit(slot);
+    if (slot === NONE) return;
+    this.state.admit(slot);
+    this.listener.admitted(slot);
   }
 
   private duplicate({ order, tag }: Pick<IncomingTask, 'order' | 'tag'> = this.incoming): void {

@@ -70,7 +70,7 @@ export class Throttling {
     const key = leaseKey(lease);
     gate.addRunning(key);
     this.abortedIn.set(key, gate.name);
-    abortedLeases.whenStopped(lease, () => {
+    abortedLeases.whenStopped(lease, leaseTable.isReachable(slot), () => {
       this.abortedIn.delete(key);
       const current = this.gates.get(gate.name);
       current?.ended(key);

@@ -1,5 +1,5 @@
 import type { Clock } from '../../std/clock.ts';
-import type { HubError } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
@@ -9,7 +9,8 @@ const WORDS = 4;
 
 /** The part of an owner that checks whether ids are known. */
 export interface DedupOwner {
-  isKnown(hash: Uint32Array): boolean;
+  /** `undefined` while it is not decided whether the task is accepted. */
+  isKnown(hash: Uint32Array): boolean | undefined;
   readonly readBarrier: { waitForEnd(callback: (error: HubError | undefined) => void): void };
 }
 
@@ -36,10 +37,12 @@ export class DuplicateCheck {
       (hashes, [shard], done) => {
         const one = owner(shard!)!;
         const results = lookUp(one, hashes);
-        if (!results.includes(false)) return done(undefined, results);
+        if (results.every((known) => known === true)) return done(undefined, results);
         one.readBarrier.waitForEnd((error) => {
-          if (error) done(error, undefined);
-          else done(undefined, lookUp(one, hashes));
+          if (error) return done(error, undefined);
+          const final = lookUp(one, hashes);
+          if (final.every((known) => known !== undefined)) done(undefined, final);
+          else done(undecided(), undefined);
         });
       },
     );
@@ -79,11 +82,16 @@ export class DuplicateCheck {
   }
 }
 
-function lookUp(owner: DedupOwner, hashes: Uint32Array): boolean[] {
-  const results: boolean[] = [];
+function lookUp(owner: DedupOwner, hashes: Uint32Array): (boolean | undefined)[] {
+  const results: (boolean | undefined)[] = [];
   for (let at = 0; at < hashes.length; at += WORDS)
     results.push(owner.isKnown(hashes.subarray(at, at + WORDS)));
   return results;
+}
+
+function undecided(): HubError {
+  const message = 'it is not known yet whether an earlier publish was accepted; publish the same id again';
+  return new HubError('unavailable', message, { retryAfterMs: 200 });
 }
 
 /** Little-endian. */

@@ -2,7 +2,7 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { ShardState } from './state.ts';
 import type { TaskHeap } from './task-heaps.ts';
 import { TaskHeaps } from './task-heaps.ts';
-import { NONE } from './task-table.ts';
+import { Flag, NONE } from './task-table.ts';
 
 /** The unfinished tasks of one mailbox that have the same serial key. */
 export interface SerialQueue {
@@ -44,10 +44,13 @@ export class SerialKeys {
     return this.find(slot);
   }
 
-  /** Whether the task has its key, and may be delivered. */
+  /**
+   * Whether the task has its key, and may be delivered. The effects of its busy policy must be committed first, or the
+   * next owner could reject a task that has run, or run one that it has replaced.
+   */
   admits(slot: number): boolean {
     const queue = this.find(slot);
-    return queue?.holder === slot && queue.locks === 0;
+    return queue?.holder === slot && queue.locks === 0 && !(this.state.tasks.flags[slot]! & Flag.busyPolicy);
   }
 
   /** How many tasks with the same key precede the task, counting up to `max`. */

@@ -272,7 +272,7 @@ export class ShardState {
    */
   release(slot: number, deliveries: number, notBefore: number, counts: boolean, addFlags = 0): void {
     this.makeQueued(slot);
-    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~Flag.lost) | addFlags;
+    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~(Flag.lost | Flag.replayed)) | addFlags;
     this.tasks.deliveries[slot] = deliveries;
     this.tasks.notBefore[slot] = notBefore;
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
@@ -347,7 +347,8 @@ export class ShardState {
     tasks.accepted[slot] = now;
     tasks.notBefore[slot] = 0;
     tasks.deadline[slot] = 0;
-    tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect);
+    tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
+    if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
     this.deadLetters.delete(slot);
   }
 

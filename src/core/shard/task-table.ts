@@ -44,10 +44,15 @@ export const Flag = {
   affinity: 0x400,
   /** The task has a busy policy that no owner has applied yet. */
   busyPolicy: 0x800,
+  /** The task has a serial key, and has not come back from a delivery since its dead letter was replayed. */
+  replayed: 0x1000,
 } as const;
 
 /** The flags that say which keys a task has. They never change, so only its entry stores them. */
 export const KEY_FLAGS = Flag.serial | Flag.fair | Flag.affinity;
+
+/** The flags of a task with a serial key that change. A snapshot stores them as an extension. */
+export const SERIAL_FLAGS = Flag.busyPolicy | Flag.replayed;
 
 /** The identity of a task in the log: the sequence number of its first record, and its index in that record. */
 export function orderOf(sequence: number, index: number): number {

@@ -1,7 +1,7 @@
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import type { StreamWriter } from '../../core/shard/task-streams.ts';
-import { State } from '../../core/shard/task-table.ts';
+import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { appendEvents } from '../native/stream-events.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
@@ -32,14 +32,23 @@ export interface Extensions {
   /** A serialized `agenthub.v1.Content`. */
   state?: Uint8Array | undefined;
   isSuspended?: boolean;
+  /** The task's `SERIAL_FLAGS`. */
+  serialFlags?: number;
 }
 
-const Tag = { events: 1, writer: 2, state: 3, suspended: 4 } as const;
+const Tag = { events: 1, writer: 2, state: 3, suspended: 4, serialFlags: 5 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
 export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: number): TaskSnapshot {
   const stream = streams.get(slot);
   const isSuspended = tasks.state[slot] === State.suspended;
+  const serialFlags = tasks.flags[slot]! & SERIAL_FLAGS;
+  const streamed = stream && {
+    events: stream.slice(),
+    writer: stream.writer,
+    state: stream.state,
+    isSuspended,
+  };
   return {
     flags: tasks.flags[slot]!,
     attempts: tasks.attempts[slot]!,
@@ -48,9 +57,7 @@ export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: nu
     notBefore: tasks.notBefore[slot]!,
     deadline: tasks.deadline[slot]!,
     deadLetter: deadLetters.get(slot),
-    extensions:
-      stream &&
-      encodeExtensions({ events: stream.slice(), writer: stream.writer, state: stream.state, isSuspended }),
+    extensions: streamed || serialFlags ? encodeExtensions({ ...streamed, serialFlags }) : undefined,
   };
 }
 
@@ -62,8 +69,9 @@ export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskS
   if (deadLetter) state.markDead(slot, deadLetter);
   if (!extensions) return;
   const decoded = decodeExtensions(extensions);
-  extendStream(state, slot, decoded);
+  if (decoded.events ?? decoded.writer ?? decoded.state) extendStream(state, slot, decoded);
   if (decoded.isSuspended) state.suspend(slot, deliveries, notBefore);
+  state.tasks.flags[slot]! |= (decoded.serialFlags ?? 0) & SERIAL_FLAGS;
 }
 
 /** Appends the events to the stream of a task, and replaces its writer and saved state where they are set. */
@@ -115,7 +123,10 @@ export function encodeExtensions(extensions: Extensions): Buffer {
 }
 
 /** Like {@link encodeExtensions}, into a writer. */
-export function writeExtensions(to: ByteWriter, { events, writer, state, isSuspended }: Extensions): void {
+export function writeExtensions(
+  to: ByteWriter,
+  { events, writer, state, isSuspended, serialFlags }: Extensions,
+): void {
   const field = (tag: number, write: () => void): void => {
     to.u8(tag);
     const at = to.claim(4);
@@ -126,6 +137,7 @@ export function writeExtensions(to: ByteWriter, { events, writer, state, isSuspe
   if (writer) field(Tag.writer, () => writeStreamWriter(to, writer));
   if (state) field(Tag.state, () => to.bytes(state));
   if (isSuspended) field(Tag.suspended, () => {});
+  if (serialFlags) field(Tag.serialFlags, () => to.u16(serialFlags));
 }
 
 /**
@@ -143,6 +155,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.writer) extensions.writer = readStreamWriter(reader);
     else if (tag === Tag.state) extensions.state = reader.take(length);
     else if (tag === Tag.suspended) extensions.isSuspended = true;
+    else if (tag === Tag.serialFlags) extensions.serialFlags = reader.u16();
     else throw tooNew();
   }
   return extensions;

@@ -57,6 +57,7 @@ class Reader {
       deadLettered: note('died'),
       removing: note('ending'),
       duplicate: note('duplicate'),
+      admitted: note('admitted'),
       posted: note('posted'),
       epochBegan: note('epochBegan'),
     };
