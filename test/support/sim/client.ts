@@ -411,8 +411,12 @@ export class SimClient implements ClientEnd {
     if (!job) return;
     this.unchanged = false;
     this.held.delete(lease);
+    const { clock, random } = this.world;
     // Some clients finish the task nevertheless.
-    if (this.world.random.chance(0.9)) job.timer?.cancel();
+    if (random.chance(0.9)) job.timer?.cancel();
+    // The SDKs release the lease when the handler has returned, which frees the key.
+    if (job.delivered.task?.serialKey && random.chance(0.7))
+      clock.after(random.float() * this.behavior.workMs, () => this.settle(lease, 'released', '', 0));
   }
 
   private delivered(delivered: Delivered): void {

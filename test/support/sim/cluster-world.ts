@@ -42,6 +42,7 @@ import { StreamTraffic } from './stream-traffic.ts';
 import { StreamingClient } from './streaming-client.ts';
 import { CAPABILITIES, MAILBOXES, REPLIES, Traffic } from './traffic.ts';
 import type { WorldOptions } from './world.ts';
+import { ABORT_GRACE_MS } from './world.ts';
 
 /** Options that a seed does not decide. */
 export interface ClusterWorldOptions extends WorldOptions {
@@ -187,6 +188,7 @@ export class ClusterWorld implements StreamEnvironment {
       fullLogs,
       repeats,
       slices: options.slices,
+      keys: options.keys,
     });
     if (options.streams) this.streamTraffic = new StreamTraffic(this, this.traffic, SLOWDOWN);
     this.trace(() => JSON.stringify(plan));
@@ -353,7 +355,7 @@ export class ClusterWorld implements StreamEnvironment {
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
         throttles: () => plan.throttles,
-        abortGraceMs: 50,
+        abortGraceMs: ABORT_GRACE_MS,
         retention: {
           taskMs: LONG_MS,
           resultMs: LONG_MS,

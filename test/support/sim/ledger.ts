@@ -1,3 +1,4 @@
+import { status } from '@grpc/grpc-js';
 import { Outcome } from '../../../src/core/shard/state.ts';
 import { scheduleOf } from '../../../src/core/cron.ts';
 import type { Clock } from '../../../src/std/clock.ts';
@@ -5,6 +6,7 @@ import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Refusal, ServerFrame, Welcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { Observer, SimConnection } from './connection.ts';
@@ -214,6 +216,10 @@ export class Ledger implements Observer {
   private readonly crediting = new Set<number>();
   /** All leases that brokers have ever granted. */
   private readonly issued = new Set<string>();
+  /** The leases for which a settlement has reached a broker. */
+  readonly settledLeases = new Set<string>();
+  /** The nonces of publishes that began after their task was acknowledged. */
+  private readonly republished = new Set<string>();
   /** Tasks by their names in the log; for results, the tasks that they belong to. */
   private readonly named = new Map<string, TaskHistory>();
   /**
@@ -227,6 +233,8 @@ export class Ledger implements Observer {
   private readonly listened = new Set<string>();
   /** Mailboxes in which a task may be overtaken by a later one. */
   readonly unordered = new Set<string>();
+  /** Mailboxes that have had a fairness key. There, only tasks with the same key and type keep their order. */
+  private readonly fair = new Set<string>();
   /** Mailboxes that have moved since the beginning. */
   private readonly scattered = new Set<string>();
   private backAt = Infinity;
@@ -255,6 +263,8 @@ export class Ledger implements Observer {
     if (!history) this.histories.set(key, (history = new TaskHistory(fields, false, scattered)));
     this.byNonce.set(nonce, history);
     history.tries++;
+    if (fields.fairnessKey) this.fair.add(fields.to);
+    if (history.acked) this.republished.add(nonce);
   }
 
   history(nonce: string): TaskHistory {
@@ -274,7 +284,21 @@ export class Ledger implements Observer {
     const history = this.history(nonce);
     if (refusal) {
       if (isDefinite(refusal)) history.refusals++;
+      if (refusal.code === Number(status.ALREADY_EXISTS)) this.checkRejection(history, nonce);
     } else this.acknowledged(history);
+  }
+
+  /** Only a new task that asks for it may be refused because of its serial key, and only if another has had the key. */
+  private checkRejection(history: TaskHistory, nonce: string): void {
+    const { id, ifBusy } = history.fields;
+    this.count('rejected');
+    if (this.republished.has(nonce) && !history.scattered)
+      throw new InvariantViolation(`${id} was acknowledged, and then rejected`);
+    const mayBeBusy = [...this.histories.values()].some(
+      (other) => other.receipts > 0 && haveSameSerialKey(history, other),
+    );
+    if (ifBusy !== BusyPolicy.REJECT || !mayBeBusy)
+      throw new InvariantViolation(`${id} was rejected without a reason`);
   }
 
   private created(history: TaskHistory): void {
@@ -459,6 +483,7 @@ export class Ledger implements Observer {
   }
 
   private settling({ lease, verdict, text }: SimSettlement): void {
+    this.settledLeases.add(lease);
     const name = leaseName(lease);
     const history = this.named.get(name);
     if (history?.hasName(name) && verdict === 'completed') history.workerResults.add(text);
@@ -492,7 +517,9 @@ export class Ledger implements Observer {
           // The task may still be accepted from another connection.
           else if (history.open.size > 0) history.tries++;
         });
-        for (const index of event.ack.created) this.created(this.history(nonces[index]!));
+        // A task may be new, and yet be refused because its serial key is busy.
+        const created = event.ack.created.filter((index) => !refused.some((one) => one.index === index));
+        for (const index of created) this.created(this.history(nonces[index]!));
         for (const index of event.ack.duplicates) this.duplicate(this.history(nonces[index]!));
       } else {
         const { batch, refused } = event.ack;
@@ -643,6 +670,7 @@ export class Ledger implements Observer {
         `${name} is delivered to ${connection.session} while the healthy ${heldLease.session} holds it`,
       );
     }
+    if (task?.serialKey) this.checkSerialKey(this.historyOf(task, mailbox), delivered.shard);
     this.heldLeases.set(name, {
       lease,
       session: connection.session,
@@ -655,6 +683,21 @@ export class Ledger implements Observer {
       listedAt: 0,
     });
     this.crediting.add(delivered.attachment);
+  }
+
+  /** No healthy session may hold another task with the serial key of a task that is being delivered. */
+  private checkSerialKey(history: TaskHistory, shard: number): void {
+    for (const [name, heldLease] of history.scattered ? [] : this.heldLeases) {
+      const other = this.named.get(name);
+      if (other?.name !== name || other.scattered || !haveSameSerialKey(history, other)) continue;
+      // In a cluster, an abort may take longer than its grace time to reach the holder.
+      const mayBeAborted = other.cancelRequested || other.fields.maxRunMs > 0 || other.workerResults.size > 0;
+      if (this.cluster.lagMs > 0 && mayBeAborted) continue;
+      if (this.isHolderHealthy(heldLease) && !this.mayPresumeLost(heldLease, shard))
+        throw new InvariantViolation(
+          `${history.id} is delivered while ${other.id} is held by the healthy ${heldLease.session}, with the same serial key`,
+        );
+    }
   }
 
   /** Whether the broker has no reason to doubt the holder, and has no frame pending for it. */
@@ -718,7 +761,9 @@ export class Ledger implements Observer {
     history.lastDelivery = delivery;
     history.deliveries++;
     if (!first || delivery > 1 || redriven || history.dueAt > 0 || this.unordered.has(mailbox)) return;
-    this.inOrder(what, `${mailbox} ${fields.priority || 2}`, session, order);
+    if (fields.serialKey) return;
+    const lane = this.fair.has(fields.to) ? `${fields.fairnessKey ?? ''} ${fields.type}` : '';
+    this.inOrder(what, `${mailbox} ${fields.priority || 2} ${lane}`, session, order);
   }
 
   /** Checks that hold only while a task can't have been accepted twice. */
@@ -1177,6 +1222,12 @@ export class Ledger implements Observer {
   private count(what: string): void {
     this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
   }
+}
+
+function haveSameSerialKey(one: TaskHistory, other: TaskHistory): boolean {
+  return (
+    one !== other && one.fields.to === other.fields.to && one.fields.serialKey === other.fields.serialKey
+  );
 }
 
 function shardOfLease(lease: string): number {

@@ -3,6 +3,16 @@ type Method = (...args: never[]) => unknown;
 /** Restores a class. */
 export type Remove = () => void;
 
+/** A bug that a simulation must detect. */
+export interface PlantedBug {
+  readonly plant: () => Remove;
+  readonly simulation: 'streams' | 'cluster-streams' | 'keys' | 'cluster-keys';
+  /** A seed that detects the bug. */
+  readonly hint: number;
+  /** The violations that this bug explains. */
+  readonly symptom: RegExp;
+}
+
 /**
  * Plants a bug: replaces a method or getter of a class by a function that gets the object, the original and the
  * arguments. The code in `src` does not know about it.

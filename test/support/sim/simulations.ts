@@ -99,6 +99,18 @@ export const SIMULATIONS = {
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
     },
   },
+  keys: {
+    title: 'one broker with faults, whose tasks have serial and fairness keys',
+    defaultSeeds: 60,
+    chunk: 500,
+    load: async () => (await import('./key-worlds.ts')).runKeys,
+  },
+  'cluster-keys': {
+    title: 'a cluster with faults, whose tasks have serial and fairness keys',
+    defaultSeeds: 24,
+    chunk: 200,
+    load: async () => (await import('./key-worlds.ts')).runClusterKeys,
+  },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
     defaultSeeds: 100,

@@ -9,21 +9,11 @@ import { EventKind, TaskStream } from '../../../src/core/shard/task-streams.ts';
 import { SettlementScan, Verdict } from '../../../src/wire/native/client-frame.ts';
 import type { LeaseId } from '../../../src/wire/native/lease.ts';
 import { WriteScan } from '../../../src/wire/native/write-scan.ts';
-import type { Remove } from './planted.ts';
+import type { PlantedBug, Remove } from './planted.ts';
 import { replace, together } from './planted.ts';
 
-/** A planted bug for the simulations of streams. */
-export interface StreamBug {
-  readonly plant: () => Remove;
-  readonly simulation: 'streams' | 'cluster-streams';
-  /** A seed that detects the bug. */
-  readonly hint: number;
-  /** The violations that this bug explains. */
-  readonly symptom: RegExp;
-}
-
 /** The bugs, by description. */
-export const STREAM_BUGS: Readonly<Record<string, StreamBug>> = {
+export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a chunk from a stale lease is stored': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan),
     simulation: 'streams',

@@ -2,11 +2,12 @@ import type { Clock } from '../../../src/std/clock.ts';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { SeededRandom } from '../random.ts';
 import type { GeneratedTask, Subscription, ClientBehavior } from './client.ts';
+import { KeyTraffic } from './key-traffic.ts';
 import type { Ledger, TaskHistory } from './ledger.ts';
 
 const AGENTS = ['ann', 'bob', 'cid', 'dee'];
 /** An agent whose workers accept only some types, so that its tasks overtake each other. */
-const FILTERED_AGENT = 'dee';
+export const FILTERED_AGENT = 'dee';
 export const CAPABILITIES: readonly string[] = ['ocr', 'sum'];
 const REQUESTERS = ['eve', 'fay'];
 
@@ -28,17 +29,21 @@ export interface TrafficOptions {
   readonly repeats?: boolean;
   /** Whether many tasks are broadcasts. */
   readonly slices?: boolean | undefined;
+  /** Whether most tasks have keys. */
+  readonly keys?: boolean | undefined;
 }
 
 /** Draws the behaviour of clients, and the tasks that they publish. */
 export class Traffic {
   private readonly options: TrafficOptions;
+  private readonly keys: KeyTraffic | undefined;
   private tasks = 0;
   /** The ids of streaming tasks. A second publish after a change of the rules could create a second stream. */
   private readonly publishedOnce = new Set<string>();
 
   constructor(options: TrafficOptions) {
     this.options = options;
+    if (options.keys) this.keys = new KeyTraffic(options.random);
     options.ledger.unordered.add(FILTERED_AGENT);
   }
 
@@ -62,7 +67,7 @@ export class Traffic {
       return { fields: { ...known.fields, payload }, nonce };
     const isBroadcast = random.chance(this.options.slices ? 0.2 : 0.04);
     const named = isBroadcast || random.chance(0.95);
-    const fields: TaskFields = {
+    const plain: TaskFields = {
       id: named ? `t${this.tasks}` : '',
       to: isBroadcast ? '*' : this.one(MAILBOXES),
       type: random.chance(0.2) ? '' : this.one(CAPABILITIES),
@@ -81,6 +86,7 @@ export class Traffic {
       ttlMs: 0,
       keepResult: this.tasks % 3 === 0,
     };
+    const fields = this.keys && named && !isBroadcast ? this.keys.addKeys(plain) : plain;
     if (this.options.repeats && named && !isBroadcast && this.tasks % 16 === 0)
       return { fields: { ...fields, deadlineMs: 0, notBeforeMs: 0, repeat: EVERY_SECOND }, nonce };
     // Half of the tasks with an absolute time also have a relative one, which takes precedence.

@@ -43,6 +43,9 @@ const LONG_MS = 3_600_000;
 /** The virtual time in which a simulation without faults must converge. */
 const CONVERGENCE_MS = 15_000;
 
+/** How long an aborted handler keeps its serial key and its throttle's slot, in milliseconds. */
+export const ABORT_GRACE_MS = 50;
+
 /** How far the clock may be off, in milliseconds. */
 const SKEW_MS = 300;
 
@@ -57,6 +60,8 @@ export interface WorldOptions {
   readonly streams?: boolean;
   /** Whether many tasks are broadcasts, and each of their copies is a slice. */
   readonly slices?: boolean;
+  /** Whether most tasks have serial, fairness or affinity keys. Such a world must run in `watchKeys`. */
+  readonly keys?: boolean;
   /** Called after each step, with all owners that serve. */
   readonly stepped?: (owners: readonly Owner[]) => void;
 }
@@ -105,7 +110,8 @@ export class World implements StreamEnvironment, Tap {
       cluster: { ...SINGLE_BROKER, skewMs: plan.clock > 0 ? 2 * SKEW_MS : 0 },
       trace: (line) => this.trace(line),
     });
-    this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: 1, slices: options.slices });
+    const { slices, keys } = options;
+    this.traffic = new Traffic({ clock, random, ledger: this.ledger, slowdown: 1, slices, keys });
     if (options.streams) this.streamTraffic = new StreamTraffic(this, this.traffic, 1);
     this.trace(() => JSON.stringify(plan));
     this.boot();
@@ -210,6 +216,7 @@ export class World implements StreamEnvironment, Tap {
           maxRunMs: 0,
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
+        abortGraceMs: ABORT_GRACE_MS,
         retention: {
           taskMs: kept,
           resultMs: kept,
