@@ -4,6 +4,7 @@ import { shortDuration } from '../std/duration.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { withoutOpenSequence } from './output-splitter.ts';
+import { keyFields, keysView } from './task-keys.ts';
 import type { HasPayload } from './views.ts';
 import { contentOf, headerText, payloadView, resultView } from './views.ts';
 
@@ -23,6 +24,7 @@ export function recordView(record: TaskRecord, result: TaskResult = record.resul
     ...(startedAtMs === undefined ? {} : { startedAt: time(startedAtMs) }),
     finishedAt: time(result.finishedAtMs),
     events: record.eventCount,
+    ...keysView(task),
     headers: task.headers,
     contextId: task.contextId,
     ...storedView(task, record.payloadBytes),
@@ -47,6 +49,7 @@ export function recordFields(record: TaskRecord, now: number, result: TaskResult
     executor: result.executor,
     error: result.error,
     events: record.eventCount || undefined,
+    ...keyFields(task),
     context: task.contextId,
     headers: headerText(task.headers),
     payload: storedText(task, record.payloadBytes),

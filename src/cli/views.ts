@@ -4,6 +4,7 @@ import { shortDuration } from '../std/duration.ts';
 import { eventBusContent } from '../wire/eventbus/content.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
+import { keyFields, keysView } from './task-keys.ts';
 
 /** A task, a result, a progress report, or the content of an event. */
 export interface HasPayload {
@@ -42,6 +43,7 @@ export function taskView(info: TaskInfo): object {
     ...(isStored(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
     ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
     ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
+    ...keysView(task ?? info),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
@@ -74,6 +76,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     'not before': notBeforeMs === undefined ? undefined : time(notBeforeMs),
     deadline: deadlineMs === undefined ? undefined : time(deadlineMs),
     repeats: info.repeat && `${info.repeat.cron} ${info.repeat.timeZone}`,
+    ...keyFields(task ?? info),
     executor: info.executor,
     session: info.sessionId,
     'held since': heldSinceMs === undefined ? undefined : ago(heldSinceMs),

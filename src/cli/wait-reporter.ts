@@ -48,7 +48,7 @@ export class WaitReporter implements Disposable {
     const { to: mailbox, id: taskId } = this.task;
     try {
       const { task, wait } = await this.hub.call(Broker.method.getTask, { taskId, mailbox, explain: true });
-      const cause = `${wait?.cause} ${task?.attempts} ${task?.questionNumber}`;
+      const cause = `${wait?.cause} ${wait?.blockedBy} ${task?.attempts} ${task?.questionNumber}`;
       if (task && wait && cause !== this.lastCause && !this.closed) {
         this.lastCause = cause;
         const info = new TaskInfo(task);

@@ -104,14 +104,24 @@ export class Inbox implements Receiver {
    * arrived and been dropped; otherwise `undefined`.
    */
   forget(mailbox: string, taskId: string, expectation: Expectation): Promise<void> | undefined {
+    if (!this.withdraw(mailbox, taskId, expectation)) return undefined;
     const key = keyOf(mailbox, taskId);
-    if (!this.waitingFor(key).includes(expectation)) return undefined;
-    const others = this.waitingFor(key).filter((one) => one !== expectation);
-    if (others.length > 0) return void this.expected.set(key, others);
-    this.expected.delete(key);
     const dropped = this.settled.get(key)?.dropped ?? Promise.withResolvers();
     this.settled.set(key, { dropped });
     return dropped.promise;
+  }
+
+  /**
+   * Removes a request, and does not drop a later result with its id. Returns whether it was the last request for that
+   * result.
+   */
+  withdraw(mailbox: string, taskId: string, expectation: Expectation): boolean {
+    const key = keyOf(mailbox, taskId);
+    if (!this.waitingFor(key).includes(expectation)) return false;
+    const others = this.waitingFor(key).filter((one) => one !== expectation);
+    if (others.length > 0) this.expected.set(key, others);
+    else this.expected.delete(key);
+    return others.length === 0;
   }
 
   /** Gives a kept result to the requests that wait for it. If it is also delivered here, that one is dropped. */

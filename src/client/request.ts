@@ -109,7 +109,7 @@ export class Request {
     });
     this.published.then(
       (handle) => this.accepted(handle),
-      (error: HubError) => this.fail(error),
+      (error: HubError) => this.refused(error),
     );
     opened.catch((error: HubError) => {
       void this.fail(error);
@@ -156,6 +156,12 @@ export class Request {
     // A kept result may be there already. If this fails, the next poll tries again.
     if (this.mayBeKept) this.lookUp().catch(() => {});
     if (this.mayBeKept || this.options.onProgress) this.polling = this.deps.poller.start(() => this.poll());
+  }
+
+  private refused(error: HubError): void {
+    // A busy serial key leaves the id free, so a later result with that id belongs to another task.
+    if (error.code === 'conflict') this.deps.inbox.withdraw(this.task.to, this.task.id, this.expectation);
+    void this.fail(error);
   }
 
   private async poll(): Promise<boolean> {

@@ -1,5 +1,6 @@
 import type { Config } from '../config/schema.ts';
 import type { AgentOptions } from '../frontend/a2a/binding/agents.ts';
+import { Glob } from '../std/glob.ts';
 import { systemClock, systemRandom } from '../std/system.ts';
 
 /** What the A2A agents on both ports share. */
@@ -10,6 +11,7 @@ export function agentOptions({ a2a, auth, jwt, serviceAccounts }: Config): Agent
     random: systemRandom,
     publicUrl: a2a.publicUrl,
     grpcAddress: a2a.grpcAddress,
+    serialMailboxes: a2a.serialMailboxes.map((pattern) => new Glob(pattern)),
     requiresToken: sources.some((source) => source !== undefined),
   };
 }

@@ -118,6 +118,10 @@ test('tasks, results and dead letters are imported unchanged from a folder to NA
         maxAttempts: 9,
         backoffMs: 10,
         maxRunMs: 5000,
+        serialKey: 'scan',
+        ifBusy: 'reject',
+        fairnessKey: 'acme',
+        fairnessWeight: 3,
         ...common,
       },
       {

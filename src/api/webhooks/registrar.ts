@@ -222,6 +222,7 @@ const DEFINITE_REFUSALS: ReadonlySet<string> = new Set([
   'invalid',
   'permission',
   'precondition',
+  'conflict',
   'exhausted',
 ]);
 

@@ -18,11 +18,13 @@ import { Progress } from '../progress.ts';
 import type { Output } from '../output.ts';
 import { note, warn } from '../output.ts';
 import { publishLines } from '../publish-lines.ts';
+import type { KeyFlags } from '../task-keys.ts';
+import { addKeyOptions, keysOf } from '../task-keys.ts';
 import { checkPayload } from '../text-payload.ts';
 import { payloadText, readable, resultView } from '../views.ts';
 import { WaitReporter } from '../wait-reporter.ts';
 
-interface Flags {
+interface Flags extends KeyFlags {
   readonly file?: string;
   readonly lines?: boolean;
   readonly type?: string;
@@ -100,7 +102,9 @@ export function addTaskPublish(task: Command, cli: Cli): void {
       'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
     )
     .option('--header <name=value>', 'header of the task; can be repeated', collectValues)
-    .option('--context <id>', 'conversation that the task belongs to')
+    .option('--context <id>', 'conversation that the task belongs to');
+  addKeyOptions(command);
+  command
     .addOption(
       withChoices(
         new Option('--durability <level>', 'fail if the broker is less durable than this'),
@@ -121,6 +125,10 @@ export function addTaskPublish(task: Command, cli: Cli): void {
           'a task for any agent that can summarize; print the summary',
         ],
         ['seq 1000 | agenthub task publish counter --lines', 'a thousand tasks'],
+        [
+          "agenthub task publish type:chat 'Make it Paris' --key thread-42 --if-busy interrupt",
+          'a message that cancels the unfinished ones of its conversation',
+        ],
         [
           "agenthub task publish ops '{}' --content-type application/json --delay 1h",
           'a task that starts in an hour',
@@ -267,6 +275,7 @@ function taskOf(
     maxRunMs: flags.maxRun,
     contentType,
     contextId: flags.context,
+    ...keysOf(flags),
     headers: header && Object.fromEntries(header.map(headerOf)),
   };
 }

@@ -50,6 +50,7 @@ function waitView(wait: TaskWait): object {
     ...(heldSinceMs > 0n
       ? { heldSince: time(Number(heldSinceMs)), holderGone }
       : { ahead, workers, willing, credit }),
+    ...(wait.blockedBy === '' ? {} : { blockedBy: wait.blockedBy }),
     ...(untilMs > 0n ? { until: time(Number(untilMs)) } : {}),
     ...(error === '' ? {} : { error }),
   };
@@ -60,6 +61,7 @@ function waitFields(info: TaskInfo, wait: TaskWait | undefined): Fields {
   const isQueued = wait.heldSinceMs === 0n && wait.cause !== WaitCause.INPUT;
   return {
     shard: `${info.shard} at ${wait.broker}`,
+    'blocked by': wait.blockedBy || undefined,
     'tasks ahead': isQueued ? aheadText(wait) : undefined,
     workers: isQueued ? `${wait.workers}, of which ${wait.willing} accept its type` : undefined,
     credit: isQueued ? count(wait.credit) : undefined,
@@ -101,6 +103,8 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
       const next = wait.untilMs > 0n ? `the next task starts in ${until}` : 'a running task must end first';
       return `${mailbox} is throttled (delivery.throttles): ${next}; ${position}`;
     }
+    case WaitCause.SERIAL_KEY:
+      return explainBusyKey(info, wait);
     case WaitCause.CREDIT:
       return `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
     case WaitCause.SUSPECT:
@@ -122,6 +126,16 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
     default:
       return `it is ${state}`;
   }
+}
+
+function explainBusyKey({ serialKey }: TaskInfo, wait: TaskWait): string {
+  const key = serialKey === undefined ? 'its serial key' : `its serial key ${serialKey}`;
+  const holder =
+    wait.blockedBy === ''
+      ? 'the handler of an aborted task may still be running'
+      : `task ${wait.blockedBy} has not ended`;
+  const position = wait.ahead === 0 ? 'it is next' : `tasks with that key ahead of it: ${aheadText(wait)}`;
+  return `${key} is busy: ${holder}; ${position}`;
 }
 
 function explainOutcome(info: TaskInfo, now: number): string {

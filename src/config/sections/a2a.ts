@@ -1,6 +1,6 @@
 import type { Kind } from '../kinds.ts';
-import { text } from '../kinds.ts';
-import { optional, section } from './builders.ts';
+import { itemsOf, text } from '../kinds.ts';
+import { key, optional, section } from './builders.ts';
 
 /** The configuration keys `a2a.*`. */
 export function a2aSection() {
@@ -17,6 +17,11 @@ export function a2aSection() {
       text,
       'Mailbox for gRPC calls without a `tenant`. Default: such calls are refused.',
     ),
+    serialMailboxes: key(
+      mailboxGlobs,
+      '',
+      'Mailboxes in which the tasks of an A2A context run one at a time, in order: the context id is their serial key. In other mailboxes it is their affinity key.',
+    ),
   });
 }
 
@@ -30,6 +35,14 @@ const baseUrl: Kind<string> = {
     const isPlain = url !== null && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
     return isPlain ? url.href.replace(/\/+$/, '') : undefined;
   },
+};
+
+const mailboxGlobs: Kind<readonly string[]> = {
+  secret: false,
+  accepts: 'mailboxes or globs',
+  hint: 'comma-separated, such as planner or type:chat-*',
+  parse: itemsOf,
+  format: (list) => list.join(', '),
 };
 
 const hostAndPort: Kind<string> = {

@@ -4,20 +4,22 @@ import type { A2ARequestHandler } from '@a2a-js/sdk/server';
 import { ServerCallContext } from '@a2a-js/sdk/server';
 import type { Client } from '../../../api/client.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
+import type { Glob } from '../../../std/glob.ts';
 import { MailboxAgent } from '../inbound/agent.ts';
 import type { Version } from './version.ts';
 
 /** Creates the agent that serves one call, whichever binding has carried the call. */
 export function agentFor(call: AgentCall, options: AgentOptions): A2ARequestHandler {
   const { client, mailbox, signal, header, hold } = call;
-  const { clock, random, requiresToken } = options;
+  const { clock, random, requiresToken, serialMailboxes } = options;
   const headers: Record<string, string> = {};
   for (const name of TRACE_HEADERS) {
     const value = header(name);
     if (value !== undefined) headers[name] = value;
   }
   const interfaces = { urls: interfacesOf(call, options), requiresToken };
-  return new MailboxAgent({ client, mailbox, signal, clock, random, interfaces, headers, hold });
+  const isSerial = serialMailboxes.some((glob) => glob.matches(mailbox));
+  return new MailboxAgent({ client, mailbox, signal, clock, random, interfaces, headers, hold, isSerial });
 }
 
 /** The version and the extensions that a call asks for, as the methods of an agent take them. */
@@ -49,6 +51,8 @@ export interface AgentOptions {
   readonly publicUrl?: string | undefined;
   /** The address of the gRPC port in cards. Default: cards don't list gRPC. */
   readonly grpcAddress?: string | undefined;
+  /** The mailboxes in which the tasks of a context run one at a time. */
+  readonly serialMailboxes: readonly Glob[];
   /** Whether cards tell clients to send a bearer token. */
   readonly requiresToken: boolean;
 }

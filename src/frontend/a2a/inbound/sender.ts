@@ -42,7 +42,7 @@ export class MessageSender {
   }
 
   async #start(request: AddressedRequest, context: ServerCallContext): Promise<TaskFold> {
-    const { client, mailbox, clock, random, headers } = this.#options;
+    const { client, mailbox, clock, random, headers, isSerial } = this.#options;
     const card = await cardOf(this.#options);
     const requester = client.defaultRequester;
     client.requireOutputAccess(mailbox, requester);
@@ -58,6 +58,7 @@ export class MessageSender {
       type: capabilityOf(mailbox),
       requester,
       contextId,
+      ...(isSerial ? { serialKey: contextId } : { affinityKey: contextId }),
       headers: {
         ...body.headers,
         ...(trace && traceHeaders(trace)),
@@ -105,6 +106,8 @@ export interface SenderOptions {
   readonly mailbox: string;
   readonly clock: Clock;
   readonly random: Random;
+  /** Whether the tasks of a context run one at a time. Otherwise they only prefer the same worker. */
+  readonly isSerial: boolean;
   /** The `traceparent` and `tracestate` of the call, if it has them. */
   readonly headers: Readonly<Record<string, string | undefined>>;
 }

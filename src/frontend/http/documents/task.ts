@@ -5,6 +5,7 @@ import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { keysDocument, keysSchema } from '../task-keys.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
 import { timeOf, timeSchema } from './time.ts';
 
@@ -35,6 +36,7 @@ export const taskSchema = z
     type: z.string().optional(),
     requester: z.string().optional(),
     context: z.string().optional(),
+    ...keysSchema.shape,
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
     question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
@@ -76,6 +78,8 @@ export function viewDocument(view: TaskView): TaskDocument {
     state: stateOf(view),
     type: view.type || undefined,
     requester: view.requester || undefined,
+    serialKey: view.serialKey || undefined,
+    fairnessKey: view.fairnessKey || undefined,
     ...(task && publishedFields(task, 0)),
     question: question && { number: view.questionNumber, ...content, at: timeOf(question.atMs) },
     error: view.deadError || undefined,
@@ -163,9 +167,10 @@ function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
 function publishedFields(
   task: Task,
   fullBytes: number,
-): Pick<TaskDocument, 'context' | 'headers' | 'payload'> {
+): Pick<TaskDocument, 'context' | 'headers' | 'payload' | keyof typeof keysSchema.shape> {
   return {
     context: task.contextId || undefined,
+    ...keysDocument(task),
     headers: Object.keys(task.headers).length > 0 ? task.headers : undefined,
     payload: payloadDocument(task, fullBytes),
   };

@@ -28,6 +28,7 @@ import {
   text,
 } from '../parameters.ts';
 import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { keyFieldsOf, keyParameters } from '../task-keys.ts';
 import type { TaskName } from '../wait.ts';
 import { waitForEnd } from '../wait.ts';
 
@@ -99,6 +100,7 @@ const querySchema = z.strictObject({
   maxAttempts: integer(1, 255).optional().describe('Attempts before the task becomes a dead letter.'),
   backoff: milliseconds(1, DAY_MS, 'Delay before the second attempt. It doubles with each attempt.'),
   maxRun: milliseconds(1, 49 * DAY_MS, 'Time limit for an attempt.'),
+  ...keyParameters.shape,
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
   callback: text
@@ -127,7 +129,7 @@ const route = createRoute({
   tags: ['tasks'],
   summary: 'Publish a task',
   description:
-    'The body is the payload. With `Accept: text/event-stream`, the response has the events of the task.',
+    'The body is the payload. With `Accept: text/event-stream`, the response has the events of the task. With `ifBusy=reject`, a busy `serialKey` is a 409.',
   middleware: [authenticate] as const,
   request: { params: mailboxPath, query: querySchema, headers: headersSchema, body: BODY_OF_ANY_TYPE },
   responses: {
@@ -175,6 +177,7 @@ function taskOf(
     maxAttempts: query.maxAttempts ?? 0,
     backoffMs: query.backoff ?? 0,
     maxRunMs: query.maxRun ?? 0,
+    ...keyFieldsOf(query),
     retain: true,
     noReply: true,
   });
