@@ -98,7 +98,7 @@ describe('the command line', () => {
     expect(stdout).toMatch(/its serial key k.+ is busy: task a has not ended/);
     expect(stdout).toMatch(/blocked by +a\n/);
     expect(stdout).not.toContain('\u001b');
-    expect((await run('list', '--mailbox', 'blocked')).stdout).toContain('its serial key is busy');
+    expect((await run('list', 'blocked')).stdout).toContain('its serial key is busy');
   });
 
   test('an interrupting task waits for the aborted handler, and starts when that returns', async () => {

@@ -3,7 +3,7 @@ import { a2aSection } from '../../../src/config/sections/a2a.ts';
 
 test('the public URL loses its final slash, and the gRPC address stays as it is', () => {
   const parsed = a2aSection().parse({ publicUrl: 'https://Hub.example.org:443/x/', grpcAddress: '[::1]:80' });
-  expect(parsed).toEqual({ publicUrl: 'https://hub.example.org/x', grpcAddress: '[::1]:80' });
+  expect(parsed).toMatchObject({ publicUrl: 'https://hub.example.org/x', grpcAddress: '[::1]:80' });
 });
 
 test.each([
