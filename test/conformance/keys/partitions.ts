@@ -1,0 +1,124 @@
+import { beforeAll, expect, test } from '@jest/globals';
+import { Admin } from '../../../src/client/index.ts';
+import { until } from '../../support/inbox.ts';
+import type { KeysFixture } from './fixture.ts';
+import { tasksWith } from './test-mailbox.ts';
+
+const KEY = { serialKey: 'ada' };
+const PARTITIONS = 6;
+/** Enough ids that, without a key, some of them would be in different partitions. */
+const IDS = ['a', 'b', 'c', 'd', 'e', 'f'];
+
+/** Tests a capability whose tasks are partitioned by their serial key instead of their id. */
+export function testPartitions(fixture: KeysFixture): void {
+  const partitioned = () => fixture.mailbox(`type:${fixture.deployment.name('split')}`);
+
+  beforeAll(async () => {
+    const { near, brokers } = fixture.deployment;
+    await near.call(Admin.method.setPlacement, {
+      rules: [{ pool: 'default', match: { case: 'taskTypes', value: 'split-*' }, spread: PARTITIONS }],
+    });
+    await until(() =>
+      brokers.every(({ broker }) => broker.shardMap.partitions('type:split-0').length === PARTITIONS),
+    );
+  });
+
+  test('the tasks of a key stay in one partition and run in order, while keys spread over partitions', async () => {
+    const [box, spread] = [await partitioned(), await partitioned()];
+    await box.publish(...tasksWith(KEY, ...IDS));
+    for (const serialKey of IDS) await spread.publish({ serialKey });
+    const shardsOf = async (mailbox: string): Promise<number> =>
+      new Set(await Array.fromAsync(box.requester.listTasks({ mailbox }), ({ shard }) => shard)).size;
+    expect(await shardsOf(box.name)).toBe(1);
+    expect(await shardsOf(spread.name)).toBeGreaterThan(1);
+    await box.work('worker', { window: 60 });
+    await box.expectSerial(...IDS);
+  });
+
+  test('a task with a key is found and cancelled by its id', async () => {
+    const box = await partitioned();
+    await box.publish(...tasksWith(KEY, ...IDS));
+    for (const id of IDS) {
+      const task = { mailbox: box.name, id };
+      expect(await box.requester.getTask(task)).toMatchObject({ id, state: 'queued', ...KEY });
+      expect(await box.requester.cancel(task)).toBe('cancelled');
+      expect(await box.stateOf(id)).toBe('cancelled');
+    }
+  });
+
+  test('the kept result of a task with a key is found by its id, and the task runs only once', async () => {
+    const box = await partitioned();
+    await box.work();
+    const later = await fixture.connect(fixture.deployment.far);
+    for (const id of IDS) {
+      const task = { ...KEY, id, to: box.name, keepResult: true, requester: 'planner' };
+      const first = box.requester.request(task);
+      (await box.started(id)).finish();
+      expect((await first).text()).toBe(`result of ${id}`);
+      const found = await later.getTask({ mailbox: box.name, id, includeResult: true });
+      expect(found?.result?.text()).toBe(`result of ${id}`);
+      expect((await later.request(task)).text()).toBe(`result of ${id}`);
+    }
+    expect(box.runs.pending).toEqual([]);
+  });
+
+  test('a suspended task with a key is answered and its events are read by its id', async () => {
+    const box = await partitioned();
+    await box.work();
+    for (const id of IDS.slice(0, 3)) {
+      const task = { mailbox: box.name, id };
+      await box.publish({ ...KEY, id });
+      (await box.started(id)).suspend();
+      await box.untilState(id, 'suspended');
+      await box.requester.answer(task, 'yes');
+      await box.expectSerial(id);
+      const kinds = await Array.fromAsync(box.requester.events(task), ({ kind }) => kind);
+      expect(kinds.filter((kind) => kind !== 'attempt')).toEqual(['question', 'input', 'end']);
+    }
+  });
+
+  test('a schedule with a key is updated and cancelled by its id', async () => {
+    const box = await partitioned();
+    const schedules = () => Array.fromAsync(box.requester.listTasks({ mailbox: box.name }));
+    for (const id of IDS.slice(0, 3)) {
+      for (const cron of ['0 0 1 1 *', '0 0 2 1 *']) {
+        await box.publish({ ...KEY, id, repeat: { cron } });
+        await box.listed(({ repeat }) => repeat?.cron === cron);
+      }
+      expect(await schedules()).toHaveLength(1);
+      expect(await box.requester.cancel({ mailbox: box.name, id })).toBe('cancelled');
+      expect(await schedules()).toEqual([]);
+    }
+  });
+
+  test('reject and replace see the earlier tasks of their key, whatever their ids', async () => {
+    const box = await partitioned();
+    await box.publish({ ...KEY, id: 'first' });
+    for (const id of IDS)
+      await expect(box.publish({ ...KEY, id, ifBusy: 'reject' })).rejects.toMatchObject({ code: 'conflict' });
+    await box.publish(...tasksWith({ ...KEY, ifBusy: 'replace' }, ...IDS));
+    expect(Object.keys(await box.results(IDS.length)).toSorted()).toEqual([...IDS.slice(0, -1), 'first']);
+  });
+
+  test('the waiting tasks of a key keep their order when their capability is split', async () => {
+    const { near, brokers } = fixture.deployment;
+    const capability = fixture.deployment.name('growing');
+    const box = await fixture.mailbox(`type:${capability}`);
+    await box.publish(...tasksWith(KEY, ...IDS));
+    const { version, rules } = (await near.call(Admin.method.getPlacement, {})).placement!;
+    await near.call(Admin.method.setPlacement, {
+      version,
+      rules: [
+        ...rules,
+        { pool: 'default', match: { case: 'taskTypes', value: capability }, spread: PARTITIONS },
+      ],
+    });
+    await until(async () => {
+      const tasks = await Array.fromAsync(box.requester.listTasks({ mailbox: box.name }));
+      const split = brokers.every(({ broker }) => broker.shardMap.partitions(box.name).length === PARTITIONS);
+      return split && tasks.length === IDS.length && tasks.every(({ mailbox }) => mailbox !== box.name);
+    });
+    await box.work('worker', { window: 60 });
+    await box.expectSerial(...IDS);
+  });
+}
