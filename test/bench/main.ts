@@ -20,6 +20,7 @@ import { eventbus } from './measure/eventbus.ts';
 import { fleet } from './measure/fleet.ts';
 import { growth } from './measure/growth.ts';
 import { history } from './measure/history.ts';
+import { keys } from './measure/keys.ts';
 import { latency } from './measure/latency.ts';
 import { memory } from './measure/memory.ts';
 import { moves } from './measure/moves.ts';
@@ -44,6 +45,7 @@ const MEASUREMENTS: Readonly<
   native: { title: 'Session throughput', run: native },
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
+  keys: { title: 'Serial keys and fair turns', run: keys },
   streams: { title: 'Output streams', run: streams },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },

@@ -57,14 +57,15 @@ export class Rig {
     this.profile = options.profile;
   }
 
-  /** Runs `use` with a broker. `flags` are those of `agenthub serve`. */
+  /** Runs `use` with a broker. `flags` are those of `agenthub serve`; `script` may be that of another source tree. */
   async broker<T>(
     flags: Readonly<Record<string, string>>,
     use: (broker: RunningBroker) => Promise<T>,
+    script = 'broker/main.ts',
   ): Promise<T> {
     const dir = mkdtempSync(join(this.folder, 'broker-'));
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
-    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', ...profiling]);
+    const child = new Child<BrokerCalls>(script, ['--expose-gc', ...profiling]);
     try {
       const { grpc, http } = await child.call('start', { 'data-dir': dir, ...flags });
       return await use({ child, port: grpc, httpPort: http });

@@ -1,8 +1,8 @@
-import type { Hub } from '../../../src/client/index.ts';
+import type { Hub, TaskInput } from '../../../src/client/index.ts';
 import { Broker, connect } from '../../../src/client/index.ts';
 import { SettleWriter } from '../../../src/wire/native/client-batch.ts';
 import { MOVE, WORKER } from '../bare/method.ts';
-import type { BatchShape } from './bytes.ts';
+import type { BatchShape, TaskKeys } from './bytes.ts';
 import { BatchTemplate, settleFrame } from './bytes.ts';
 import type { LoadResult, Span } from './meter.ts';
 import { Meter } from './meter.ts';
@@ -35,6 +35,15 @@ export interface BatchLoad extends Span {
   readonly atOwners?: boolean;
   /** The number of the first task. Numbers become ids, and so must not repeat at a broker. Default: 0. */
   readonly first?: number;
+  /** The keys of the tasks, which then all go to the first mailbox. Default: none. */
+  readonly keys?: KeySet | undefined;
+}
+
+/** Keys that tasks get round-robin: `<prefix>0`, `<prefix>1` … */
+export interface KeySet {
+  readonly field: keyof TaskKeys;
+  readonly prefix: string;
+  readonly count: number;
 }
 
 /** Loads a broker with prepared frames, so that the clients cost little more than gRPC itself. */
@@ -157,7 +166,7 @@ export async function bareLoad(load: BatchLoad): Promise<LoadResult> {
 
 /** Like {@link nativeLoad}, through the SDK's `publishBatch` and `workBatch`. */
 export async function sdkLoad(load: BatchLoad): Promise<LoadResult> {
-  const { port, mailboxes, batch, outstanding, taskBytes } = load;
+  const { port, mailboxes, batch, outstanding, taskBytes, keys } = load;
   const address = `127.0.0.1:${port}`;
   const [publisher, worker] = await Promise.all([connect({ address }), connect({ address })]);
   const atOwner = async (mailbox: string): Promise<Hub> => {
@@ -174,7 +183,10 @@ export async function sdkLoad(load: BatchLoad): Promise<LoadResult> {
       const index = (sent / batch) % mailboxes.length;
       const to = mailboxes[index]!;
       const hub = owners[index] ?? publisher;
-      void hub.publishBatch(Array.from({ length: batch }, () => ({ to, type: 'summarize', payload })));
+      const task = (): TaskInput => ({ to, type: 'summarize', payload });
+      const keyed =
+        keys && ((_: unknown, at: number): TaskInput => ({ ...task(), ...keyOf(keys, sent + at) }));
+      void hub.publishBatch(Array.from({ length: batch }, keyed ?? task));
       sent += batch;
     }
   };
@@ -201,16 +213,22 @@ export async function sdkLoad(load: BatchLoad): Promise<LoadResult> {
 const SDK_ENVELOPE_BYTES = 48;
 
 /** The parameters that determine the frames of a load. */
-export type Shape = Pick<BatchLoad, 'batch' | 'taskBytes' | 'mailboxes' | 'spread' | 'results'>;
+export type Shape = Pick<BatchLoad, 'batch' | 'taskBytes' | 'mailboxes' | 'spread' | 'results' | 'keys'>;
 
 /** Templates for the batches, which are sent in turn. */
-export function templatesOf({ batch, taskBytes, mailboxes, spread, results }: Shape): BatchTemplate[] {
+export function templatesOf({ batch, taskBytes, mailboxes, spread, results, keys }: Shape): BatchTemplate[] {
   const shape = (to: readonly string[]): BatchShape => ({
     tasks: batch,
     taskBytes,
     mailboxes: to,
     requester: results ? requesterOf(to[0]!) : '',
   });
+  if (keys !== undefined) {
+    return Array.from({ length: lcm(keys.count, batch) / batch }, (_, number) => {
+      const keysAt = (index: number): TaskKeys => keyOf(keys, number * batch + index);
+      return new BatchTemplate({ ...shape(mailboxes.slice(0, 1)), keysAt });
+    });
+  }
   if (spread === 'batch') return mailboxes.map((mailbox) => new BatchTemplate(shape([mailbox])));
   const templates: BatchTemplate[] = [];
   const shared = mailboxes.length < batch ? lcm(mailboxes.length, batch) : mailboxes.length;
@@ -219,6 +237,10 @@ export function templatesOf({ batch, taskBytes, mailboxes, spread, results }: Sh
     templates.push(new BatchTemplate(shape(to)));
   }
   return templates;
+}
+
+function keyOf({ field, prefix, count }: KeySet, task: number): TaskKeys {
+  return { [field]: `${prefix}${task % count}` };
 }
 
 function lcm(a: number, b: number): number {

@@ -15,7 +15,12 @@ export interface BatchShape {
   readonly mailboxes: readonly string[];
   /** The agent that gets the results; empty: none. */
   readonly requester: string;
+  /** The keys of the task at each position in the batch. Default: none. */
+  readonly keysAt?: (index: number) => TaskKeys;
 }
+
+/** The keys that a load can give a task. */
+export type TaskKeys = Partial<Record<'serialKey' | 'fairnessKey', string>>;
 
 /** A prepared batch. Only the ids of its tasks are filled in for each use. */
 export class BatchTemplate {
@@ -24,11 +29,11 @@ export class BatchTemplate {
   readonly body: Buffer;
   readonly ids: number[] = [];
 
-  constructor({ tasks, taskBytes, mailboxes, requester }: BatchShape) {
+  constructor({ tasks, taskBytes, mailboxes, requester, keysAt }: BatchShape) {
     this.tasks = tasks;
     const writer = new ByteWriter(tasks * taskBytes * 2);
     for (let index = 0; index < tasks; index++) {
-      const task = taskOf(taskBytes, mailboxes[index % mailboxes.length]!, requester);
+      const task = taskOf(taskBytes, mailboxes[index % mailboxes.length]!, requester, keysAt?.(index));
       writer.u8(0x12);
       writer.varint(task.length);
       this.ids.push(writer.length + task.indexOf(ID_PLACEHOLDER));
@@ -68,7 +73,7 @@ export function settleFrame(tasks: number): Buffer {
   return Buffer.alloc(10 + tasks * (4 + LEASE_BYTES), 1);
 }
 
-function taskOf(bytes: number, to: string, requester: string): Buffer {
+function taskOf(bytes: number, to: string, requester: string, keys: TaskKeys = {}): Buffer {
   const writer = new ByteWriter(bytes * 2);
   const write = (payload: number): void =>
     writeTask(writer, {
@@ -89,6 +94,7 @@ function taskOf(bytes: number, to: string, requester: string): Buffer {
       delayMs: 0,
       ttlMs: 0,
       keepResult: false,
+      ...keys,
     });
   write(64);
   const around = writer.take().length - 64;
