@@ -14,7 +14,7 @@ import { testValidation } from './keys/validation.ts';
 
 const SETTINGS: Settings = {
   shards: 6,
-  session: { heartbeatMs: '500ms', timeoutMs: '60s', graceMs: '10s' },
+  session: { heartbeatMs: '500ms', timeoutMs: '60s', graceMs: '60s' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '1h' },
 };
 
