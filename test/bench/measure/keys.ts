@@ -39,7 +39,7 @@ processes, in reverse order in every other turn. A ratio is the median of the ra
 
 - **Commit ${BASELINE}** is the broker before it had keys, with the dependencies and the load generator of this checkout.
 - **Backlog**: ${short(backlog)} tasks with one more key are queued in the same mailbox first. That key gets its turns like any other, and
-  its few completed tasks are counted too. _Still waiting_ is the rest of the backlog after the run, in the turn with the least.
+  its completed tasks are counted too. _Still waiting_ is the rest of the backlog after the run, in the turn with the least.
 - **The SDK and BullMQ** both get payloads of about 100 bytes from their Node clients, in batches of 100. The SDK uses \`publishBatch\`
   and \`workBatch\`; the other rows use prepared frames. BullMQ has a concurrency of 200 and 1,000 unfinished jobs, and its Redis
   syncs only once a second.
