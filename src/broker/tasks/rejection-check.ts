@@ -1,3 +1,5 @@
+import type { StoredTasks } from '../../core/shard/admission.ts';
+import { Admission } from '../../core/shard/admission.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, NONE } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
@@ -6,15 +8,6 @@ import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
-
-/** What the owner has decided about a task with the busy policy `reject`. */
-export const Admission = { unknown: 0, admitted: 1, rejected: 2 } as const;
-
-/** Tasks in a stored record, by the hashes of their ids. */
-export interface StoredTasks {
-  readonly sequence: number;
-  readonly hashes: readonly Uint32Array[];
-}
 
 /** Asks the local or remote owner of a shard which tasks it has rejected because their serial keys were busy. */
 export class RejectionCheck {
