@@ -1,8 +1,9 @@
 import { BusyPolicies } from '../../../src/broker/owner/busy-policies.ts';
 import type { KeySchedulerOptions } from '../../../src/broker/owner/key-scheduler.ts';
 import { KeyScheduler } from '../../../src/broker/owner/key-scheduler.ts';
-import type { StoredTasks } from '../../../src/broker/tasks/rejection-check.ts';
-import { Admission, RejectionCheck } from '../../../src/broker/tasks/rejection-check.ts';
+import type { StoredTasks } from '../../../src/core/shard/admission.ts';
+import { Admission } from '../../../src/core/shard/admission.ts';
+import { RejectionCheck } from '../../../src/broker/tasks/rejection-check.ts';
 import { FairTurns } from '../../../src/core/shard/fair-turns.ts';
 import { SerialKeys } from '../../../src/core/shard/serial-keys.ts';
 import { NONE, State } from '../../../src/core/shard/task-table.ts';

@@ -36,7 +36,7 @@ class FakeOwner {
   };
   readonly transitions = { succeed: (slot: number) => this.done.add(slot) };
   readonly events = { count: () => 0 };
-  readonly throttling = { settled: () => {} };
+  readonly abortedLeases = { settled: () => {} };
 
   settled(durable: () => void): void {
     if (this.isLogAvailable) durable();

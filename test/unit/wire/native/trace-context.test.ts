@@ -13,6 +13,8 @@ import {
   writeContext,
 } from '../../../../src/wire/native/trace-context.ts';
 
+const NO_KEY_FIELDS = { serialKey: '', ifBusy: 0, fairnessKey: '', fairnessWeight: 0, affinityKey: '' };
+
 const hex = (digits: number): fc.Arbitrary<string> =>
   fc
     .array(fc.nat(15), { minLength: digits, maxLength: digits })
@@ -93,7 +95,10 @@ describe('a task', () => {
         expect(traced).toEqual({ id: 't1', to: 'clerk', type: 'file', context });
         const { headers, payload, ...rest } = new TaskReader().read(bytes, 6, bytes.length);
         expect({ ...headers }).toEqual({ tenant: 'a', ...traceHeaders(context) });
-        expect({ ...rest, headers: fields.headers, payload: Buffer.from(payload) }).toEqual(fields);
+        expect({ ...rest, headers: fields.headers, payload: Buffer.from(payload) }).toEqual({
+          ...NO_KEY_FIELDS,
+          ...fields,
+        });
       }),
     );
   });
