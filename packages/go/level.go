@@ -54,3 +54,16 @@ func (s *session) requireRegistry() error {
 	}
 	return nil
 }
+
+// The lowest feature level of a broker that supports pauses and throttles at run time.
+const controlsLevel = 3
+
+// requireControls fails if the broker that the session was last connected to is below [controlsLevel].
+func (s *session) requireControls() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.level < controlsLevel {
+		return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for pauses and throttles: upgrade the broker"}
+	}
+	return nil
+}

@@ -19,6 +19,8 @@ import { Stats } from './admin/stats.ts';
 import type { BrokerStatus } from './admin/status.ts';
 import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
+import type { ControlStore } from './controls/control-store.ts';
+import { MailboxControls } from './controls/mailbox-controls.ts';
 import { noticeServices } from './notices/client.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
@@ -113,6 +115,8 @@ export interface ApiOptions {
   readonly access: AccessControl;
   /** Holds the key that signs task tokens. */
   readonly store: Store;
+  /** Holds the pauses and throttles that are set at run time. */
+  readonly controls: ControlStore;
   /** Returns the store for the cards of the registry, and opens it if necessary. */
   readonly openCards: () => Promise<Store>;
   readonly status: BrokerStatus;
@@ -168,6 +172,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       agents: new AgentList(broker),
       stats: new Stats({ ...options, shards }),
       bulk: new BulkOperations(broker, clock),
+      controls: new MailboxControls(broker, options.controls, clock),
       pod: new PodDrain({ broker, status, ...options.pod }),
     },
   };

@@ -79,6 +79,11 @@ export interface BrokerOptions {
   readonly delivery: DeliveryDefaults & { readonly balance: Balance };
   /** Returns the current throttles of mailboxes. Default: none. */
   readonly throttles?: (() => Throttles) | undefined;
+  /**
+   * Brings {@link throttles} up to date. A new owner waits for `done`, so that it can't miss a pause. Default: they are
+   * always up to date.
+   */
+  readonly refreshThrottles?: ((done: () => void) => void) | undefined;
   /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;
@@ -142,6 +147,8 @@ export class Broker {
   readonly events: EventReader;
   readonly inputs: Inputs;
   readonly records: RecordReader;
+  /** Returns the throttles and pauses that are in force. */
+  readonly throttles: () => Throttles;
   readonly startedAt: number;
   readonly metrics: Metrics;
   readonly memory: MemoryWatermark;
@@ -170,6 +177,7 @@ export class Broker {
     this.cluster = cluster;
     this.log = log;
     this.startedAt = clock.now();
+    this.throttles = options.throttles ?? (() => Throttles.none);
     this.shardMap = ShardMap.plain(log.shards);
     const textCache = new TextCache();
     const parts = { cluster, log, shardMap: this.shardMap, clock, random, metrics };
@@ -228,7 +236,7 @@ export class Broker {
           graceMs: options.graceMs,
           abortGraceMs: options.abortGraceMs,
           traces: options.traces,
-          throttles: options.throttles ?? (() => Throttles.none),
+          throttles: this.throttles,
           streamLimits,
           history,
           level: () => cluster.level,
@@ -401,7 +409,13 @@ export class Broker {
     this.binder.shardServed(owner);
     this.sessions.beginRecovery(owner.state.sessions.values());
     owner.dispatcher.pause(this.paused);
-    this.barrier.raise(owner.shard, owner.currentEpoch.counter, this.linked, () => owner.deliver());
+    const { refreshThrottles = (done) => done() } = this.options;
+    let awaited = 2;
+    const deliverWhenReady = (): void => {
+      if (--awaited === 0) owner.deliver();
+    };
+    refreshThrottles(deliverWhenReady);
+    this.barrier.raise(owner.shard, owner.currentEpoch.counter, this.linked, deliverWhenReady);
     this.becomeReady();
   }
 

@@ -7,7 +7,7 @@ export function answerCommand({ mailbox, id }: TaskRef, question: number): strin
   return `agenthub task answer ${id.startsWith('-') ? `${options} -- ${operands}` : `${operands} ${options}`}`;
 }
 
-/** Publishers choose ids, and the user pastes the command into a shell. */
-function quoted(word: string): string {
+/** Quotes a word for a shell. Publishers choose ids and mailboxes, and the user pastes the command. */
+export function quoted(word: string): string {
   return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

@@ -7,6 +7,7 @@ import type { Clock, Random } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { AnswerOptions, AnswerOutcome } from './answer.ts';
 import { sendInput } from './answer.ts';
@@ -26,6 +27,8 @@ import {
   name,
   optionNames,
 } from './checks.ts';
+import type { Throttle, ThrottleLimit } from './controls.ts';
+import { listThrottles, setThrottle } from './controls.ts';
 import type { StreamDependencies, TaskRef } from './event-reader.ts';
 import { isCancelledByCaller } from './failures.ts';
 import { checkStreamsLevel } from './feature-level.ts';
@@ -465,6 +468,45 @@ export class Hub implements AsyncDisposable {
   /** Deletes the card of a mailbox, and returns whether there was one. Tasks and workers are not affected. */
   async deleteCard(mailbox: Mailbox): Promise<boolean> {
     return this.registry.delete(nameOf(mailbox));
+  }
+
+  // ── Pauses and throttles ──────────────────────────────────────────────────────────
+
+  /**
+   * Stops the delivery of a mailbox's tasks on all brokers until {@link resume}, also across restarts. Tasks that workers
+   * have received go on. Returns false if the mailbox was paused already.
+   */
+  async pause(mailbox: Mailbox): Promise<boolean> {
+    this.checkControlsLevel();
+    return (await this.call(Admin.method.pauseMailbox, { mailbox: nameOf(mailbox) })).changed;
+  }
+
+  /** Ends the pause of a mailbox, and returns whether there was one. */
+  async resume(mailbox: Mailbox): Promise<boolean> {
+    this.checkControlsLevel();
+    return (await this.call(Admin.method.resumeMailbox, { mailbox: nameOf(mailbox) })).changed;
+  }
+
+  /** Limits each mailbox that matches a glob. The limits replace those that were set for the same glob. */
+  async setThrottle(mailboxes: Mailbox, limits: ThrottleLimit | readonly ThrottleLimit[]): Promise<Throttle> {
+    this.checkControlsLevel();
+    return setThrottle(this, nameOf(mailboxes), limits);
+  }
+
+  /** Removes the throttle that was set for exactly this glob, and returns whether there was one. */
+  async removeThrottle(mailboxes: Mailbox): Promise<boolean> {
+    this.checkControlsLevel();
+    return (await this.call(Admin.method.removeThrottle, { mailboxes: nameOf(mailboxes) })).removed;
+  }
+
+  /** The throttles that were set at run time, sorted by glob. */
+  async listThrottles(): Promise<Throttle[]> {
+    this.checkControlsLevel();
+    return listThrottles(this);
+  }
+
+  private checkControlsLevel(): void {
+    checkStreamsLevel(this.featureLevel, 'pauses and throttles');
   }
 
   // ── Unary calls and shutdown ──────────────────────────────────────────────────────────

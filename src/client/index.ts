@@ -40,6 +40,7 @@ export type { Handler, Worker, WorkOptions } from './worker.ts';
 export type { TypedHandler, TypedTask } from './typed-handler.ts';
 export type { JsonSchema, Schema, StandardSchema } from './schema.ts';
 export type { AgentCard, CardOptions } from './card.ts';
+export type { Throttle, ThrottleLimit } from './controls.ts';
 export type { BatchHandler, BatchWorker } from './batch-worker.ts';
 export type { Delivery } from './delivery.ts';
 export type { Listener } from './listener.ts';

@@ -70,6 +70,7 @@ export type TaskCause =
   | 'owner'
   | 'ending'
   | 'throttle'
+  | 'paused'
   | 'suspect'
   | 'input'
   | 'serial-key'
@@ -89,6 +90,7 @@ export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
   [WaitCause.OWNER]: 'owner',
   [WaitCause.ENDING]: 'ending',
   [WaitCause.THROTTLE]: 'throttle',
+  [WaitCause.PAUSED]: 'paused',
   [WaitCause.SUSPECT]: 'suspect',
   [WaitCause.INPUT]: 'input',
   [WaitCause.SERIAL_KEY]: 'serial-key',

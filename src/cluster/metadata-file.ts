@@ -11,7 +11,10 @@ const CONTENT = z.object({
 });
 
 /** The files, and the consequence of deleting each. */
-const FILES = { 'metadata.json': 'invalidates all task tokens', 'cards.json': 'deletes all cards' } as const;
+const FILES = {
+  'metadata.json': 'invalidates all task tokens, and removes pauses and run-time throttles',
+  'cards.json': 'deletes all cards',
+} as const;
 
 /** A file of documents in the data folder of a single broker. The caller must hold the folder's lock. */
 export class MetadataFile implements SnapshotStorage {

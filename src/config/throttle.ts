@@ -26,6 +26,20 @@ export function parseThrottle(text: string): ThrottleSetting | undefined {
   return fits ? { mailboxes, max, perMs } : undefined;
 }
 
+/** A throttle without its mailboxes. */
+type Limit = Omit<ThrottleSetting, 'mailboxes'>;
+
+/** Parses what follows the `=` of a throttle; undefined if `text` is not that. */
+export function parseLimit(text: string): Limit | undefined {
+  const throttle = parseThrottle(`*=${text}`);
+  return throttle?.mailboxes === '*' ? { max: throttle.max, perMs: throttle.perMs } : undefined;
+}
+
+/** The shortest form of a limit; {@link parseLimit} accepts it. */
+export function formatLimit({ max, perMs }: Limit): string {
+  return perMs === 0 ? `${max}` : `${max}/${formatDuration(perMs)}`;
+}
+
 /** Several throttles: a list, or one comma-separated string. */
 export const throttles: Kind<readonly ThrottleSetting[]> = {
   secret: false,
@@ -36,10 +50,5 @@ export const throttles: Kind<readonly ThrottleSetting[]> = {
     const list = written?.flatMap((item) => parseThrottle(item) ?? []);
     return list?.length === written?.length ? list : undefined;
   },
-  format: (list) =>
-    list
-      .map(
-        ({ mailboxes, max, perMs }) => `${mailboxes}=${max}${perMs === 0 ? '' : `/${formatDuration(perMs)}`}`,
-      )
-      .join(', '),
+  format: (list) => list.map((throttle) => `${throttle.mailboxes}=${formatLimit(throttle)}`).join(', '),
 };

@@ -9,7 +9,7 @@ import type { GrpcServer } from '../transport/grpc/server.ts';
 import { BrokerStatus } from '../api/admin/status.ts';
 import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { WatchedThrottles } from './throttles.ts';
-import { openThrottles } from './throttles.ts';
+import { openThrottles, withControls } from './throttles.ts';
 import type { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { AuthSetup } from './auth.ts';
 import { createAuth } from './auth.ts';
@@ -29,6 +29,8 @@ import type { Logger, LogThreshold } from '../std/logger.ts';
 import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
 import { setV8Flags } from './v8-flags.ts';
 import { Api } from '../api/api.ts';
+import { ControlStore } from '../api/controls/control-store.ts';
+import { withRetry } from './retry.ts';
 import type { PodOptions } from '../api/admin/drain.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
 import type { History } from '../history/history.ts';
@@ -145,9 +147,22 @@ export async function startBroker(
   open.defer(() => backend.close());
   const history = await openHistory(config, backend, logger);
   open.defer(() => history.close());
+  const controls = new ControlStore(backend.clusterHandle.store, clock, logger);
+  open.defer(() => controls.close());
+  await withRetry('the document of pauses and throttles', () => controls.refresh(), logger);
 
   const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
-  const broker = createBroker(config, { backend, history, metrics, throttles, auth, probe, logger, fail });
+  const broker = createBroker(config, {
+    backend,
+    history,
+    metrics,
+    throttles,
+    controls,
+    auth,
+    probe,
+    logger,
+    fail,
+  });
   open.defer(() => broker.stop());
   const { access, namespaces } = auth;
   const namespaceQuotas = new NamespaceQuotas({
@@ -176,6 +191,7 @@ export async function startBroker(
     broker,
     access,
     store: backend.clusterHandle.store,
+    controls,
     openCards: backend.clusterHandle.openCards,
     status,
     latencies,
@@ -265,6 +281,7 @@ interface BrokerParts {
   readonly history: History;
   readonly metrics: Metrics;
   readonly throttles: WatchedThrottles;
+  readonly controls: ControlStore;
   readonly auth: AuthSetup;
   readonly probe: NodeProcess;
   readonly logger: Logger;
@@ -272,7 +289,8 @@ interface BrokerParts {
 }
 
 function createBroker(config: Config, parts: BrokerParts): Broker {
-  const { backend, history, metrics, throttles, auth, probe, logger, fail } = parts;
+  const { backend, history, metrics, controls, auth, probe, logger, fail } = parts;
+  const throttles = withControls(parts.throttles, controls);
   const { log, clusterHandle, traces } = backend;
   const broker = new Broker({
     cluster: clusterHandle.cluster,
@@ -288,6 +306,8 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     limits: config.limits,
     delivery: config.delivery,
     throttles: throttles.current,
+    // The copy of a single broker is always current.
+    refreshThrottles: clusterHandle.peers && ((done) => controls.whenFresh(done)),
     retention: config.retention,
     history,
     graceMs: config.session.graceMs,

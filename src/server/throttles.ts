@@ -1,9 +1,12 @@
+import type { ControlStore } from '../api/controls/control-store.ts';
 import type { ThrottleSetting } from '../config/throttle.ts';
-import { parseThrottle, throttles } from '../config/throttle.ts';
+import { parseLimit, parseThrottle, throttles } from '../config/throttle.ts';
 import { advice } from '../config/kinds.ts';
 import { contentLines } from '../config/lines.ts';
+import type { NamespaceThrottles } from '../core/throttles.ts';
 import { Throttles } from '../core/throttles.ts';
 import { HubError } from '../std/errors.ts';
+import type { NamespaceControls } from '../wire/documents/controls-document.ts';
 import { WatchedFile } from '../config/watched-file.ts';
 import type { ReloadParts } from './file-reloads.ts';
 import { countingReloads } from './file-reloads.ts';
@@ -54,6 +57,40 @@ export function openThrottles(
     },
     close: () => file.close(),
   };
+}
+
+/** Adds the pauses and throttles that are set at run time to the configured throttles. */
+export function withControls(
+  configured: WatchedThrottles,
+  controls: ControlStore,
+): Omit<WatchedThrottles, 'close'> {
+  const combine = (): Throttles =>
+    new Throttles(
+      configured.current().configured,
+      new Map([...controls.current].map(([namespace, own]) => [namespace, parseControls(own)])),
+    );
+  let current = combine();
+  let changed = (): void => {};
+  for (const source of [configured, controls]) {
+    source.watch(() => {
+      current = combine();
+      changed();
+    });
+  }
+  return {
+    current: () => current,
+    watch: (listener) => {
+      changed = listener;
+    },
+  };
+}
+
+/** Skips limits in the syntax of a later release. */
+function parseControls({ paused, throttles: stored }: NamespaceControls): NamespaceThrottles {
+  const parsed = stored.flatMap(({ mailboxes, limits }) =>
+    limits.flatMap((text) => parseLimit(text) ?? []).map((limit) => ({ mailboxes, ...limit })),
+  );
+  return { paused, throttles: parsed };
 }
 
 /** Reads the throttles from the text of a file, one per line. `#` begins a comment. */

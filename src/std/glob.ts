@@ -82,6 +82,11 @@ export class Glob {
   }
 }
 
+/** Whether `text` as a {@link Glob} can match anything but itself. */
+export function hasWildcard(text: string): boolean {
+  return text.includes(ANY_RUN) || text.includes(ANY_ONE);
+}
+
 function set(bits: Uint32Array, index: number): void {
   bits[index >>> 5]! |= 1 << (index & 31);
 }

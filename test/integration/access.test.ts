@@ -62,6 +62,11 @@ const TABLE = `
 /agenthub.v1.Admin/ListAgents                           401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Admin/ReplayDeadLetters (of mine)          401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/PauseMailbox (mine)                  401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ResumeMailbox (mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/SetThrottle (of mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/RemoveThrottle (of mine)             401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ListThrottles                        401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Admin/ImportTasks                          401   401    401      403    ok       ok     403     403          403      403
 /agenthub.v1.Admin/ListShards                           401   401    401      403    ok       ok     403     403          403      403
 /agenthub.v1.Admin/MoveShard                            401   401    401      403    ok       ok     403     403          403      403
@@ -122,6 +127,11 @@ GET /v1/cluster                                         401   401    401      40
 GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/pause                      401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/resume                     401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/throttles                                       401   401    401      403    ok       ok     ok      ok           403      ok
+PUT /v1/throttles/{mailboxes}                           401   401    401      403    ok       ok     ok      ok           403      ok
+DELETE /v1/throttles/{mailboxes}                        401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/cards (those it may see)                        401   401    401      ok     ok       ok     ok      ok           403      ok
 PUT /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok
@@ -375,6 +385,13 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Admin.method.listAgents, {}),
   ...unary(Admin.method.replayDeadLetters, { mailbox: 'mine' }),
   ...unary(Admin.method.purgeMailbox, { mailbox: 'dead:mine' }),
+  ...unary(Admin.method.pauseMailbox, { mailbox: 'mine' }),
+  ...unary(Admin.method.resumeMailbox, { mailbox: 'mine' }),
+  ...unary(Admin.method.setThrottle, { mailboxes: 'mine', limits: ['1000'] }),
+  ...unary(Admin.method.removeThrottle, { mailboxes: 'mine' }),
+  ...unary(Admin.method.listThrottles, {}),
+  'PUT /v1/throttles/{mailboxes}': http('PUT /v1/throttles/mine?limit=1000'),
+  'DELETE /v1/throttles/{mailboxes}': http('DELETE /v1/throttles/mine'),
   ...unary(Admin.method.importTasks, {}),
   ...unary(Admin.method.listShards, {}),
   ...unary(Admin.method.moveShard, { shard: 9999, broker: 'x' }),

@@ -7,7 +7,7 @@ import { poll, whenAvailable } from './polling.ts';
 const REASON = expect.stringContaining('some brokers of the cluster have an earlier version') as string;
 
 /**
- * Checks that a broker of this checkout refuses streams, suspension, retained tasks and cards with the reason, while
+ * Checks that a broker of this checkout refuses streams, suspension, retained tasks, cards and pauses with the reason, while
  * its cluster has a broker without them. The mailboxes must be unused, and belong to brokers of both versions.
  */
 export async function expectStreamsRefused(hub: Hub, mailboxes: readonly string[]): Promise<void> {
@@ -18,6 +18,7 @@ export async function expectStreamsRefused(hub: Hub, mailboxes: readonly string[
     await expect(Array.fromAsync(hub.events(task))).rejects.toMatchObject(refused);
     await expect(hub.answer(task, 'yes')).rejects.toMatchObject(refused);
     await expect(hub.getCard(to)).rejects.toMatchObject(refused);
+    await expect(hub.pause(to)).rejects.toMatchObject(refused);
     const worker = await hub.work(to, async (received, context) => {
       if (received.text() === 'suspend') context.suspend('why?');
       await context.emit('chunk');

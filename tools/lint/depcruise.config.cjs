@@ -36,6 +36,7 @@ const ALLOWED = {
     'client/hub.ts',
     'client/job.ts',
     'client/link.ts',
+    'config/throttle.ts',
     'transport/call-info.ts',
   ],
   frontend: [...LOWER_LAYERS, 'api', 'transport', 'client', 'config/kinds.ts', 'obs/internal-errors.ts'],

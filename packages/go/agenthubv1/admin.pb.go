@@ -42,7 +42,11 @@ type MailboxView struct {
 	// dead-lettered.
 	OldestMs uint64 `protobuf:"varint,10,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`
 	// Tasks that wait for input. They are not counted as queued.
-	Suspended     uint64 `protobuf:"varint,11,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	Suspended uint64 `protobuf:"varint,11,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	// See `PauseMailbox`.
+	Paused bool `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The limits of all throttles that match it, configured or set at run time, as in `Throttle.limits`.
+	Limits        []string `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +156,20 @@ func (x *MailboxView) GetSuspended() uint64 {
 		return x.Suspended
 	}
 	return 0
+}
+
+func (x *MailboxView) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *MailboxView) GetLimits() []string {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
 }
 
 type ListMailboxesRequest struct {
@@ -738,6 +756,509 @@ func (x *PurgeMailboxResponse) GetPurged() uint64 {
 	return 0
 }
 
+type PauseMailboxRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An agent, or a capability with all its partitions. It need not exist yet.
+	Mailbox       string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseMailboxRequest) Reset() {
+	*x = PauseMailboxRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseMailboxRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseMailboxRequest) ProtoMessage() {}
+
+func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseMailboxRequest.ProtoReflect.Descriptor instead.
+func (*PauseMailboxRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *PauseMailboxRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+type PauseMailboxResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the mailbox was paused already.
+	Changed       bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseMailboxResponse) Reset() {
+	*x = PauseMailboxResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseMailboxResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseMailboxResponse) ProtoMessage() {}
+
+func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseMailboxResponse.ProtoReflect.Descriptor instead.
+func (*PauseMailboxResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PauseMailboxResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+type ResumeMailboxRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeMailboxRequest) Reset() {
+	*x = ResumeMailboxRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeMailboxRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeMailboxRequest) ProtoMessage() {}
+
+func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeMailboxRequest.ProtoReflect.Descriptor instead.
+func (*ResumeMailboxRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ResumeMailboxRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+type ResumeMailboxResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the mailbox was not paused.
+	Changed       bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeMailboxResponse) Reset() {
+	*x = ResumeMailboxResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeMailboxResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeMailboxResponse) ProtoMessage() {}
+
+func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeMailboxResponse.ProtoReflect.Descriptor instead.
+func (*ResumeMailboxResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ResumeMailboxResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+type Throttle struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself.
+	Mailboxes string `protobuf:"bytes,1,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
+	// How many tasks may run at a time (`5`), or start per period (`60/1m`). All of them apply.
+	Limits        []string `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Throttle) Reset() {
+	*x = Throttle{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Throttle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Throttle) ProtoMessage() {}
+
+func (x *Throttle) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Throttle.ProtoReflect.Descriptor instead.
+func (*Throttle) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Throttle) GetMailboxes() string {
+	if x != nil {
+		return x.Mailboxes
+	}
+	return ""
+}
+
+func (x *Throttle) GetLimits() []string {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type SetThrottleRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `Throttle`.
+	Mailboxes string `protobuf:"bytes,1,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
+	// One to four.
+	Limits        []string `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetThrottleRequest) Reset() {
+	*x = SetThrottleRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetThrottleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetThrottleRequest) ProtoMessage() {}
+
+func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetThrottleRequest.ProtoReflect.Descriptor instead.
+func (*SetThrottleRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SetThrottleRequest) GetMailboxes() string {
+	if x != nil {
+		return x.Mailboxes
+	}
+	return ""
+}
+
+func (x *SetThrottleRequest) GetLimits() []string {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type SetThrottleResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With its limits in their shortest form.
+	Throttle      *Throttle `protobuf:"bytes,1,opt,name=throttle,proto3" json:"throttle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetThrottleResponse) Reset() {
+	*x = SetThrottleResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetThrottleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetThrottleResponse) ProtoMessage() {}
+
+func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetThrottleResponse.ProtoReflect.Descriptor instead.
+func (*SetThrottleResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SetThrottleResponse) GetThrottle() *Throttle {
+	if x != nil {
+		return x.Throttle
+	}
+	return nil
+}
+
+type RemoveThrottleRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Exactly as it was set.
+	Mailboxes     string `protobuf:"bytes,1,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveThrottleRequest) Reset() {
+	*x = RemoveThrottleRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveThrottleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveThrottleRequest) ProtoMessage() {}
+
+func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveThrottleRequest.ProtoReflect.Descriptor instead.
+func (*RemoveThrottleRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RemoveThrottleRequest) GetMailboxes() string {
+	if x != nil {
+		return x.Mailboxes
+	}
+	return ""
+}
+
+type RemoveThrottleResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if there was no such throttle.
+	Removed       bool `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveThrottleResponse) Reset() {
+	*x = RemoveThrottleResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveThrottleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveThrottleResponse) ProtoMessage() {}
+
+func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveThrottleResponse.ProtoReflect.Descriptor instead.
+func (*RemoveThrottleResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RemoveThrottleResponse) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+type ListThrottlesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListThrottlesRequest) Reset() {
+	*x = ListThrottlesRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListThrottlesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListThrottlesRequest) ProtoMessage() {}
+
+func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListThrottlesRequest.ProtoReflect.Descriptor instead.
+func (*ListThrottlesRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
+}
+
+type ListThrottlesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by `mailboxes`.
+	Throttles     []*Throttle `protobuf:"bytes,1,rep,name=throttles,proto3" json:"throttles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListThrottlesResponse) Reset() {
+	*x = ListThrottlesResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListThrottlesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListThrottlesResponse) ProtoMessage() {}
+
+func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListThrottlesResponse.ProtoReflect.Descriptor instead.
+func (*ListThrottlesResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ListThrottlesResponse) GetThrottles() []*Throttle {
+	if x != nil {
+		return x.Throttles
+	}
+	return nil
+}
+
 // A task, a dead letter or a result of another broker. All names are in the form used inside the cluster, which
 // includes their namespace.
 type ImportedTask struct {
@@ -777,7 +1298,7 @@ type ImportedTask struct {
 
 func (x *ImportedTask) Reset() {
 	*x = ImportedTask{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +1310,7 @@ func (x *ImportedTask) String() string {
 func (*ImportedTask) ProtoMessage() {}
 
 func (x *ImportedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +1323,7 @@ func (x *ImportedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedTask.ProtoReflect.Descriptor instead.
 func (*ImportedTask) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImportedTask) GetContent() isImportedTask_Content {
@@ -946,7 +1467,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1479,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1492,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*ImportedTask {
@@ -991,7 +1512,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1524,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1537,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportTasksResponse) GetRefused() []*Refusal {
@@ -1058,7 +1579,7 @@ type ShardView struct {
 
 func (x *ShardView) Reset() {
 	*x = ShardView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1591,7 @@ func (x *ShardView) String() string {
 func (*ShardView) ProtoMessage() {}
 
 func (x *ShardView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1604,7 @@ func (x *ShardView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardView.ProtoReflect.Descriptor instead.
 func (*ShardView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ShardView) GetShard() uint32 {
@@ -1199,7 +1720,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1732,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1745,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type ListShardsResponse struct {
@@ -1236,7 +1757,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1769,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1782,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardView {
@@ -1282,7 +1803,7 @@ type MoveShardRequest struct {
 
 func (x *MoveShardRequest) Reset() {
 	*x = MoveShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1815,7 @@ func (x *MoveShardRequest) String() string {
 func (*MoveShardRequest) ProtoMessage() {}
 
 func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1828,7 @@ func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardRequest.ProtoReflect.Descriptor instead.
 func (*MoveShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MoveShardRequest) GetShard() uint32 {
@@ -1334,7 +1855,7 @@ type MoveShardResponse struct {
 
 func (x *MoveShardResponse) Reset() {
 	*x = MoveShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1867,7 @@ func (x *MoveShardResponse) String() string {
 func (*MoveShardResponse) ProtoMessage() {}
 
 func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1880,7 @@ func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardResponse.ProtoReflect.Descriptor instead.
 func (*MoveShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MoveShardResponse) GetBroker() string {
@@ -1378,7 +1899,7 @@ type UnpinShardRequest struct {
 
 func (x *UnpinShardRequest) Reset() {
 	*x = UnpinShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1911,7 @@ func (x *UnpinShardRequest) String() string {
 func (*UnpinShardRequest) ProtoMessage() {}
 
 func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1924,7 @@ func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardRequest.ProtoReflect.Descriptor instead.
 func (*UnpinShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UnpinShardRequest) GetShard() uint32 {
@@ -1423,7 +1944,7 @@ type UnpinShardResponse struct {
 
 func (x *UnpinShardResponse) Reset() {
 	*x = UnpinShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1956,7 @@ func (x *UnpinShardResponse) String() string {
 func (*UnpinShardResponse) ProtoMessage() {}
 
 func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1969,7 @@ func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardResponse.ProtoReflect.Descriptor instead.
 func (*UnpinShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UnpinShardResponse) GetBroker() string {
@@ -1471,7 +1992,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +2004,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +2017,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Pool) GetName() string {
@@ -1539,7 +2060,7 @@ type AgentRange struct {
 
 func (x *AgentRange) Reset() {
 	*x = AgentRange{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +2072,7 @@ func (x *AgentRange) String() string {
 func (*AgentRange) ProtoMessage() {}
 
 func (x *AgentRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +2085,7 @@ func (x *AgentRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentRange.ProtoReflect.Descriptor instead.
 func (*AgentRange) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AgentRange) GetPrefix() string {
@@ -1607,7 +2128,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +2140,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +2153,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PlacementRule) GetPool() string {
@@ -1738,7 +2259,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +2271,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +2284,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Placement) GetPools() []*Pool {
@@ -1802,7 +2323,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +2335,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +2348,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 type GetPlacementResponse struct {
@@ -1839,7 +2360,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +2372,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +2385,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -1887,7 +2408,7 @@ type SetPlacementRequest struct {
 
 func (x *SetPlacementRequest) Reset() {
 	*x = SetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2420,7 @@ func (x *SetPlacementRequest) String() string {
 func (*SetPlacementRequest) ProtoMessage() {}
 
 func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2433,7 @@ func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*SetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetPlacementRequest) GetVersion() uint64 {
@@ -1946,7 +2467,7 @@ type SetPlacementResponse struct {
 
 func (x *SetPlacementResponse) Reset() {
 	*x = SetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2479,7 @@ func (x *SetPlacementResponse) String() string {
 func (*SetPlacementResponse) ProtoMessage() {}
 
 func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2492,7 @@ func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*SetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetPlacementResponse) GetPlacement() *Placement {
@@ -1993,7 +2514,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2526,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2539,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DrainRequest) GetCancel() bool {
@@ -2051,7 +2572,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2584,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2597,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DrainResponse) GetDraining() bool {
@@ -2131,7 +2652,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2664,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2677,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StatsRequest) GetCluster() bool {
@@ -2210,7 +2731,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2222,7 +2743,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2235,7 +2756,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StatsResponse) GetBroker() string {
@@ -2461,7 +2982,7 @@ type Latency struct {
 
 func (x *Latency) Reset() {
 	*x = Latency{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2473,7 +2994,7 @@ func (x *Latency) String() string {
 func (*Latency) ProtoMessage() {}
 
 func (x *Latency) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2486,7 +3007,7 @@ func (x *Latency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latency.ProtoReflect.Descriptor instead.
 func (*Latency) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Latency) GetP50() float64 {
@@ -2528,7 +3049,7 @@ var File_agenthub_v1_admin_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\xaa\x02\n" +
+	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\xda\x02\n" +
 	"\vMailboxView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -2541,7 +3062,9 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x06credit\x18\t \x01(\rR\x06credit\x12\x1b\n" +
 	"\toldest_ms\x18\n" +
 	" \x01(\x04R\boldestMs\x12\x1c\n" +
-	"\tsuspended\x18\v \x01(\x04R\tsuspended\"\x8f\x01\n" +
+	"\tsuspended\x18\v \x01(\x04R\tsuspended\x12\x16\n" +
+	"\x06paused\x18\f \x01(\bR\x06paused\x12\x16\n" +
+	"\x06limits\x18\r \x03(\tR\x06limits\"\x8f\x01\n" +
 	"\x14ListMailboxesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -2587,7 +3110,30 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\".\n" +
 	"\x14PurgeMailboxResponse\x12\x16\n" +
-	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\xe8\x03\n" +
+	"\x06purged\x18\x01 \x01(\x04R\x06purged\"/\n" +
+	"\x13PauseMailboxRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\"0\n" +
+	"\x14PauseMailboxResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\"0\n" +
+	"\x14ResumeMailboxRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\"1\n" +
+	"\x15ResumeMailboxResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\"@\n" +
+	"\bThrottle\x12\x1c\n" +
+	"\tmailboxes\x18\x01 \x01(\tR\tmailboxes\x12\x16\n" +
+	"\x06limits\x18\x02 \x03(\tR\x06limits\"J\n" +
+	"\x12SetThrottleRequest\x12\x1c\n" +
+	"\tmailboxes\x18\x01 \x01(\tR\tmailboxes\x12\x16\n" +
+	"\x06limits\x18\x02 \x03(\tR\x06limits\"H\n" +
+	"\x13SetThrottleResponse\x121\n" +
+	"\bthrottle\x18\x01 \x01(\v2\x15.agenthub.v1.ThrottleR\bthrottle\"5\n" +
+	"\x15RemoveThrottleRequest\x12\x1c\n" +
+	"\tmailboxes\x18\x01 \x01(\tR\tmailboxes\"2\n" +
+	"\x16RemoveThrottleResponse\x12\x18\n" +
+	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x16\n" +
+	"\x14ListThrottlesRequest\"L\n" +
+	"\x15ListThrottlesResponse\x123\n" +
+	"\tthrottles\x18\x01 \x03(\v2\x15.agenthub.v1.ThrottleR\tthrottles\"\xe8\x03\n" +
 	"\fImportedTask\x12\x14\n" +
 	"\x04task\x18\x01 \x01(\fH\x00R\x04task\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x12\x18\n" +
@@ -2738,13 +3284,19 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x03p90\x18\x02 \x01(\x01R\x03p90\x12\x10\n" +
 	"\x03p99\x18\x03 \x01(\x01R\x03p99\x12\x10\n" +
 	"\x03max\x18\x04 \x01(\x01R\x03max\x12\x14\n" +
-	"\x05count\x18\x05 \x01(\x04R\x05count2\xcd\a\n" +
+	"\x05count\x18\x05 \x01(\x04R\x05count2\xff\n" +
+	"\n" +
 	"\x05Admin\x12V\n" +
 	"\rListMailboxes\x12!.agenthub.v1.ListMailboxesRequest\x1a\".agenthub.v1.ListMailboxesResponse\x12M\n" +
 	"\n" +
 	"ListAgents\x12\x1e.agenthub.v1.ListAgentsRequest\x1a\x1f.agenthub.v1.ListAgentsResponse\x12b\n" +
 	"\x11ReplayDeadLetters\x12%.agenthub.v1.ReplayDeadLettersRequest\x1a&.agenthub.v1.ReplayDeadLettersResponse\x12S\n" +
-	"\fPurgeMailbox\x12 .agenthub.v1.PurgeMailboxRequest\x1a!.agenthub.v1.PurgeMailboxResponse\x12P\n" +
+	"\fPurgeMailbox\x12 .agenthub.v1.PurgeMailboxRequest\x1a!.agenthub.v1.PurgeMailboxResponse\x12S\n" +
+	"\fPauseMailbox\x12 .agenthub.v1.PauseMailboxRequest\x1a!.agenthub.v1.PauseMailboxResponse\x12V\n" +
+	"\rResumeMailbox\x12!.agenthub.v1.ResumeMailboxRequest\x1a\".agenthub.v1.ResumeMailboxResponse\x12P\n" +
+	"\vSetThrottle\x12\x1f.agenthub.v1.SetThrottleRequest\x1a .agenthub.v1.SetThrottleResponse\x12Y\n" +
+	"\x0eRemoveThrottle\x12\".agenthub.v1.RemoveThrottleRequest\x1a#.agenthub.v1.RemoveThrottleResponse\x12V\n" +
+	"\rListThrottles\x12!.agenthub.v1.ListThrottlesRequest\x1a\".agenthub.v1.ListThrottlesResponse\x12P\n" +
 	"\vImportTasks\x12\x1f.agenthub.v1.ImportTasksRequest\x1a .agenthub.v1.ImportTasksResponse\x12M\n" +
 	"\n" +
 	"ListShards\x12\x1e.agenthub.v1.ListShardsRequest\x1a\x1f.agenthub.v1.ListShardsResponse\x12J\n" +
@@ -2770,7 +3322,7 @@ func file_agenthub_v1_admin_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_admin_proto_rawDescData
 }
 
-var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*MailboxView)(nil),               // 0: agenthub.v1.MailboxView
 	(*ListMailboxesRequest)(nil),      // 1: agenthub.v1.ListMailboxesRequest
@@ -2782,79 +3334,102 @@ var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*ReplayDeadLettersResponse)(nil), // 7: agenthub.v1.ReplayDeadLettersResponse
 	(*PurgeMailboxRequest)(nil),       // 8: agenthub.v1.PurgeMailboxRequest
 	(*PurgeMailboxResponse)(nil),      // 9: agenthub.v1.PurgeMailboxResponse
-	(*ImportedTask)(nil),              // 10: agenthub.v1.ImportedTask
-	(*ImportTasksRequest)(nil),        // 11: agenthub.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),       // 12: agenthub.v1.ImportTasksResponse
-	(*ShardView)(nil),                 // 13: agenthub.v1.ShardView
-	(*ListShardsRequest)(nil),         // 14: agenthub.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),        // 15: agenthub.v1.ListShardsResponse
-	(*MoveShardRequest)(nil),          // 16: agenthub.v1.MoveShardRequest
-	(*MoveShardResponse)(nil),         // 17: agenthub.v1.MoveShardResponse
-	(*UnpinShardRequest)(nil),         // 18: agenthub.v1.UnpinShardRequest
-	(*UnpinShardResponse)(nil),        // 19: agenthub.v1.UnpinShardResponse
-	(*Pool)(nil),                      // 20: agenthub.v1.Pool
-	(*AgentRange)(nil),                // 21: agenthub.v1.AgentRange
-	(*PlacementRule)(nil),             // 22: agenthub.v1.PlacementRule
-	(*Placement)(nil),                 // 23: agenthub.v1.Placement
-	(*GetPlacementRequest)(nil),       // 24: agenthub.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),      // 25: agenthub.v1.GetPlacementResponse
-	(*SetPlacementRequest)(nil),       // 26: agenthub.v1.SetPlacementRequest
-	(*SetPlacementResponse)(nil),      // 27: agenthub.v1.SetPlacementResponse
-	(*DrainRequest)(nil),              // 28: agenthub.v1.DrainRequest
-	(*DrainResponse)(nil),             // 29: agenthub.v1.DrainResponse
-	(*StatsRequest)(nil),              // 30: agenthub.v1.StatsRequest
-	(*StatsResponse)(nil),             // 31: agenthub.v1.StatsResponse
-	(*Latency)(nil),                   // 32: agenthub.v1.Latency
-	(*Refusal)(nil),                   // 33: agenthub.v1.Refusal
-	(Durability)(0),                   // 34: agenthub.v1.Durability
+	(*PauseMailboxRequest)(nil),       // 10: agenthub.v1.PauseMailboxRequest
+	(*PauseMailboxResponse)(nil),      // 11: agenthub.v1.PauseMailboxResponse
+	(*ResumeMailboxRequest)(nil),      // 12: agenthub.v1.ResumeMailboxRequest
+	(*ResumeMailboxResponse)(nil),     // 13: agenthub.v1.ResumeMailboxResponse
+	(*Throttle)(nil),                  // 14: agenthub.v1.Throttle
+	(*SetThrottleRequest)(nil),        // 15: agenthub.v1.SetThrottleRequest
+	(*SetThrottleResponse)(nil),       // 16: agenthub.v1.SetThrottleResponse
+	(*RemoveThrottleRequest)(nil),     // 17: agenthub.v1.RemoveThrottleRequest
+	(*RemoveThrottleResponse)(nil),    // 18: agenthub.v1.RemoveThrottleResponse
+	(*ListThrottlesRequest)(nil),      // 19: agenthub.v1.ListThrottlesRequest
+	(*ListThrottlesResponse)(nil),     // 20: agenthub.v1.ListThrottlesResponse
+	(*ImportedTask)(nil),              // 21: agenthub.v1.ImportedTask
+	(*ImportTasksRequest)(nil),        // 22: agenthub.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),       // 23: agenthub.v1.ImportTasksResponse
+	(*ShardView)(nil),                 // 24: agenthub.v1.ShardView
+	(*ListShardsRequest)(nil),         // 25: agenthub.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),        // 26: agenthub.v1.ListShardsResponse
+	(*MoveShardRequest)(nil),          // 27: agenthub.v1.MoveShardRequest
+	(*MoveShardResponse)(nil),         // 28: agenthub.v1.MoveShardResponse
+	(*UnpinShardRequest)(nil),         // 29: agenthub.v1.UnpinShardRequest
+	(*UnpinShardResponse)(nil),        // 30: agenthub.v1.UnpinShardResponse
+	(*Pool)(nil),                      // 31: agenthub.v1.Pool
+	(*AgentRange)(nil),                // 32: agenthub.v1.AgentRange
+	(*PlacementRule)(nil),             // 33: agenthub.v1.PlacementRule
+	(*Placement)(nil),                 // 34: agenthub.v1.Placement
+	(*GetPlacementRequest)(nil),       // 35: agenthub.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),      // 36: agenthub.v1.GetPlacementResponse
+	(*SetPlacementRequest)(nil),       // 37: agenthub.v1.SetPlacementRequest
+	(*SetPlacementResponse)(nil),      // 38: agenthub.v1.SetPlacementResponse
+	(*DrainRequest)(nil),              // 39: agenthub.v1.DrainRequest
+	(*DrainResponse)(nil),             // 40: agenthub.v1.DrainResponse
+	(*StatsRequest)(nil),              // 41: agenthub.v1.StatsRequest
+	(*StatsResponse)(nil),             // 42: agenthub.v1.StatsResponse
+	(*Latency)(nil),                   // 43: agenthub.v1.Latency
+	(*Refusal)(nil),                   // 44: agenthub.v1.Refusal
+	(Durability)(0),                   // 45: agenthub.v1.Durability
 }
 var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.ListMailboxesResponse.mailboxes:type_name -> agenthub.v1.MailboxView
 	3,  // 1: agenthub.v1.ListAgentsResponse.agents:type_name -> agenthub.v1.AgentView
-	10, // 2: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
-	33, // 3: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
-	13, // 4: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
-	21, // 5: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
-	20, // 6: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
-	22, // 7: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
-	23, // 8: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	22, // 9: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
-	23, // 10: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	32, // 11: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
-	32, // 12: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
-	32, // 13: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
-	32, // 14: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
-	34, // 15: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
-	13, // 16: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
-	1,  // 17: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
-	4,  // 18: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
-	6,  // 19: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
-	8,  // 20: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
-	11, // 21: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
-	14, // 22: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
-	16, // 23: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
-	18, // 24: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
-	24, // 25: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
-	26, // 26: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
-	28, // 27: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
-	30, // 28: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
-	2,  // 29: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
-	5,  // 30: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
-	7,  // 31: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
-	9,  // 32: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
-	12, // 33: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
-	15, // 34: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
-	17, // 35: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
-	19, // 36: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
-	25, // 37: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
-	27, // 38: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
-	29, // 39: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
-	31, // 40: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
-	29, // [29:41] is the sub-list for method output_type
-	17, // [17:29] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	14, // 2: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
+	14, // 3: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
+	21, // 4: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
+	44, // 5: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
+	24, // 6: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
+	32, // 7: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
+	31, // 8: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
+	33, // 9: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
+	34, // 10: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	33, // 11: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
+	34, // 12: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	43, // 13: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
+	43, // 14: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
+	43, // 15: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
+	43, // 16: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
+	45, // 17: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
+	24, // 18: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
+	1,  // 19: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
+	4,  // 20: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
+	6,  // 21: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
+	8,  // 22: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
+	10, // 23: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
+	12, // 24: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
+	15, // 25: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
+	17, // 26: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
+	19, // 27: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
+	22, // 28: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
+	25, // 29: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
+	27, // 30: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
+	29, // 31: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
+	35, // 32: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
+	37, // 33: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
+	39, // 34: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
+	41, // 35: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
+	2,  // 36: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
+	5,  // 37: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
+	7,  // 38: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
+	9,  // 39: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
+	11, // 40: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
+	13, // 41: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
+	16, // 42: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
+	18, // 43: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
+	20, // 44: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
+	23, // 45: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
+	26, // 46: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
+	28, // 47: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
+	30, // 48: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
+	36, // 49: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
+	38, // 50: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
+	40, // 51: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
+	42, // 52: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
+	36, // [36:53] is the sub-list for method output_type
+	19, // [19:36] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_admin_proto_init() }
@@ -2863,11 +3438,11 @@ func file_agenthub_v1_admin_proto_init() {
 		return
 	}
 	file_agenthub_v1_session_proto_init()
-	file_agenthub_v1_admin_proto_msgTypes[10].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[21].OneofWrappers = []any{
 		(*ImportedTask_Task)(nil),
 		(*ImportedTask_Result)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[22].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[33].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),
 		(*PlacementRule_Agents)(nil),
 		(*PlacementRule_Region)(nil),
@@ -2879,7 +3454,7 @@ func file_agenthub_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_admin_proto_rawDesc), len(file_agenthub_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,11 @@ const (
 	Admin_ListAgents_FullMethodName        = "/agenthub.v1.Admin/ListAgents"
 	Admin_ReplayDeadLetters_FullMethodName = "/agenthub.v1.Admin/ReplayDeadLetters"
 	Admin_PurgeMailbox_FullMethodName      = "/agenthub.v1.Admin/PurgeMailbox"
+	Admin_PauseMailbox_FullMethodName      = "/agenthub.v1.Admin/PauseMailbox"
+	Admin_ResumeMailbox_FullMethodName     = "/agenthub.v1.Admin/ResumeMailbox"
+	Admin_SetThrottle_FullMethodName       = "/agenthub.v1.Admin/SetThrottle"
+	Admin_RemoveThrottle_FullMethodName    = "/agenthub.v1.Admin/RemoveThrottle"
+	Admin_ListThrottles_FullMethodName     = "/agenthub.v1.Admin/ListThrottles"
 	Admin_ImportTasks_FullMethodName       = "/agenthub.v1.Admin/ImportTasks"
 	Admin_ListShards_FullMethodName        = "/agenthub.v1.Admin/ListShards"
 	Admin_MoveShard_FullMethodName         = "/agenthub.v1.Admin/MoveShard"
@@ -40,7 +45,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type AdminClient interface {
-	// Lists the mailboxes that hold tasks or have attachments.
+	// Lists the mailboxes that hold tasks, have attachments, or are paused.
 	ListMailboxes(ctx context.Context, in *ListMailboxesRequest, opts ...grpc.CallOption) (*ListMailboxesResponse, error)
 	// Lists the attached agents and their sessions.
 	ListAgents(ctx context.Context, in *ListAgentsRequest, opts ...grpc.CallOption) (*ListAgentsResponse, error)
@@ -48,6 +53,20 @@ type AdminClient interface {
 	ReplayDeadLetters(ctx context.Context, in *ReplayDeadLettersRequest, opts ...grpc.CallOption) (*ReplayDeadLettersResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest, opts ...grpc.CallOption) (*PurgeMailboxResponse, error)
+	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
+	// workers have received go on.
+	//
+	// This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+	PauseMailbox(ctx context.Context, in *PauseMailboxRequest, opts ...grpc.CallOption) (*PauseMailboxResponse, error)
+	// Ends a pause. Throttles still apply.
+	ResumeMailbox(ctx context.Context, in *ResumeMailboxRequest, opts ...grpc.CallOption) (*ResumeMailboxResponse, error)
+	// Sets or replaces the throttle of a mailbox or a glob. It applies in addition to the configured throttles.
+	SetThrottle(ctx context.Context, in *SetThrottleRequest, opts ...grpc.CallOption) (*SetThrottleResponse, error)
+	// Removes a throttle that `SetThrottle` has set.
+	RemoveThrottle(ctx context.Context, in *RemoveThrottleRequest, opts ...grpc.CallOption) (*RemoveThrottleResponse, error)
+	// Lists the throttles that `SetThrottle` has set.
+	ListThrottles(ctx context.Context, in *ListThrottlesRequest, opts ...grpc.CallOption) (*ListThrottlesResponse, error)
 	// Imports tasks, dead letters and results of another broker, with their state, for `agenthub import`. A task whose id
 	// is already known here is not imported again.
 	ImportTasks(ctx context.Context, in *ImportTasksRequest, opts ...grpc.CallOption) (*ImportTasksResponse, error)
@@ -109,6 +128,56 @@ func (c *adminClient) PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PurgeMailboxResponse)
 	err := c.cc.Invoke(ctx, Admin_PurgeMailbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) PauseMailbox(ctx context.Context, in *PauseMailboxRequest, opts ...grpc.CallOption) (*PauseMailboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PauseMailboxResponse)
+	err := c.cc.Invoke(ctx, Admin_PauseMailbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ResumeMailbox(ctx context.Context, in *ResumeMailboxRequest, opts ...grpc.CallOption) (*ResumeMailboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeMailboxResponse)
+	err := c.cc.Invoke(ctx, Admin_ResumeMailbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetThrottle(ctx context.Context, in *SetThrottleRequest, opts ...grpc.CallOption) (*SetThrottleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetThrottleResponse)
+	err := c.cc.Invoke(ctx, Admin_SetThrottle_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RemoveThrottle(ctx context.Context, in *RemoveThrottleRequest, opts ...grpc.CallOption) (*RemoveThrottleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveThrottleResponse)
+	err := c.cc.Invoke(ctx, Admin_RemoveThrottle_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListThrottles(ctx context.Context, in *ListThrottlesRequest, opts ...grpc.CallOption) (*ListThrottlesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListThrottlesResponse)
+	err := c.cc.Invoke(ctx, Admin_ListThrottles_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +268,7 @@ func (c *adminClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
 type AdminServer interface {
-	// Lists the mailboxes that hold tasks or have attachments.
+	// Lists the mailboxes that hold tasks, have attachments, or are paused.
 	ListMailboxes(context.Context, *ListMailboxesRequest) (*ListMailboxesResponse, error)
 	// Lists the attached agents and their sessions.
 	ListAgents(context.Context, *ListAgentsRequest) (*ListAgentsResponse, error)
@@ -207,6 +276,20 @@ type AdminServer interface {
 	ReplayDeadLetters(context.Context, *ReplayDeadLettersRequest) (*ReplayDeadLettersResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error)
+	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
+	// workers have received go on.
+	//
+	// This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+	PauseMailbox(context.Context, *PauseMailboxRequest) (*PauseMailboxResponse, error)
+	// Ends a pause. Throttles still apply.
+	ResumeMailbox(context.Context, *ResumeMailboxRequest) (*ResumeMailboxResponse, error)
+	// Sets or replaces the throttle of a mailbox or a glob. It applies in addition to the configured throttles.
+	SetThrottle(context.Context, *SetThrottleRequest) (*SetThrottleResponse, error)
+	// Removes a throttle that `SetThrottle` has set.
+	RemoveThrottle(context.Context, *RemoveThrottleRequest) (*RemoveThrottleResponse, error)
+	// Lists the throttles that `SetThrottle` has set.
+	ListThrottles(context.Context, *ListThrottlesRequest) (*ListThrottlesResponse, error)
 	// Imports tasks, dead letters and results of another broker, with their state, for `agenthub import`. A task whose id
 	// is already known here is not imported again.
 	ImportTasks(context.Context, *ImportTasksRequest) (*ImportTasksResponse, error)
@@ -245,6 +328,21 @@ func (UnimplementedAdminServer) ReplayDeadLetters(context.Context, *ReplayDeadLe
 }
 func (UnimplementedAdminServer) PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeMailbox not implemented")
+}
+func (UnimplementedAdminServer) PauseMailbox(context.Context, *PauseMailboxRequest) (*PauseMailboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PauseMailbox not implemented")
+}
+func (UnimplementedAdminServer) ResumeMailbox(context.Context, *ResumeMailboxRequest) (*ResumeMailboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeMailbox not implemented")
+}
+func (UnimplementedAdminServer) SetThrottle(context.Context, *SetThrottleRequest) (*SetThrottleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetThrottle not implemented")
+}
+func (UnimplementedAdminServer) RemoveThrottle(context.Context, *RemoveThrottleRequest) (*RemoveThrottleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveThrottle not implemented")
+}
+func (UnimplementedAdminServer) ListThrottles(context.Context, *ListThrottlesRequest) (*ListThrottlesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListThrottles not implemented")
 }
 func (UnimplementedAdminServer) ImportTasks(context.Context, *ImportTasksRequest) (*ImportTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportTasks not implemented")
@@ -359,6 +457,96 @@ func _Admin_PurgeMailbox_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).PurgeMailbox(ctx, req.(*PurgeMailboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_PauseMailbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PauseMailboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PauseMailbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PauseMailbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PauseMailbox(ctx, req.(*PauseMailboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ResumeMailbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeMailboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ResumeMailbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ResumeMailbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ResumeMailbox(ctx, req.(*ResumeMailboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetThrottle_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetThrottleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetThrottle(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetThrottle_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetThrottle(ctx, req.(*SetThrottleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RemoveThrottle_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveThrottleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemoveThrottle(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemoveThrottle_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemoveThrottle(ctx, req.(*RemoveThrottleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListThrottles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListThrottlesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListThrottles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListThrottles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListThrottles(ctx, req.(*ListThrottlesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -529,6 +717,26 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeMailbox",
 			Handler:    _Admin_PurgeMailbox_Handler,
+		},
+		{
+			MethodName: "PauseMailbox",
+			Handler:    _Admin_PauseMailbox_Handler,
+		},
+		{
+			MethodName: "ResumeMailbox",
+			Handler:    _Admin_ResumeMailbox_Handler,
+		},
+		{
+			MethodName: "SetThrottle",
+			Handler:    _Admin_SetThrottle_Handler,
+		},
+		{
+			MethodName: "RemoveThrottle",
+			Handler:    _Admin_RemoveThrottle_Handler,
+		},
+		{
+			MethodName: "ListThrottles",
+			Handler:    _Admin_ListThrottles_Handler,
 		},
 		{
 			MethodName: "ImportTasks",

@@ -141,6 +141,8 @@ const (
 	WaitCause_WAIT_CAUSE_INPUT WaitCause = 13
 	// Another task has its serial key, or the aborted handler of such a task may still be running.
 	WaitCause_WAIT_CAUSE_SERIAL_KEY WaitCause = 14
+	// Its mailbox is paused.
+	WaitCause_WAIT_CAUSE_PAUSED WaitCause = 15
 )
 
 // Enum value maps for WaitCause.
@@ -161,6 +163,7 @@ var (
 		12: "WAIT_CAUSE_SUSPECT",
 		13: "WAIT_CAUSE_INPUT",
 		14: "WAIT_CAUSE_SERIAL_KEY",
+		15: "WAIT_CAUSE_PAUSED",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -178,6 +181,7 @@ var (
 		"WAIT_CAUSE_SUSPECT":     12,
 		"WAIT_CAUSE_INPUT":       13,
 		"WAIT_CAUSE_SERIAL_KEY":  14,
+		"WAIT_CAUSE_PAUSED":      15,
 	}
 )
 
@@ -2606,7 +2610,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\xe8\x02\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\xff\x02\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -2623,7 +2627,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x13WAIT_CAUSE_THROTTLE\x10\v\x12\x16\n" +
 	"\x12WAIT_CAUSE_SUSPECT\x10\f\x12\x14\n" +
 	"\x10WAIT_CAUSE_INPUT\x10\r\x12\x19\n" +
-	"\x15WAIT_CAUSE_SERIAL_KEY\x10\x0e2\xd1\x06\n" +
+	"\x15WAIT_CAUSE_SERIAL_KEY\x10\x0e\x12\x15\n" +
+	"\x11WAIT_CAUSE_PAUSED\x10\x0f2\xd1\x06\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +

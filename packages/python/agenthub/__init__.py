@@ -6,6 +6,7 @@
 from agenthub.browse import AgentInfo, Listing, SearchResults, TaskInfo
 from agenthub.cards import Card
 from agenthub.content import Content
+from agenthub.controls import Throttle
 from agenthub.errors import HubError, PermanentError, RetryLater, Suspended, TaskFailedError
 from agenthub.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
 from agenthub.futures import Answer
@@ -52,6 +53,7 @@ __all__ = [
     "TaskFields",
     "TaskInfo",
     "TaskRecord",
+    "Throttle",
     "Watch",
     "Worker",
     "task",

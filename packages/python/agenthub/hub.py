@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
 
-from agenthub import browse, cards
+from agenthub import browse, cards, controls
 from agenthub.abort import current_abort
 from agenthub.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
 from agenthub.cards import Card
 from agenthub.content import encode_content
+from agenthub.controls import Throttle
 from agenthub.futures import Answer
 from agenthub.handling import Handler, PreparedHandler, Threads, is_async
 from agenthub.job import Job
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Tracer
 
 Model = TypeVar("Model")
+Value = TypeVar("Value")
 
 # How many results of requests may be unsettled.
 RESULTS_WINDOW = 256
@@ -424,12 +426,49 @@ class Hub(Session):
 
     def delete_card(self, mailbox: str) -> Answer[bool]:
         """Deletes the card of a mailbox, but no task. The answer says whether there was a card."""
-        self._check_process()
         request = registry_pb2.DeleteCardRequest(mailbox=checked_text(mailbox, "mailbox"))
-        deleted = self._threads.submit(lambda: cards.delete_card(self, request))
-        deleted.add_done_callback(partial(log_failure, "the deletion of a card"))
-        self._finish_before_close(deleted)
-        return deleted
+        return self._change("the deletion of a card", lambda: cards.delete_card(self, request))
+
+    def pause(self, mailbox: str) -> Answer[bool]:
+        """Stops the delivery of a mailbox's tasks on all brokers until `resume`, also across restarts.
+
+        Tasks that workers have received go on. The answer is False if the mailbox was paused already.
+        """
+        request = admin_pb2.PauseMailboxRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._change("pausing a mailbox", lambda: controls.pause(self, request))
+
+    def resume(self, mailbox: str) -> Answer[bool]:
+        """Ends the pause of a mailbox. The answer says whether there was one."""
+        request = admin_pb2.ResumeMailboxRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._change("resuming a mailbox", lambda: controls.resume(self, request))
+
+    def set_throttle(self, mailboxes: str, *limits: int | str) -> Answer[Throttle]:
+        """Limits each mailbox that matches a glob, with concurrency limits such as 5 and rate limits such as "60/1m".
+
+        The limits replace those that were set for the same glob.
+        """
+        request = admin_pb2.SetThrottleRequest(
+            mailboxes=checked_text(mailboxes, "mailboxes"), limits=[controls.limit_text(limit) for limit in limits]
+        )
+        return self._change("setting a throttle", lambda: controls.set_throttle(self, request))
+
+    def remove_throttle(self, mailboxes: str) -> Answer[bool]:
+        """Removes the throttle that was set for exactly this glob. The answer says whether there was one."""
+        request = admin_pb2.RemoveThrottleRequest(mailboxes=checked_text(mailboxes, "mailboxes"))
+        return self._change("the removal of a throttle", lambda: controls.remove_throttle(self, request))
+
+    def list_throttles(self) -> Answer[list[Throttle]]:
+        """Lists the throttles that were set at run time, sorted by glob."""
+        self._check_process()
+        return self._threads.submit(lambda: controls.list_throttles(self))
+
+    def _change(self, what: str, call: Callable[[], Value]) -> Answer[Value]:
+        """Makes a call that the program need not wait for: a failure is logged, and `close` lets the call finish."""
+        self._check_process()
+        answer = self._threads.submit(call)
+        answer.add_done_callback(partial(log_failure, what))
+        self._finish_before_close(answer)
+        return answer
 
     def _greet(self) -> None:
         self._publisher.reseed()

@@ -3,14 +3,24 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
+import { truncateMessage } from '../../std/errors.ts';
+import { hasWildcard } from '../../std/glob.ts';
+import type { StoredThrottle } from '../../wire/documents/controls-document.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   GetPlacementResponseSchema,
+  ListThrottlesResponseSchema,
+  PauseMailboxResponseSchema,
   PlacementSchema,
+  RemoveThrottleResponseSchema,
+  ResumeMailboxResponseSchema,
   SetPlacementResponseSchema,
+  SetThrottleResponseSchema,
+  ThrottleSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { readRules, writeRules } from '../../wire/native/placement.ts';
+import type { MailboxControls } from '../controls/mailbox-controls.ts';
 import type { AgentList } from './agent-list.ts';
 import type { BulkOperations } from './bulk.ts';
 import type { PodDrain } from './drain.ts';
@@ -69,6 +79,46 @@ export class AdminClient {
     return this.#mailboxCommand('purgeMailbox', request, (qualified) => this.#services.bulk.purge(qualified));
   }
 
+  pauseMailbox(request: pb.PauseMailboxRequest): Promise<pb.PauseMailboxResponse> {
+    return this.#mailboxCommand('pauseMailbox', request, async ({ mailbox }) =>
+      create(PauseMailboxResponseSchema, { changed: await this.#setPaused(mailbox, true) }),
+    );
+  }
+
+  resumeMailbox(request: pb.ResumeMailboxRequest): Promise<pb.ResumeMailboxResponse> {
+    return this.#mailboxCommand('resumeMailbox', request, async ({ mailbox }) =>
+      create(ResumeMailboxResponseSchema, { changed: await this.#setPaused(mailbox, false) }),
+    );
+  }
+
+  setThrottle(request: pb.SetThrottleRequest): Promise<pb.SetThrottleResponse> {
+    const { mailboxes, limits } = request;
+    return this.#throttleCommand(
+      'setThrottle',
+      request,
+      `${mailboxes}=${limits.join()}`,
+      async (namespace) => {
+        const throttle = await this.#services.controls.setThrottle(namespace, mailboxes, limits);
+        return create(SetThrottleResponseSchema, { throttle: throttleMessage(throttle) });
+      },
+    );
+  }
+
+  removeThrottle(request: pb.RemoveThrottleRequest): Promise<pb.RemoveThrottleResponse> {
+    return this.#throttleCommand('removeThrottle', request, request.mailboxes, async (namespace) => {
+      const removed = await this.#services.controls.removeThrottle(namespace, request.mailboxes);
+      return create(RemoveThrottleResponseSchema, { removed });
+    });
+  }
+
+  listThrottles(request: pb.ListThrottlesRequest): Promise<pb.ListThrottlesResponse> {
+    return this.#query('listThrottles', request, ({ namespace }) =>
+      create(ListThrottlesResponseSchema, {
+        throttles: this.#services.controls.throttles(namespace).map(throttleMessage),
+      }),
+    );
+  }
+
   importTasks(request: pb.ImportTasksRequest): Promise<pb.ImportTasksResponse> {
     return this.#command('importTasks', request, `${request.tasks.length}`, (qualified) =>
       this.#services.bulk.import(qualified),
@@ -124,13 +174,37 @@ export class AdminClient {
     request: Request,
     run: (qualified: Request) => Promise<Response>,
   ): Promise<Response> {
-    const { names, permissions } = this.#caller;
+    const { names } = this.#caller;
     return names.call(request, (qualified) => {
       const { mailbox } = qualified;
-      if (!permissions.limited || !permissions.may({ verb: 'manage', resource: mailbox }))
-        this.#require(operation);
+      if (!this.#manages(mailbox)) this.#require(operation);
       return this.#caller.audited(operation, names.unqualify(mailbox), () => run(qualified));
     });
+  }
+
+  /** Like a mailbox command, but `manage` is not sufficient for a glob, which may match more than the rule does. */
+  #throttleCommand<Response extends Message>(
+    operation: Operation,
+    request: Message & { readonly mailboxes: string },
+    target: string,
+    run: (namespace: string) => Promise<Response>,
+  ): Promise<Response> {
+    const { names } = this.#caller;
+    return names.call(request, ({ mailboxes }) => {
+      if (hasWildcard(mailboxes) || !this.#manages(names.qualify(mailboxes, 'mailboxes')))
+        this.#require(operation);
+      return this.#caller.audited(operation, truncateMessage(target), () => run(names.namespace));
+    });
+  }
+
+  #setPaused(qualifiedMailbox: string, isPaused: boolean): Promise<boolean> {
+    const { names } = this.#caller;
+    return this.#services.controls.setPaused(names.namespace, names.unqualify(qualifiedMailbox), isPaused);
+  }
+
+  #manages(mailbox: string): boolean {
+    const { permissions } = this.#caller;
+    return permissions.limited && permissions.may({ verb: 'manage', resource: mailbox });
   }
 
   #require(operation: Operation): void {
@@ -146,11 +220,16 @@ export interface AdminServices {
   readonly shards: ShardViews;
   readonly stats: Stats;
   readonly bulk: BulkOperations;
+  readonly controls: MailboxControls;
   readonly pod: PodDrain;
 }
 
 /** The name of an operation in the policy and the audit log. */
 type Operation = keyof typeof pb.Admin.method;
+
+function throttleMessage({ mailboxes, limits }: StoredThrottle): pb.Throttle {
+  return create(ThrottleSchema, { mailboxes, limits: [...limits] });
+}
 
 function placementMessage({ pools, ...rules }: PlacementDocument): pb.Placement {
   return create(PlacementSchema, { ...writeRules(rules), pools: [...pools] });

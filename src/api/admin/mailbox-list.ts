@@ -5,7 +5,10 @@ import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
+import { formatLimit } from '../../config/throttle.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { bareName, isIn } from '../../core/namespace.ts';
+import type { Throttles } from '../../core/throttles.ts';
 import type { Clock } from '../../std/clock.ts';
 import type {
   ListMailboxesRequest,
@@ -60,7 +63,12 @@ export class MailboxList {
     const { broker, clock } = this;
     const page = new Page<MailboxView>(request);
     const now = clock.now();
-    const all = mailboxesOf(shards.map((shard) => broker.shards.owner(shard)!));
+    const throttles = broker.throttles();
+    const paused = throttles.pausedIn(namespace).flatMap((name) => broker.shardMap.partitions(name));
+    const all = mailboxesOf(
+      shards.map((shard) => broker.shards.owner(shard)!),
+      Map.groupBy(paused, (name) => broker.shardOf(name)),
+    );
     // Computed once for each shard, and only if the page shows one of its mailboxes with dead letters.
     const deadLetters = new Map<Owner, ReadonlyMap<number, number>>();
     const oldestDeadLetter = (owner: Owner, mailbox: number): number | undefined => {
@@ -77,7 +85,10 @@ export class MailboxList {
         const [owner, name, held] = next.value;
         const key = mailboxKey(request, name, held);
         if (!page.fits(key) || !isIn(namespace, name) || !bareName(name).startsWith(request.prefix)) continue;
-        page.offer(key, () => mailboxView(owner, name, now, oldestDeadLetter));
+        page.offer(key, () => ({
+          ...mailboxView(owner, name, now, oldestDeadLetter),
+          ...limitsOf(throttles, name),
+        }));
       }
       clock.soon(step);
     };
@@ -85,14 +96,28 @@ export class MailboxList {
   }
 }
 
+/** The mailboxes of these shards, including the paused ones that are empty. */
 function* mailboxesOf(
   shardOwners: readonly Owner[],
+  pausedByShard: ReadonlyMap<number, readonly string[]>,
 ): Generator<readonly [owner: Owner, mailbox: string, held: number], undefined> {
   for (const owner of shardOwners) {
     const { mailboxes } = owner.state;
-    for (const [name, id] of mailboxes.entries())
+    const empty = new Set(pausedByShard.get(owner.shard));
+    for (const [name, id] of mailboxes.entries()) {
+      if (empty.size > 0) empty.delete(name);
       yield [owner, name, mailboxes.queued[id]! + mailboxes.leased[id]!];
+    }
+    for (const name of empty) yield [owner, name, 0];
   }
+}
+
+function limitsOf(throttles: Throttles, mailbox: string): Pick<MailboxView, 'paused' | 'limits'> {
+  // A glob may match a mailbox of dead letters, which are never delivered anyway.
+  const found = sourceMailbox(mailbox) === mailbox ? throttles.of(mailbox) : undefined;
+  if (!found) return { paused: false, limits: [] };
+  const running = found.running < Infinity ? [{ max: found.running, perMs: 0 }] : [];
+  return { paused: found.paused, limits: [...new Set([...running, ...found.starts].map(formatLimit))] };
 }
 
 /** The time at which the oldest dead letter of each mailbox was dead-lettered. */

@@ -11,6 +11,11 @@ const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
   'listAgents',
   'replayDeadLetters',
   'purgeMailbox',
+  'pauseMailbox',
+  'resumeMailbox',
+  'setThrottle',
+  'removeThrottle',
+  'listThrottles',
   'stats',
   'describeCluster',
 ]);

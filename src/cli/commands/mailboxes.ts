@@ -16,6 +16,11 @@ export type MailboxRow = ReturnType<typeof viewOf>;
 
 const SUSPENDED = numberColumn<MailboxRow>('SUSPENDED', ({ suspended }) => count(suspended));
 
+const LIMITS: Column<MailboxRow> = {
+  head: 'LIMITS',
+  value: ({ paused, limits }) => (paused ? ['paused', ...limits] : limits).join(', '),
+};
+
 const COLUMNS: readonly Column<MailboxRow>[] = [
   { head: 'MAILBOX', value: ({ mailbox }) => mailbox },
   numberColumn('QUEUED', ({ queued }) => count(queued)),
@@ -29,13 +34,16 @@ const COLUMNS: readonly Column<MailboxRow>[] = [
   numberColumn('CREDIT', ({ credit }) => count(credit)),
   numberColumn('OLDEST', ({ oldestMs }) => (oldestMs > 0 ? shortDuration(oldestMs) : '')),
   numberColumn('SHARD', ({ shard }) => shard),
+  LIMITS,
 ];
 
 /** `agenthub mailboxes` */
 export function addMailboxes(program: Command, cli: Cli): void {
   const command = program
     .command('mailboxes')
-    .description('List mailboxes that hold tasks, or have workers or listeners, the fullest first')
+    .description(
+      'List mailboxes that hold tasks, have workers or listeners, or are paused, the fullest first',
+    )
     .argument('[prefix]', 'only names with this prefix')
     .option(
       '--limit <number>',
@@ -61,9 +69,13 @@ export function addMailboxes(program: Command, cli: Cli): void {
     });
 }
 
-/** The columns of a table of mailboxes. Suspended tasks have a column only if there are any. */
+/** The columns of a table of mailboxes. Suspended tasks and limits have a column only if there are any. */
 export function mailboxColumns(rows: readonly MailboxRow[]): Column<MailboxRow>[] {
-  return COLUMNS.filter((column) => column !== SUSPENDED || rows.some(({ suspended }) => suspended > 0));
+  const hasSuspended = rows.some(({ suspended }) => suspended > 0);
+  const hasLimits = rows.some((row) => LIMITS.value(row) !== '');
+  return COLUMNS.filter(
+    (column) => (column !== SUSPENDED || hasSuspended) && (column !== LIMITS || hasLimits),
+  );
 }
 
 /** The fullest mailboxes. */
@@ -90,7 +102,7 @@ function mailboxesOf(cli: Cli, broker: Caller, prefix: string, limit: number): A
 }
 
 function viewOf(view: MailboxView) {
-  const { mailbox, shard, workers, listeners, credit } = view;
+  const { mailbox, shard, workers, listeners, credit, paused, limits } = view;
   const held = Number(view.queued);
   const isDead = mailbox.startsWith(deadMailbox('')) && !mailbox.startsWith(keptMailbox(''));
   const dead = isDead ? held : 0;
@@ -108,5 +120,7 @@ function viewOf(view: MailboxView) {
     listeners,
     credit,
     oldestMs: Number(view.oldestMs),
+    paused,
+    limits,
   };
 }

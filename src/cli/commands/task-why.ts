@@ -6,7 +6,7 @@ import { suggestMailbox } from '../../client/mailbox-hints.ts';
 import { shortDuration } from '../../std/duration.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { answerCommand } from '../answer-command.ts';
+import { answerCommand, quoted } from '../answer-command.ts';
 import type { Cli } from '../cli.ts';
 import { count, time } from '../format.ts';
 import { examples } from '../options.ts';
@@ -99,9 +99,11 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
       return `${mailbox} has no workers: start one; agenthub agents lists the connected agents`;
     case WaitCause.TYPE:
       return `none of the ${count(wait.workers)} workers of ${mailbox} accepts tasks ${type === '' ? 'without a type' : `of type ${type}`}: start one that does`;
+    case WaitCause.PAUSED:
+      return `${mailbox} is paused; ${position}. To continue: agenthub resume ${quoted(mailbox)}`;
     case WaitCause.THROTTLE: {
       const next = wait.untilMs > 0n ? `the next task starts in ${until}` : 'a running task must end first';
-      return `${mailbox} is throttled (delivery.throttles): ${next}; ${position}`;
+      return `${mailbox} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
     }
     case WaitCause.SERIAL_KEY:
       return explainBusyKey(info, wait);

@@ -12,6 +12,7 @@ import type { App } from './context.ts';
 import { parameterError } from './parameters.ts';
 import { addAdminRoutes } from './routes/admin.ts';
 import { addCardRoutes } from './routes/cards.ts';
+import { addControlRoutes } from './routes/controls.ts';
 import { addDeadLetterRoutes } from './routes/dead-letters.ts';
 import { addOpenApiRoute } from './routes/openapi.ts';
 import { addPublishRoute } from './routes/publish.ts';
@@ -59,6 +60,7 @@ function createApp(logger: Logger): App {
   addCardRoutes(app);
   addAdminRoutes(app);
   addDeadLetterRoutes(app);
+  addControlRoutes(app);
   addOpenApiRoute(app);
   addFallbacks(app);
   app.onError((error, { env }) => {

@@ -25,6 +25,8 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.AgentView': { agent: 'name', mailbox: 'name' },
   'agenthub.v1.ReplayDeadLettersRequest': { mailbox: 'name' },
   'agenthub.v1.PurgeMailboxRequest': { mailbox: 'name' },
+  'agenthub.v1.PauseMailboxRequest': { mailbox: 'name' },
+  'agenthub.v1.ResumeMailboxRequest': { mailbox: 'name' },
   'agenthub.v1.TaskView': { mailbox: 'name', requester: 'name', executor: 'name', dead_error: 'words' },
   'agenthub.v1.GetTaskRequest': { mailbox: 'name' },
   'agenthub.v1.CancelTaskRequest': { mailbox: 'name' },
@@ -66,6 +68,8 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window
   AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
   SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch
+  ListThrottlesRequest ListThrottlesResponse PauseMailboxResponse RemoveThrottleRequest RemoveThrottleResponse
+  ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle
   Card DeleteCardResponse GetCardResponse ListCardsRequest ListCardsResponse PutCardResponse`.split(/\s+/),
 );
 

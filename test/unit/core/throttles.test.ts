@@ -10,7 +10,7 @@ describe('throttles', () => {
     { mailboxes: 'billing', max: 0, perMs: 0 },
   ]);
 
-  test.each<[string, MailboxLimits | undefined]>([
+  test.each<[string, Partial<MailboxLimits> | undefined]>([
     ['type:ocr', { running: 50, starts: [] }],
     ['type:gpt-4', { running: 5, starts: [{ max: 60, perMs: 60_000 }] }],
     ['billing', { running: 0, starts: [] }],
@@ -31,7 +31,39 @@ describe('throttles', () => {
   });
 });
 
+describe('throttles and pauses of a namespace', () => {
+  const throttles = new Throttles(
+    [{ mailboxes: 'type:*', max: 50, perMs: 0 }],
+    new Map([
+      ['blue', { paused: ['type:ocr', 'planner'], throttles: [{ mailboxes: 'type:*', max: 5, perMs: 0 }] }],
+    ]),
+  );
+
+  test.each<[string, MailboxLimits | undefined]>([
+    ['type:blue\u001focr~3', { paused: true, running: 5, starts: [] }],
+    ['type:blue\u001fchat', { paused: false, running: 5, starts: [] }],
+    ['type:ocr', { paused: false, running: 50, starts: [] }],
+    ['blue\u001fplanner', { paused: true, running: Infinity, starts: [] }],
+    ['reply:blue\u001fplanner', undefined],
+    ['planner', undefined],
+  ])('%j has the limits of its own namespace and the configured ones', (mailbox, limits) => {
+    expect(throttles.of(mailbox)).toEqual(limits);
+  });
+});
+
 describe('RateLimiter', () => {
+  test.each([
+    [4, 100, 0],
+    [3, 100, 70],
+    [1, 100, 90],
+    [3, 1000, 970],
+    [3, 15, 0],
+  ])('a limit of %i in %i ms counts the starts of the limiter that it replaces', (max, perMs, waitMs) => {
+    const former = new RateLimiter({ max: 3, perMs: 100 });
+    for (const now of [0, 10, 20]) former.add(now);
+    expect(new RateLimiter({ max, perMs }, [former]).wait(30)).toBe(waitMs);
+  });
+
   test('a start is allowed exactly when the sliding window has room for it', () => {
     const pauses = fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 200 });
     fc.assert(

@@ -18,6 +18,10 @@ export const mailboxSchema = z
     listeners: z.int(),
     credit: z.int().describe('How many more tasks its workers can accept.'),
     oldestMs: z.int().describe('The age of the task at the head of the queue.'),
+    paused: z.boolean(),
+    limits: z
+      .array(z.string())
+      .describe('The limits of the throttles that match it, such as `5` and `60/1m`.'),
   })
   .openapi('Mailbox');
 

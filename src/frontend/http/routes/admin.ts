@@ -51,7 +51,7 @@ const mailboxesRoute = createRoute({
   path: '/v1/mailboxes',
   operationId: 'listMailboxes',
   tags: ['administration'],
-  summary: 'List the mailboxes that hold tasks or have workers',
+  summary: 'List the mailboxes that hold tasks, have workers, or are paused',
   middleware: [authenticateForAdministration] as const,
   request: {
     query: z.strictObject({

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/admin.proto.
  */
 export const file_agenthub_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEiyAEKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBCJkChRMaXN0TWFpbGJveGVzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkSFQoNZnVsbGVzdF9maXJzdBgEIAEoCCJ0ChVMaXN0TWFpbGJveGVzUmVzcG9uc2USKwoJbWFpbGJveGVzGAEgAygLMhguYWdlbnRodWIudjEuTWFpbGJveFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhUKDW1pc3NpbmdfcG9vbHMYAyADKAki4AEKCUFnZW50VmlldxINCgVhZ2VudBgBIAEoCRISCgpzZXNzaW9uX2lkGAIgASgJEg4KBmNsaWVudBgDIAEoCRIPCgdtYWlsYm94GAQgASgJEhAKCGxpc3RlbmVyGAUgASgIEg4KBndpbmRvdxgGIAEoDRIRCglpbl9mbGlnaHQYByABKA0SDQoFdHlwZXMYCCADKAkSDAoEcGVlchgJIAEoCRIRCgljb25uZWN0ZWQYCiABKAgSFgoOYXR0YWNoZWRfYXRfbXMYCyABKAMSEgoKYXR0YWNobWVudBgMIAEoDSJKChFMaXN0QWdlbnRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVQoSTGlzdEFnZW50c1Jlc3BvbnNlEiYKBmFnZW50cxgBIAMoCzIWLmFnZW50aHViLnYxLkFnZW50VmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiPQoYUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkiPgoZUmVwbGF5RGVhZExldHRlcnNSZXNwb25zZRIQCghyZXBsYXllZBgBIAEoBBIPCgdza2lwcGVkGAIgASgEIjgKE1B1cmdlTWFpbGJveFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIQCgh0YXNrX2lkcxgCIAMoCSImChRQdXJnZU1haWxib3hSZXNwb25zZRIOCgZwdXJnZWQYASABKAQixQIKDEltcG9ydGVkVGFzaxIOCgR0YXNrGAEgASgMSAASEAoGcmVzdWx0GAIgASgMSAASDwoHbWFpbGJveBgDIAEoCRIRCglyZXN1bHRfaWQYBCABKAkSEgoKc2Vzc2lvbl9pZBgFIAEoCRIQCghhdHRlbXB0cxgGIAEoDRIWCg5hY2NlcHRlZF9hdF9tcxgHIAEoAxIVCg1ub3RfYmVmb3JlX21zGAggASgDEhMKC2RlYWRsaW5lX21zGAkgASgDEhMKC2RlYWRfcmVhc29uGAogASgJEhIKCmRlYWRfZXJyb3IYCyABKAkSEgoKZGVhZF9hdF9tcxgMIAEoAxIVCg1kZWFkX2V4ZWN1dG9yGA0gASgJEhIKCmRlYWRfc3RhY2sYDiABKAkSEgoKZXh0ZW5zaW9ucxgPIAEoDEIJCgdjb250ZW50Ij4KEkltcG9ydFRhc2tzUmVxdWVzdBIoCgV0YXNrcxgBIAMoCzIZLmFnZW50aHViLnYxLkltcG9ydGVkVGFzayI8ChNJbXBvcnRUYXNrc1Jlc3BvbnNlEiUKB3JlZnVzZWQYASADKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIpACCglTaGFyZFZpZXcSDQoFc2hhcmQYASABKA0SDQoFb3duZXIYAiABKAkSDQoFZXBvY2gYAyABKAQSFgoOZmlyc3Rfc2VxdWVuY2UYBCABKAQSFQoNbGFzdF9zZXF1ZW5jZRgFIAEoBBILCgNsYWcYBiABKAQSDQoFYnl0ZXMYByABKAQSDQoFdGFza3MYCCABKAQSEQoJbWFpbGJveGVzGAkgASgEEhgKEHRhc2tzX3Blcl9zZWNvbmQYCiABKAESDgoGb3V0Ym94GAsgASgEEhAKCGFzc2lnbmVkGAwgASgJEgwKBHBvb2wYDSABKAkSDgoGcGlubmVkGA4gASgJEg8KB3N0YWxsZWQYDyABKAgiEwoRTGlzdFNoYXJkc1JlcXVlc3QiPAoSTGlzdFNoYXJkc1Jlc3BvbnNlEiYKBnNoYXJkcxgBIAMoCzIWLmFnZW50aHViLnYxLlNoYXJkVmlldyIxChBNb3ZlU2hhcmRSZXF1ZXN0Eg0KBXNoYXJkGAEgASgNEg4KBmJyb2tlchgCIAEoCSIjChFNb3ZlU2hhcmRSZXNwb25zZRIOCgZicm9rZXIYASABKAkiIgoRVW5waW5TaGFyZFJlcXVlc3QSDQoFc2hhcmQYASABKA0iJAoSVW5waW5TaGFyZFJlc3BvbnNlEg4KBmJyb2tlchgBIAEoCSJKCgRQb29sEgwKBG5hbWUYASABKAkSEwoLZmlyc3Rfc2hhcmQYAiABKA0SDgoGc2hhcmRzGAMgASgNEg8KB2Jyb2tlcnMYBCABKA0iOQoKQWdlbnRSYW5nZRIOCgZwcmVmaXgYASABKAkSDQoFZmlyc3QYAiABKAQSDAoEbGFzdBgDIAEoBCKaAQoNUGxhY2VtZW50UnVsZRIMCgRwb29sGAEgASgJEigKBXJhbmdlGAIgASgLMhcuYWdlbnRodWIudjEuQWdlbnRSYW5nZUgAEhAKBmFnZW50cxgDIAEoCUgAEhAKBnJlZ2lvbhgEIAEoCUgAEhQKCnRhc2tfdHlwZXMYBSABKAlIABIOCgZzcHJlYWQYBiABKA1CBwoFbWF0Y2gifwoJUGxhY2VtZW50EiAKBXBvb2xzGAEgAygLMhEuYWdlbnRodWIudjEuUG9vbBIPCgd2ZXJzaW9uGAIgASgEEhQKDGRlZmF1bHRfcG9vbBgDIAEoCRIpCgVydWxlcxgEIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUiFQoTR2V0UGxhY2VtZW50UmVxdWVzdCJBChRHZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiZwoTU2V0UGxhY2VtZW50UmVxdWVzdBIPCgd2ZXJzaW9uGAEgASgEEhQKDGRlZmF1bHRfcG9vbBgCIAEoCRIpCgVydWxlcxgDIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUiQQoUU2V0UGxhY2VtZW50UmVzcG9uc2USKQoJcGxhY2VtZW50GAEgASgLMhYuYWdlbnRodWIudjEuUGxhY2VtZW50Ii4KDERyYWluUmVxdWVzdBIOCgZjYW5jZWwYASABKAgSDgoGc3RhdHVzGAIgASgIIogBCg1EcmFpblJlc3BvbnNlEhAKCGRyYWluaW5nGAEgASgIEhAKCGZpbmlzaGVkGAIgASgIEhMKC3NoYXJkc19sZWZ0GAMgASgNEhUKDXNlc3Npb25zX2xlZnQYBCABKA0SEwoLbGVhc2VzX2xlZnQYBSABKA0SEgoKdGFza3NfbGVmdBgGIAEoBCIfCgxTdGF0c1JlcXVlc3QSDwoHY2x1c3RlchgBIAEoCCLhBQoNU3RhdHNSZXNwb25zZRIOCgZicm9rZXIYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoARIYChB0YXNrc19wZXJfc2Vjb25kGAQgASgBEhoKEnJlc3VsdHNfcGVyX3NlY29uZBgFIAEoARIbChNwcm9ncmVzc19wZXJfc2Vjb25kGAYgASgBEhsKE21lc3NhZ2VzX3Blcl9zZWNvbmQYByABKAESEAoIYWNjZXB0ZWQYCCABKAQSEQoJY29tcGxldGVkGAkgASgEEg4KBmZhaWxlZBgKIAEoBBIMCgRkZWFkGAsgASgEEhMKC3JlZGVsaXZlcmVkGAwgASgEEg8KB3JlZnVzZWQYDSABKAQSJQoHcm91dGluZxgOIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKcHJvY2Vzc2luZxgPIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKZW5kX3RvX2VuZBgQIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSJAoGYXBwZW5kGBEgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIQCghzZXNzaW9ucxgSIAEoDRIOCgZhZ2VudHMYEyABKA0SDgoGcXVldWVkGBQgASgEEg8KB3J1bm5pbmcYFSABKAQSFAoMbWVtb3J5X2J5dGVzGBYgASgEEgsKA2NwdRgXIAEoARIeChZldmVudF9sb29wX3V0aWxpemF0aW9uGBggASgBEhEKCWxvZ19ieXRlcxgZIAEoBBIMCgRsb2FkGBogASgBEisKCmR1cmFiaWxpdHkYGyABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5EhAKCGRyYWluaW5nGBwgASgIEiYKBnNoYXJkcxgdIAMoCzIWLmFnZW50aHViLnYxLlNoYXJkVmlldxIPCgdicm9rZXJzGB4gASgNIkwKB0xhdGVuY3kSCwoDcDUwGAEgASgBEgsKA3A5MBgCIAEoARILCgNwOTkYAyABKAESCwoDbWF4GAQgASgBEg0KBWNvdW50GAUgASgEMs0HCgVBZG1pbhJWCg1MaXN0TWFpbGJveGVzEiEuYWdlbnRodWIudjEuTGlzdE1haWxib3hlc1JlcXVlc3QaIi5hZ2VudGh1Yi52MS5MaXN0TWFpbGJveGVzUmVzcG9uc2USTQoKTGlzdEFnZW50cxIeLmFnZW50aHViLnYxLkxpc3RBZ2VudHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuTGlzdEFnZW50c1Jlc3BvbnNlEmIKEVJlcGxheURlYWRMZXR0ZXJzEiUuYWdlbnRodWIudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0GiYuYWdlbnRodWIudjEuUmVwbGF5RGVhZExldHRlcnNSZXNwb25zZRJTCgxQdXJnZU1haWxib3gSIC5hZ2VudGh1Yi52MS5QdXJnZU1haWxib3hSZXF1ZXN0GiEuYWdlbnRodWIudjEuUHVyZ2VNYWlsYm94UmVzcG9uc2USUAoLSW1wb3J0VGFza3MSHy5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1JlcXVlc3QaIC5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1Jlc3BvbnNlEk0KCkxpc3RTaGFyZHMSHi5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RTaGFyZHNSZXNwb25zZRJKCglNb3ZlU2hhcmQSHS5hZ2VudGh1Yi52MS5Nb3ZlU2hhcmRSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVzcG9uc2USTQoKVW5waW5TaGFyZBIeLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXF1ZXN0Gh8uYWdlbnRodWIudjEuVW5waW5TaGFyZFJlc3BvbnNlElMKDEdldFBsYWNlbWVudBIgLmFnZW50aHViLnYxLkdldFBsYWNlbWVudFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXNwb25zZRJTCgxTZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5TZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVzcG9uc2USPgoFRHJhaW4SGS5hZ2VudGh1Yi52MS5EcmFpblJlcXVlc3QaGi5hZ2VudGh1Yi52MS5EcmFpblJlc3BvbnNlEj4KBVN0YXRzEhkuYWdlbnRodWIudjEuU3RhdHNSZXF1ZXN0GhouYWdlbnRodWIudjEuU3RhdHNSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session]);
+  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEi6AEKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJImQKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIInQKFUxpc3RNYWlsYm94ZXNSZXNwb25zZRIrCgltYWlsYm94ZXMYASADKAsyGC5hZ2VudGh1Yi52MS5NYWlsYm94VmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFQoNbWlzc2luZ19wb29scxgDIAMoCSLgAQoJQWdlbnRWaWV3Eg0KBWFnZW50GAEgASgJEhIKCnNlc3Npb25faWQYAiABKAkSDgoGY2xpZW50GAMgASgJEg8KB21haWxib3gYBCABKAkSEAoIbGlzdGVuZXIYBSABKAgSDgoGd2luZG93GAYgASgNEhEKCWluX2ZsaWdodBgHIAEoDRINCgV0eXBlcxgIIAMoCRIMCgRwZWVyGAkgASgJEhEKCWNvbm5lY3RlZBgKIAEoCBIWCg5hdHRhY2hlZF9hdF9tcxgLIAEoAxISCgphdHRhY2htZW50GAwgASgNIkoKEUxpc3RBZ2VudHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCSJVChJMaXN0QWdlbnRzUmVzcG9uc2USJgoGYWdlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuQWdlbnRWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9ChhSZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIQCgh0YXNrX2lkcxgCIAMoCSI+ChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQiOAoTUHVyZ2VNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJIiYKFFB1cmdlTWFpbGJveFJlc3BvbnNlEg4KBnB1cmdlZBgBIAEoBCImChNQYXVzZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkiJwoUUGF1c2VNYWlsYm94UmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCCInChRSZXN1bWVNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIigKFVJlc3VtZU1haWxib3hSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIIi0KCFRocm90dGxlEhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkiNwoSU2V0VGhyb3R0bGVSZXF1ZXN0EhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkiPgoTU2V0VGhyb3R0bGVSZXNwb25zZRInCgh0aHJvdHRsZRgBIAEoCzIVLmFnZW50aHViLnYxLlRocm90dGxlIioKFVJlbW92ZVRocm90dGxlUmVxdWVzdBIRCgltYWlsYm94ZXMYASABKAkiKQoWUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgIIhYKFExpc3RUaHJvdHRsZXNSZXF1ZXN0IkEKFUxpc3RUaHJvdHRsZXNSZXNwb25zZRIoCgl0aHJvdHRsZXMYASADKAsyFS5hZ2VudGh1Yi52MS5UaHJvdHRsZSLFAgoMSW1wb3J0ZWRUYXNrEg4KBHRhc2sYASABKAxIABIQCgZyZXN1bHQYAiABKAxIABIPCgdtYWlsYm94GAMgASgJEhEKCXJlc3VsdF9pZBgEIAEoCRISCgpzZXNzaW9uX2lkGAUgASgJEhAKCGF0dGVtcHRzGAYgASgNEhYKDmFjY2VwdGVkX2F0X21zGAcgASgDEhUKDW5vdF9iZWZvcmVfbXMYCCABKAMSEwoLZGVhZGxpbmVfbXMYCSABKAMSEwoLZGVhZF9yZWFzb24YCiABKAkSEgoKZGVhZF9lcnJvchgLIAEoCRISCgpkZWFkX2F0X21zGAwgASgDEhUKDWRlYWRfZXhlY3V0b3IYDSABKAkSEgoKZGVhZF9zdGFjaxgOIAEoCRISCgpleHRlbnNpb25zGA8gASgMQgkKB2NvbnRlbnQiPgoSSW1wb3J0VGFza3NSZXF1ZXN0EigKBXRhc2tzGAEgAygLMhkuYWdlbnRodWIudjEuSW1wb3J0ZWRUYXNrIjwKE0ltcG9ydFRhc2tzUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwikAIKCVNoYXJkVmlldxINCgVzaGFyZBgBIAEoDRINCgVvd25lchgCIAEoCRINCgVlcG9jaBgDIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgEIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAUgASgEEgsKA2xhZxgGIAEoBBINCgVieXRlcxgHIAEoBBINCgV0YXNrcxgIIAEoBBIRCgltYWlsYm94ZXMYCSABKAQSGAoQdGFza3NfcGVyX3NlY29uZBgKIAEoARIOCgZvdXRib3gYCyABKAQSEAoIYXNzaWduZWQYDCABKAkSDAoEcG9vbBgNIAEoCRIOCgZwaW5uZWQYDiABKAkSDwoHc3RhbGxlZBgPIAEoCCITChFMaXN0U2hhcmRzUmVxdWVzdCI8ChJMaXN0U2hhcmRzUmVzcG9uc2USJgoGc2hhcmRzGAEgAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3IjEKEE1vdmVTaGFyZFJlcXVlc3QSDQoFc2hhcmQYASABKA0SDgoGYnJva2VyGAIgASgJIiMKEU1vdmVTaGFyZFJlc3BvbnNlEg4KBmJyb2tlchgBIAEoCSIiChFVbnBpblNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDSIkChJVbnBpblNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIkoKBFBvb2wSDAoEbmFtZRgBIAEoCRITCgtmaXJzdF9zaGFyZBgCIAEoDRIOCgZzaGFyZHMYAyABKA0SDwoHYnJva2VycxgEIAEoDSI5CgpBZ2VudFJhbmdlEg4KBnByZWZpeBgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEIpoBCg1QbGFjZW1lbnRSdWxlEgwKBHBvb2wYASABKAkSKAoFcmFuZ2UYAiABKAsyFy5hZ2VudGh1Yi52MS5BZ2VudFJhbmdlSAASEAoGYWdlbnRzGAMgASgJSAASEAoGcmVnaW9uGAQgASgJSAASFAoKdGFza190eXBlcxgFIAEoCUgAEg4KBnNwcmVhZBgGIAEoDUIHCgVtYXRjaCJ/CglQbGFjZW1lbnQSIAoFcG9vbHMYASADKAsyES5hZ2VudGh1Yi52MS5Qb29sEg8KB3ZlcnNpb24YAiABKAQSFAoMZGVmYXVsdF9wb29sGAMgASgJEikKBXJ1bGVzGAQgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSIVChNHZXRQbGFjZW1lbnRSZXF1ZXN0IkEKFEdldFBsYWNlbWVudFJlc3BvbnNlEikKCXBsYWNlbWVudBgBIAEoCzIWLmFnZW50aHViLnYxLlBsYWNlbWVudCJnChNTZXRQbGFjZW1lbnRSZXF1ZXN0Eg8KB3ZlcnNpb24YASABKAQSFAoMZGVmYXVsdF9wb29sGAIgASgJEikKBXJ1bGVzGAMgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSJBChRTZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiLgoMRHJhaW5SZXF1ZXN0Eg4KBmNhbmNlbBgBIAEoCBIOCgZzdGF0dXMYAiABKAgiiAEKDURyYWluUmVzcG9uc2USEAoIZHJhaW5pbmcYASABKAgSEAoIZmluaXNoZWQYAiABKAgSEwoLc2hhcmRzX2xlZnQYAyABKA0SFQoNc2Vzc2lvbnNfbGVmdBgEIAEoDRITCgtsZWFzZXNfbGVmdBgFIAEoDRISCgp0YXNrc19sZWZ0GAYgASgEIh8KDFN0YXRzUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgIIuEFCg1TdGF0c1Jlc3BvbnNlEg4KBmJyb2tlchgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgBEhgKEHRhc2tzX3Blcl9zZWNvbmQYBCABKAESGgoScmVzdWx0c19wZXJfc2Vjb25kGAUgASgBEhsKE3Byb2dyZXNzX3Blcl9zZWNvbmQYBiABKAESGwoTbWVzc2FnZXNfcGVyX3NlY29uZBgHIAEoARIQCghhY2NlcHRlZBgIIAEoBBIRCgljb21wbGV0ZWQYCSABKAQSDgoGZmFpbGVkGAogASgEEgwKBGRlYWQYCyABKAQSEwoLcmVkZWxpdmVyZWQYDCABKAQSDwoHcmVmdXNlZBgNIAEoBBIlCgdyb3V0aW5nGA4gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgpwcm9jZXNzaW5nGA8gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgplbmRfdG9fZW5kGBAgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIkCgZhcHBlbmQYESABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EhAKCHNlc3Npb25zGBIgASgNEg4KBmFnZW50cxgTIAEoDRIOCgZxdWV1ZWQYFCABKAQSDwoHcnVubmluZxgVIAEoBBIUCgxtZW1vcnlfYnl0ZXMYFiABKAQSCwoDY3B1GBcgASgBEh4KFmV2ZW50X2xvb3BfdXRpbGl6YXRpb24YGCABKAESEQoJbG9nX2J5dGVzGBkgASgEEgwKBGxvYWQYGiABKAESKwoKZHVyYWJpbGl0eRgbIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSEAoIZHJhaW5pbmcYHCABKAgSJgoGc2hhcmRzGB0gAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3Eg8KB2Jyb2tlcnMYHiABKA0iTAoHTGF0ZW5jeRILCgNwNTAYASABKAESCwoDcDkwGAIgASgBEgsKA3A5ORgDIAEoARILCgNtYXgYBCABKAESDQoFY291bnQYBSABKAQy/woKBUFkbWluElYKDUxpc3RNYWlsYm94ZXMSIS5hZ2VudGh1Yi52MS5MaXN0TWFpbGJveGVzUmVxdWVzdBoiLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXNwb25zZRJNCgpMaXN0QWdlbnRzEh4uYWdlbnRodWIudjEuTGlzdEFnZW50c1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVzcG9uc2USYgoRUmVwbGF5RGVhZExldHRlcnMSJS5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaJi5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlElMKDFB1cmdlTWFpbGJveBIgLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QdXJnZU1haWxib3hSZXNwb25zZRJTCgxQYXVzZU1haWxib3gSIC5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXF1ZXN0GiEuYWdlbnRodWIudjEuUGF1c2VNYWlsYm94UmVzcG9uc2USVgoNUmVzdW1lTWFpbGJveBIhLmFnZW50aHViLnYxLlJlc3VtZU1haWxib3hSZXF1ZXN0GiIuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlc3BvbnNlElAKC1NldFRocm90dGxlEh8uYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXNwb25zZRJZCg5SZW1vdmVUaHJvdHRsZRIiLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVxdWVzdBojLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVzcG9uc2USVgoNTGlzdFRocm90dGxlcxIhLmFnZW50aHViLnYxLkxpc3RUaHJvdHRsZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1Jlc3BvbnNlElAKC0ltcG9ydFRhc2tzEh8uYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXNwb25zZRJNCgpMaXN0U2hhcmRzEh4uYWdlbnRodWIudjEuTGlzdFNoYXJkc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVzcG9uc2USSgoJTW92ZVNoYXJkEh0uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVxdWVzdBoeLmFnZW50aHViLnYxLk1vdmVTaGFyZFJlc3BvbnNlEk0KClVucGluU2hhcmQSHi5hZ2VudGh1Yi52MS5VbnBpblNoYXJkUmVxdWVzdBofLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXNwb25zZRJTCgxHZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuR2V0UGxhY2VtZW50UmVzcG9uc2USUwoMU2V0UGxhY2VtZW50EiAuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVxdWVzdBohLmFnZW50aHViLnYxLlNldFBsYWNlbWVudFJlc3BvbnNlEj4KBURyYWluEhkuYWdlbnRodWIudjEuRHJhaW5SZXF1ZXN0GhouYWdlbnRodWIudjEuRHJhaW5SZXNwb25zZRI+CgVTdGF0cxIZLmFnZW50aHViLnYxLlN0YXRzUmVxdWVzdBoaLmFnZW50aHViLnYxLlN0YXRzUmVzcG9uc2ViBnByb3RvMw", [file_agenthub_v1_session]);
 
 /**
  * @generated from message agenthub.v1.MailboxView
@@ -86,6 +86,20 @@ export type MailboxView = Message<"agenthub.v1.MailboxView"> & {
    * @generated from field: uint64 suspended = 11;
    */
   suspended: bigint;
+
+  /**
+   * See `PauseMailbox`.
+   *
+   * @generated from field: bool paused = 12;
+   */
+  paused: boolean;
+
+  /**
+   * The limits of all throttles that match it, configured or set at run time, as in `Throttle.limits`.
+   *
+   * @generated from field: repeated string limits = 13;
+   */
+  limits: string[];
 };
 
 /**
@@ -382,6 +396,221 @@ export const PurgeMailboxResponseSchema: GenMessage<PurgeMailboxResponse> = /*@_
   messageDesc(file_agenthub_v1_admin, 9);
 
 /**
+ * @generated from message agenthub.v1.PauseMailboxRequest
+ */
+export type PauseMailboxRequest = Message<"agenthub.v1.PauseMailboxRequest"> & {
+  /**
+   * An agent, or a capability with all its partitions. It need not exist yet.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+};
+
+/**
+ * Describes the message agenthub.v1.PauseMailboxRequest.
+ * Use `create(PauseMailboxRequestSchema)` to create a new message.
+ */
+export const PauseMailboxRequestSchema: GenMessage<PauseMailboxRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 10);
+
+/**
+ * @generated from message agenthub.v1.PauseMailboxResponse
+ */
+export type PauseMailboxResponse = Message<"agenthub.v1.PauseMailboxResponse"> & {
+  /**
+   * False if the mailbox was paused already.
+   *
+   * @generated from field: bool changed = 1;
+   */
+  changed: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.PauseMailboxResponse.
+ * Use `create(PauseMailboxResponseSchema)` to create a new message.
+ */
+export const PauseMailboxResponseSchema: GenMessage<PauseMailboxResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 11);
+
+/**
+ * @generated from message agenthub.v1.ResumeMailboxRequest
+ */
+export type ResumeMailboxRequest = Message<"agenthub.v1.ResumeMailboxRequest"> & {
+  /**
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+};
+
+/**
+ * Describes the message agenthub.v1.ResumeMailboxRequest.
+ * Use `create(ResumeMailboxRequestSchema)` to create a new message.
+ */
+export const ResumeMailboxRequestSchema: GenMessage<ResumeMailboxRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 12);
+
+/**
+ * @generated from message agenthub.v1.ResumeMailboxResponse
+ */
+export type ResumeMailboxResponse = Message<"agenthub.v1.ResumeMailboxResponse"> & {
+  /**
+   * False if the mailbox was not paused.
+   *
+   * @generated from field: bool changed = 1;
+   */
+  changed: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.ResumeMailboxResponse.
+ * Use `create(ResumeMailboxResponseSchema)` to create a new message.
+ */
+export const ResumeMailboxResponseSchema: GenMessage<ResumeMailboxResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 13);
+
+/**
+ * @generated from message agenthub.v1.Throttle
+ */
+export type Throttle = Message<"agenthub.v1.Throttle"> & {
+  /**
+   * A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself.
+   *
+   * @generated from field: string mailboxes = 1;
+   */
+  mailboxes: string;
+
+  /**
+   * How many tasks may run at a time (`5`), or start per period (`60/1m`). All of them apply.
+   *
+   * @generated from field: repeated string limits = 2;
+   */
+  limits: string[];
+};
+
+/**
+ * Describes the message agenthub.v1.Throttle.
+ * Use `create(ThrottleSchema)` to create a new message.
+ */
+export const ThrottleSchema: GenMessage<Throttle> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 14);
+
+/**
+ * @generated from message agenthub.v1.SetThrottleRequest
+ */
+export type SetThrottleRequest = Message<"agenthub.v1.SetThrottleRequest"> & {
+  /**
+   * As in `Throttle`.
+   *
+   * @generated from field: string mailboxes = 1;
+   */
+  mailboxes: string;
+
+  /**
+   * One to four.
+   *
+   * @generated from field: repeated string limits = 2;
+   */
+  limits: string[];
+};
+
+/**
+ * Describes the message agenthub.v1.SetThrottleRequest.
+ * Use `create(SetThrottleRequestSchema)` to create a new message.
+ */
+export const SetThrottleRequestSchema: GenMessage<SetThrottleRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 15);
+
+/**
+ * @generated from message agenthub.v1.SetThrottleResponse
+ */
+export type SetThrottleResponse = Message<"agenthub.v1.SetThrottleResponse"> & {
+  /**
+   * With its limits in their shortest form.
+   *
+   * @generated from field: agenthub.v1.Throttle throttle = 1;
+   */
+  throttle?: Throttle | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.SetThrottleResponse.
+ * Use `create(SetThrottleResponseSchema)` to create a new message.
+ */
+export const SetThrottleResponseSchema: GenMessage<SetThrottleResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 16);
+
+/**
+ * @generated from message agenthub.v1.RemoveThrottleRequest
+ */
+export type RemoveThrottleRequest = Message<"agenthub.v1.RemoveThrottleRequest"> & {
+  /**
+   * Exactly as it was set.
+   *
+   * @generated from field: string mailboxes = 1;
+   */
+  mailboxes: string;
+};
+
+/**
+ * Describes the message agenthub.v1.RemoveThrottleRequest.
+ * Use `create(RemoveThrottleRequestSchema)` to create a new message.
+ */
+export const RemoveThrottleRequestSchema: GenMessage<RemoveThrottleRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 17);
+
+/**
+ * @generated from message agenthub.v1.RemoveThrottleResponse
+ */
+export type RemoveThrottleResponse = Message<"agenthub.v1.RemoveThrottleResponse"> & {
+  /**
+   * False if there was no such throttle.
+   *
+   * @generated from field: bool removed = 1;
+   */
+  removed: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.RemoveThrottleResponse.
+ * Use `create(RemoveThrottleResponseSchema)` to create a new message.
+ */
+export const RemoveThrottleResponseSchema: GenMessage<RemoveThrottleResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 18);
+
+/**
+ * @generated from message agenthub.v1.ListThrottlesRequest
+ */
+export type ListThrottlesRequest = Message<"agenthub.v1.ListThrottlesRequest"> & {
+};
+
+/**
+ * Describes the message agenthub.v1.ListThrottlesRequest.
+ * Use `create(ListThrottlesRequestSchema)` to create a new message.
+ */
+export const ListThrottlesRequestSchema: GenMessage<ListThrottlesRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 19);
+
+/**
+ * @generated from message agenthub.v1.ListThrottlesResponse
+ */
+export type ListThrottlesResponse = Message<"agenthub.v1.ListThrottlesResponse"> & {
+  /**
+   * Sorted by `mailboxes`.
+   *
+   * @generated from field: repeated agenthub.v1.Throttle throttles = 1;
+   */
+  throttles: Throttle[];
+};
+
+/**
+ * Describes the message agenthub.v1.ListThrottlesResponse.
+ * Use `create(ListThrottlesResponseSchema)` to create a new message.
+ */
+export const ListThrottlesResponseSchema: GenMessage<ListThrottlesResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 20);
+
+/**
  * A task, a dead letter or a result of another broker. All names are in the form used inside the cluster, which
  * includes their namespace.
  *
@@ -494,7 +723,7 @@ export type ImportedTask = Message<"agenthub.v1.ImportedTask"> & {
  * Use `create(ImportedTaskSchema)` to create a new message.
  */
 export const ImportedTaskSchema: GenMessage<ImportedTask> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 10);
+  messageDesc(file_agenthub_v1_admin, 21);
 
 /**
  * @generated from message agenthub.v1.ImportTasksRequest
@@ -511,7 +740,7 @@ export type ImportTasksRequest = Message<"agenthub.v1.ImportTasksRequest"> & {
  * Use `create(ImportTasksRequestSchema)` to create a new message.
  */
 export const ImportTasksRequestSchema: GenMessage<ImportTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 11);
+  messageDesc(file_agenthub_v1_admin, 22);
 
 /**
  * @generated from message agenthub.v1.ImportTasksResponse
@@ -530,7 +759,7 @@ export type ImportTasksResponse = Message<"agenthub.v1.ImportTasksResponse"> & {
  * Use `create(ImportTasksResponseSchema)` to create a new message.
  */
 export const ImportTasksResponseSchema: GenMessage<ImportTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 12);
+  messageDesc(file_agenthub_v1_admin, 23);
 
 /**
  * @generated from message agenthub.v1.ShardView
@@ -634,7 +863,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
  * Use `create(ShardViewSchema)` to create a new message.
  */
 export const ShardViewSchema: GenMessage<ShardView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 13);
+  messageDesc(file_agenthub_v1_admin, 24);
 
 /**
  * @generated from message agenthub.v1.ListShardsRequest
@@ -647,7 +876,7 @@ export type ListShardsRequest = Message<"agenthub.v1.ListShardsRequest"> & {
  * Use `create(ListShardsRequestSchema)` to create a new message.
  */
 export const ListShardsRequestSchema: GenMessage<ListShardsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 14);
+  messageDesc(file_agenthub_v1_admin, 25);
 
 /**
  * @generated from message agenthub.v1.ListShardsResponse
@@ -664,7 +893,7 @@ export type ListShardsResponse = Message<"agenthub.v1.ListShardsResponse"> & {
  * Use `create(ListShardsResponseSchema)` to create a new message.
  */
 export const ListShardsResponseSchema: GenMessage<ListShardsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 15);
+  messageDesc(file_agenthub_v1_admin, 26);
 
 /**
  * @generated from message agenthub.v1.MoveShardRequest
@@ -688,7 +917,7 @@ export type MoveShardRequest = Message<"agenthub.v1.MoveShardRequest"> & {
  * Use `create(MoveShardRequestSchema)` to create a new message.
  */
 export const MoveShardRequestSchema: GenMessage<MoveShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 16);
+  messageDesc(file_agenthub_v1_admin, 27);
 
 /**
  * @generated from message agenthub.v1.MoveShardResponse
@@ -707,7 +936,7 @@ export type MoveShardResponse = Message<"agenthub.v1.MoveShardResponse"> & {
  * Use `create(MoveShardResponseSchema)` to create a new message.
  */
 export const MoveShardResponseSchema: GenMessage<MoveShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 17);
+  messageDesc(file_agenthub_v1_admin, 28);
 
 /**
  * @generated from message agenthub.v1.UnpinShardRequest
@@ -724,7 +953,7 @@ export type UnpinShardRequest = Message<"agenthub.v1.UnpinShardRequest"> & {
  * Use `create(UnpinShardRequestSchema)` to create a new message.
  */
 export const UnpinShardRequestSchema: GenMessage<UnpinShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 18);
+  messageDesc(file_agenthub_v1_admin, 29);
 
 /**
  * @generated from message agenthub.v1.UnpinShardResponse
@@ -743,7 +972,7 @@ export type UnpinShardResponse = Message<"agenthub.v1.UnpinShardResponse"> & {
  * Use `create(UnpinShardResponseSchema)` to create a new message.
  */
 export const UnpinShardResponseSchema: GenMessage<UnpinShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 19);
+  messageDesc(file_agenthub_v1_admin, 30);
 
 /**
  * @generated from message agenthub.v1.Pool
@@ -777,7 +1006,7 @@ export type Pool = Message<"agenthub.v1.Pool"> & {
  * Use `create(PoolSchema)` to create a new message.
  */
 export const PoolSchema: GenMessage<Pool> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 20);
+  messageDesc(file_agenthub_v1_admin, 31);
 
 /**
  * Agents named `<prefix><number>`, with a number from `first` to `last` without leading zeros.
@@ -806,7 +1035,7 @@ export type AgentRange = Message<"agenthub.v1.AgentRange"> & {
  * Use `create(AgentRangeSchema)` to create a new message.
  */
 export const AgentRangeSchema: GenMessage<AgentRange> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 21);
+  messageDesc(file_agenthub_v1_admin, 32);
 
 /**
  * @generated from message agenthub.v1.PlacementRule
@@ -866,7 +1095,7 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
  * Use `create(PlacementRuleSchema)` to create a new message.
  */
 export const PlacementRuleSchema: GenMessage<PlacementRule> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 22);
+  messageDesc(file_agenthub_v1_admin, 33);
 
 /**
  * @generated from message agenthub.v1.Placement
@@ -904,7 +1133,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 23);
+  messageDesc(file_agenthub_v1_admin, 34);
 
 /**
  * @generated from message agenthub.v1.GetPlacementRequest
@@ -917,7 +1146,7 @@ export type GetPlacementRequest = Message<"agenthub.v1.GetPlacementRequest"> & {
  * Use `create(GetPlacementRequestSchema)` to create a new message.
  */
 export const GetPlacementRequestSchema: GenMessage<GetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 24);
+  messageDesc(file_agenthub_v1_admin, 35);
 
 /**
  * @generated from message agenthub.v1.GetPlacementResponse
@@ -934,7 +1163,7 @@ export type GetPlacementResponse = Message<"agenthub.v1.GetPlacementResponse"> &
  * Use `create(GetPlacementResponseSchema)` to create a new message.
  */
 export const GetPlacementResponseSchema: GenMessage<GetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 25);
+  messageDesc(file_agenthub_v1_admin, 36);
 
 /**
  * @generated from message agenthub.v1.SetPlacementRequest
@@ -965,7 +1194,7 @@ export type SetPlacementRequest = Message<"agenthub.v1.SetPlacementRequest"> & {
  * Use `create(SetPlacementRequestSchema)` to create a new message.
  */
 export const SetPlacementRequestSchema: GenMessage<SetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 26);
+  messageDesc(file_agenthub_v1_admin, 37);
 
 /**
  * @generated from message agenthub.v1.SetPlacementResponse
@@ -984,7 +1213,7 @@ export type SetPlacementResponse = Message<"agenthub.v1.SetPlacementResponse"> &
  * Use `create(SetPlacementResponseSchema)` to create a new message.
  */
 export const SetPlacementResponseSchema: GenMessage<SetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 27);
+  messageDesc(file_agenthub_v1_admin, 38);
 
 /**
  * @generated from message agenthub.v1.DrainRequest
@@ -1010,7 +1239,7 @@ export type DrainRequest = Message<"agenthub.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 28);
+  messageDesc(file_agenthub_v1_admin, 39);
 
 /**
  * @generated from message agenthub.v1.DrainResponse
@@ -1055,7 +1284,7 @@ export type DrainResponse = Message<"agenthub.v1.DrainResponse"> & {
  * Use `create(DrainResponseSchema)` to create a new message.
  */
 export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 29);
+  messageDesc(file_agenthub_v1_admin, 40);
 
 /**
  * @generated from message agenthub.v1.StatsRequest
@@ -1074,7 +1303,7 @@ export type StatsRequest = Message<"agenthub.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 30);
+  messageDesc(file_agenthub_v1_admin, 41);
 
 /**
  * Rates are per second over the last 10 s, latencies in milliseconds over the last minute.
@@ -1245,7 +1474,7 @@ export type StatsResponse = Message<"agenthub.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 31);
+  messageDesc(file_agenthub_v1_admin, 42);
 
 /**
  * @generated from message agenthub.v1.Latency
@@ -1282,14 +1511,14 @@ export type Latency = Message<"agenthub.v1.Latency"> & {
  * Use `create(LatencySchema)` to create a new message.
  */
 export const LatencySchema: GenMessage<Latency> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 32);
+  messageDesc(file_agenthub_v1_admin, 43);
 
 /**
  * @generated from service agenthub.v1.Admin
  */
 export const Admin: GenService<{
   /**
-   * Lists the mailboxes that hold tasks or have attachments.
+   * Lists the mailboxes that hold tasks, have attachments, or are paused.
    *
    * @generated from rpc agenthub.v1.Admin.ListMailboxes
    */
@@ -1327,6 +1556,60 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof PurgeMailboxRequestSchema;
     output: typeof PurgeMailboxResponseSchema;
+  },
+  /**
+   * Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
+   * workers have received go on.
+   *
+   * This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+   * every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+   *
+   * @generated from rpc agenthub.v1.Admin.PauseMailbox
+   */
+  pauseMailbox: {
+    methodKind: "unary";
+    input: typeof PauseMailboxRequestSchema;
+    output: typeof PauseMailboxResponseSchema;
+  },
+  /**
+   * Ends a pause. Throttles still apply.
+   *
+   * @generated from rpc agenthub.v1.Admin.ResumeMailbox
+   */
+  resumeMailbox: {
+    methodKind: "unary";
+    input: typeof ResumeMailboxRequestSchema;
+    output: typeof ResumeMailboxResponseSchema;
+  },
+  /**
+   * Sets or replaces the throttle of a mailbox or a glob. It applies in addition to the configured throttles.
+   *
+   * @generated from rpc agenthub.v1.Admin.SetThrottle
+   */
+  setThrottle: {
+    methodKind: "unary";
+    input: typeof SetThrottleRequestSchema;
+    output: typeof SetThrottleResponseSchema;
+  },
+  /**
+   * Removes a throttle that `SetThrottle` has set.
+   *
+   * @generated from rpc agenthub.v1.Admin.RemoveThrottle
+   */
+  removeThrottle: {
+    methodKind: "unary";
+    input: typeof RemoveThrottleRequestSchema;
+    output: typeof RemoveThrottleResponseSchema;
+  },
+  /**
+   * Lists the throttles that `SetThrottle` has set.
+   *
+   * @generated from rpc agenthub.v1.Admin.ListThrottles
+   */
+  listThrottles: {
+    methodKind: "unary";
+    input: typeof ListThrottlesRequestSchema;
+    output: typeof ListThrottlesResponseSchema;
   },
   /**
    * Imports tasks, dead letters and results of another broker, with their state, for `agenthub import`. A task whose id

@@ -1,0 +1,22 @@
+import pytest
+from waiting import TIMEOUT_S, until
+
+from agenthub import HubError, Throttle
+
+
+def test_a_paused_mailbox_holds_its_tasks_until_it_is_resumed(hub, mailbox):
+    assert [hub.pause(mailbox).result(TIMEOUT_S) for _ in range(2)] == [True, False]
+    hub.work(mailbox, lambda task, job: task.text())
+    request = hub.request(mailbox, "hello", id="held")
+    until(lambda: (info := hub.get_task(mailbox, "held").result(TIMEOUT_S)) and info.waits_for == "paused")
+    assert hub.resume(mailbox).result(TIMEOUT_S)
+    assert request.result(TIMEOUT_S).text() == "hello"
+
+
+def test_a_throttle_is_set_listed_and_removed(hub, mailbox):
+    throttle = hub.set_throttle(mailbox, 5, "60/minute").result(TIMEOUT_S)
+    assert throttle == Throttle(mailbox, ("5", "60/1m"))
+    assert throttle in hub.list_throttles().result(TIMEOUT_S)
+    assert [hub.remove_throttle(mailbox).result(TIMEOUT_S) for _ in range(2)] == [True, False]
+    with pytest.raises(HubError, match='"many" is not accepted'):
+        hub.set_throttle(mailbox, "many").result(TIMEOUT_S)

@@ -1,0 +1,45 @@
+import { formatLimit, parseLimit } from '../../config/throttle.ts';
+import { checkMailbox, parseMailbox } from '../../core/mailbox-name.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
+import { invalid } from '../../std/errors.ts';
+
+const MAX_LIMITS = 4;
+const MAX_LIMIT_LENGTH = 64;
+const LIMIT_ADVICE =
+  'use a concurrency limit such as 5 (0 to 1000000), or a rate limit such as 60/1m (1 to 100000 in at most 1d)';
+
+/** @throws HubError `invalid` unless the unqualified name is that of an agent or of a whole capability. */
+export function checkPausable(mailbox: string): void {
+  if (parseMailbox(mailbox).kind === 'broadcast')
+    throw invalid('mailbox', 'must be one mailbox; to stop all of them, set a throttle of 0 for "*"');
+  checkTaskMailbox(mailbox, 'mailbox');
+}
+
+/** @throws HubError `invalid` unless the glob has the form of an agent or of a whole capability. */
+export function checkGlob(mailboxes: string): void {
+  checkTaskMailbox(mailboxes, 'mailboxes');
+}
+
+/** The limits in their shortest form, without repetitions. @throws HubError `invalid` */
+export function normalizeLimits(limits: readonly string[]): string[] {
+  if (limits.length === 0 || limits.length > MAX_LIMITS)
+    throw invalid('limits', `must have 1 to ${MAX_LIMITS} entries; ${LIMIT_ADVICE}`);
+  const normalized = limits.map((text) => {
+    const limit = text.length <= MAX_LIMIT_LENGTH ? parseLimit(text) : undefined;
+    if (limit) return formatLimit(limit);
+    throw invalid(
+      'limits',
+      `${JSON.stringify(text.slice(0, MAX_LIMIT_LENGTH))} is not accepted; ${LIMIT_ADVICE}`,
+    );
+  });
+  return [...new Set(normalized)];
+}
+
+function checkTaskMailbox(name: string, field: string): void {
+  checkMailbox(name, field);
+  const { kind } = parseMailbox(name);
+  if (kind === 'reply' || kind === 'dead')
+    throw invalid(field, 'must be an agent or type:<capability>; results and dead letters are never held');
+  const partition = parsePartition(name);
+  if (partition) throw invalid(field, `must be a whole capability; use ${partition.base}`);
+}

@@ -1,0 +1,149 @@
+import type { Store, StoredDocument } from '../../cluster/store.ts';
+import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { HubError, messageOf, toHubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { Controls } from '../../wire/documents/controls-document.ts';
+import { readControls, writeControls } from '../../wire/documents/controls-document.ts';
+
+const KEY = 'controls';
+/** How often a change is attempted while other brokers change the document too. */
+const MAX_ATTEMPTS = 50;
+/** The pause before a failed read is repeated, in milliseconds. */
+const RETRY_MS = 200;
+
+/** The cluster's document of pauses and throttles, and this broker's copy of it. */
+export class ControlStore {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #watch: { stop(): void };
+  #current: Controls = new Map();
+  #revision = 0;
+  /** The revision that the watch reported last. */
+  #watched = 0;
+  #changed = (): void => {};
+  /** This broker's changes run one at a time, so that they don't conflict with each other. */
+  #updates: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(store: Store, clock: Clock, logger: Logger) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#watch = store.watch(
+      (key, stored) => {
+        if (key !== KEY) return;
+        this.#watched = stored?.revision ?? 0;
+        if (this.#watched > this.#revision) this.#apply(stored);
+        else if (this.#watched < this.#revision) this.whenFresh(() => {});
+      },
+      () => {},
+    );
+  }
+
+  /** The copy. Each change yields a new object. */
+  get current(): Controls {
+    return this.#current;
+  }
+
+  /** The revision of the copy; 0 if there is no document. */
+  get revision(): number {
+    return this.#revision;
+  }
+
+  /** Calls `changed` after each change of the copy. */
+  watch(changed: () => void): void {
+    this.#changed = changed;
+  }
+
+  /** Updates the copy from the store, and returns the revision that was read. Rejects with the errors of the store. */
+  async refresh(): Promise<number> {
+    const before = this.#revision;
+    const stored = await promised<StoredDocument | undefined>((done) =>
+      this.#store.get(KEY, (error, found) => (error ? done(error, undefined) : done(undefined, found))),
+    );
+    const revision = stored?.revision ?? 0;
+    // A watch may lag, and a read may come from a former leader. If both report an older revision, it is the real one.
+    const isLost = revision < before && before === this.#revision && revision === this.#watched;
+    if (isLost) this.#logger.error({ key: KEY }, 'the store has lost the latest pauses and throttles');
+    if (isLost || revision > this.#revision) this.#apply(stored);
+    return revision;
+  }
+
+  /** Calls `done` once the copy has every change from before this call. Retries until then, or until {@link close}. */
+  whenFresh(done: () => void): void {
+    const attempt = async (): Promise<void> => {
+      for (let failures = 0; !this.#isClosed; failures++) {
+        try {
+          await this.refresh();
+          return;
+        } catch (error) {
+          if (failures === 0 && !this.#isClosed)
+            this.#logger.warn({ error: messageOf(error) }, "pauses and throttles can't be read; retrying");
+          await sleep(this.#clock, RETRY_MS);
+        }
+      }
+    };
+    void attempt().then(() => this.#isClosed || done());
+  }
+
+  /**
+   * Changes the document by compare-and-set. `change` may be called several times, and returns its argument if there is
+   * nothing to change. Rejects with the errors of `change` and of the store.
+   */
+  update(change: (controls: Controls) => Controls): Promise<Update> {
+    const result = this.#updates.then(() => this.#compareAndSet(change));
+    this.#updates = result.catch(() => {});
+    return result;
+  }
+
+  /** Stops following the store. */
+  close(): void {
+    this.#isClosed = true;
+    this.#watch.stop();
+  }
+
+  async #compareAndSet(change: (controls: Controls) => Controls): Promise<Update> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      await this.refresh();
+      const controls = change(this.#current);
+      if (controls === this.#current) return { changed: false, revision: this.#revision };
+      try {
+        return { changed: true, revision: await this.#put(writeControls(controls)) };
+      } catch (error) {
+        if (toHubError(error).code !== 'conflict') throw error;
+      }
+    }
+    throw new HubError('aborted', 'too many pauses and throttles are being changed at once; try again');
+  }
+
+  async #put(value: string): Promise<number> {
+    const revision = await promised<number>((done) =>
+      this.#store.put(KEY, value, this.#revision, (error, written) =>
+        error ? done(error, undefined) : done(undefined, written),
+      ),
+    );
+    if (revision > this.#revision) this.#apply({ value, revision });
+    return revision;
+  }
+
+  #apply(stored: StoredDocument | undefined): void {
+    this.#revision = stored?.revision ?? 0;
+    const controls = stored ? readControls(stored.value) : new Map();
+    if (!controls) {
+      this.#logger.error({ key: KEY }, 'a cluster document is unreadable; the previous one stays in effect');
+      return;
+    }
+    this.#current = controls;
+    this.#changed();
+  }
+}
+
+/** The outcome of {@link ControlStore.update}. */
+export interface Update {
+  readonly changed: boolean;
+  /** A revision that has the requested state. */
+  readonly revision: number;
+}
