@@ -55,8 +55,8 @@ export function stateOf(state: WireState): TaskState {
 /**
  * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
  * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
- * (`suspect`); a `throttle`; its `serial-key`; or the broker (`log`, `owner`). A running task waits for the `work`, and
- * then for its `ending` to be stored. A suspended task waits for `input`.
+ * (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; or the broker (`log`, `owner`). A running task waits
+ * for the `work`, and then for its `ending` to be stored. A suspended task waits for `input`.
  */
 export type TaskCause =
   | 'turn'

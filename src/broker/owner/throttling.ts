@@ -23,8 +23,8 @@ export interface ThrottlingOptions {
 
 /**
  * Enforces the throttles of a shard's mailboxes. They are exact across the cluster, because only one broker delivers
- * the tasks of a mailbox. When another broker takes over the shard, or the throttles change, the starts of the current
- * period are forgotten. Running tasks still count.
+ * the tasks of a mailbox. When another broker takes over the shard, the starts of the current period are forgotten.
+ * Running tasks still count.
  *
  * An aborted task counts as running for as long as its lease is in {@link AbortedLeases}.
  */
@@ -45,6 +45,12 @@ export class Throttling {
     const throttles = this.options.throttles();
     if (throttles !== this.throttles) this.change(throttles);
     return throttles.empty ? undefined : this.gateOf(this.options.state.mailboxes.name(mailbox));
+  }
+
+  /** Whether the mailbox is paused. */
+  isPaused(mailbox: number): boolean {
+    const { throttles, state } = this.options;
+    return throttles().of(state.mailboxes.name(mailbox))?.paused === true;
   }
 
   private gateOf(name: string): Gate | undefined {
@@ -91,11 +97,15 @@ export class Throttling {
     return gate;
   }
 
-  /** Replaces the throttles. Tasks that are already running count against the new ones. */
+  /** Replaces the throttles. Running tasks and the starts of the current period count against the new ones. */
   private change(throttles: Throttles): void {
     const { state, leaseTable } = this.options;
     this.throttles = throttles;
-    this.gates.clear();
+    for (const [name, gate] of this.gates) {
+      const limits = throttles.of(name);
+      if (limits) this.gates.set(name, new Gate(name, limits, this.options, gate));
+      else this.gates.delete(name);
+    }
     if (throttles.empty) return;
     for (const slot of state.tasks.slots()) {
       if (leaseTable.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
@@ -114,11 +124,11 @@ export class Gate {
   private readonly running = new Set<number | string>();
   private hasTimer = false;
 
-  constructor(name: string, limits: MailboxLimits, options: ThrottlingOptions) {
+  constructor(name: string, limits: MailboxLimits, options: ThrottlingOptions, replaced?: Gate) {
     this.name = name;
     this.limits = limits;
     this.options = options;
-    this.rateLimiters = limits.starts.map((rate) => new RateLimiter(rate));
+    this.rateLimiters = limits.starts.map((rate) => new RateLimiter(rate, replaced?.rateLimiters));
   }
 
   /** Whether the number of running tasks is limited. */
@@ -126,9 +136,9 @@ export class Gate {
     return this.limits.running < Infinity;
   }
 
-  /** Milliseconds until another task may start; `Infinity` if a running task must end first. */
+  /** Milliseconds until another task may start; `Infinity` if a running task or a pause must end first. */
   wait(): number {
-    if (this.running.size >= this.limits.running) return Infinity;
+    if (this.limits.paused || this.running.size >= this.limits.running) return Infinity;
     const now = this.options.clock.elapsed();
     return Math.max(0, ...this.rateLimiters.map((limiter) => limiter.wait(now)));
   }

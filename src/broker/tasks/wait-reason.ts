@@ -59,6 +59,7 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
+  if (owner.throttling.isPaused(tasks.mailbox[slot]!)) return WaitCause.PAUSED;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   if (workers.length === 0) return WaitCause.NO_WORKER;
   const type = types.text(tasks.type[slot]!);

@@ -195,6 +195,16 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
   expect(begin('agent-0')).toBe(0);
 });
 
+test('a raised rate limit counts the earlier starts, and a shorter period applies at once', () => {
+  const shard = new Shard({ max: 2, perMs: 60_000 });
+  shard.throttle({ max: 3, perMs: 1000 });
+  shard.owner.dispatcher.pollAll();
+  shard.clock.advance(0);
+  expect(shard.running).toHaveLength(3);
+  shard.clock.advance(1000);
+  expect(shard.running).toHaveLength(6);
+});
+
 test('a paused mailbox resumes when its throttle is removed at run time', () => {
   const shard = new Shard({ max: 0, perMs: 0 });
   expect(shard.running).toHaveLength(0);
