@@ -14,6 +14,7 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   owner: 'the broker is not ready',
   ending: '',
   throttle: 'throttled',
+  paused: 'its mailbox is paused',
   suspect: 'suspected of crashing workers',
   input: 'waiting for input',
   'serial-key': 'its serial key is busy',

@@ -28,6 +28,24 @@ export interface NamespaceThrottles {
   readonly paused: readonly string[];
 }
 
+/** Finds the throttles that match a name. Those without wildcards cost other mailboxes nothing. */
+class ThrottleIndex {
+  private readonly literals: ReadonlyMap<string, readonly Throttle[]>;
+  private readonly globs: readonly { readonly glob: Glob; readonly throttle: Throttle }[];
+
+  constructor(throttles: readonly Throttle[]) {
+    const all = throttles.map((throttle) => ({ glob: new Glob(throttle.mailboxes), throttle }));
+    const literals = all.filter(({ glob }) => glob.literal).map(({ throttle }) => throttle);
+    this.literals = Map.groupBy(literals, ({ mailboxes }) => mailboxes);
+    this.globs = all.filter(({ glob }) => !glob.literal);
+  }
+
+  matching(name: string): Throttle[] {
+    const found = this.globs.filter(({ glob }) => glob.matches(name)).map(({ throttle }) => throttle);
+    return found.concat(this.literals.get(name) ?? []);
+  }
+}
+
 /** The throttles and pauses of a broker. If several match a mailbox, all of them apply. */
 export class Throttles {
   static readonly none = new Throttles([]);
@@ -70,24 +88,6 @@ export class Throttles {
   /** The qualified names of the paused mailboxes of a namespace. */
   pausedIn(namespace: string): string[] {
     return [...(this.namespaces.get(namespace)?.paused ?? [])].map((name) => qualified(namespace, name));
-  }
-}
-
-/** Finds the throttles that match a name. Those without wildcards cost other mailboxes nothing. */
-class ThrottleIndex {
-  private readonly literals: ReadonlyMap<string, readonly Throttle[]>;
-  private readonly globs: readonly { readonly glob: Glob; readonly throttle: Throttle }[];
-
-  constructor(throttles: readonly Throttle[]) {
-    const all = throttles.map((throttle) => ({ glob: new Glob(throttle.mailboxes), throttle }));
-    const literals = all.filter(({ glob }) => glob.literal).map(({ throttle }) => throttle);
-    this.literals = Map.groupBy(literals, ({ mailboxes }) => mailboxes);
-    this.globs = all.filter(({ glob }) => !glob.literal);
-  }
-
-  matching(name: string): Throttle[] {
-    const found = this.globs.filter(({ glob }) => glob.matches(name)).map(({ throttle }) => throttle);
-    return found.concat(this.literals.get(name) ?? []);
   }
 }
 
