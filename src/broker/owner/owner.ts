@@ -363,6 +363,7 @@ export class Owner implements StateListener {
     this.migrator.close();
     this.timers.close();
     this.dispatcher.close();
+    this.throttling.close();
     if (!error) return;
     this.options.lost(error);
     this.journal.closeFenced();

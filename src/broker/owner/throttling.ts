@@ -1,7 +1,7 @@
 import type { ShardState } from '../../core/shard/state.ts';
 import type { MailboxLimits } from '../../core/throttles.ts';
 import { RateLimiter, Throttles } from '../../core/throttles.ts';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import { leaseKey } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -53,6 +53,11 @@ export class Throttling {
     return throttles().of(state.mailboxes.name(mailbox))?.paused === true;
   }
 
+  /** Cancels all timers, which could otherwise keep the process alive for a whole period. */
+  close(): void {
+    for (const gate of this.gates.values()) gate.close();
+  }
+
   private gateOf(name: string): Gate | undefined {
     const gate = this.gates.get(name);
     if (gate !== undefined) return gate;
@@ -102,6 +107,7 @@ export class Throttling {
     const { state, leaseTable } = this.options;
     this.throttles = throttles;
     for (const [name, gate] of this.gates) {
+      gate.close();
       const limits = throttles.of(name);
       if (limits) this.gates.set(name, new Gate(name, limits, this.options, gate));
       else this.gates.delete(name);
@@ -122,7 +128,7 @@ export class Gate {
   private readonly options: ThrottlingOptions;
   /** Slots of running tasks, and keys of aborted leases whose handlers may still be running. */
   private readonly running = new Set<number | string>();
-  private hasTimer = false;
+  private timer: Timer | undefined;
 
   constructor(name: string, limits: MailboxLimits, options: ThrottlingOptions, replaced?: Gate) {
     this.name = name;
@@ -154,10 +160,9 @@ export class Gate {
    */
   allowsStart(): boolean {
     const ms = this.wait();
-    if (ms > 0 && ms < Infinity && !this.hasTimer) {
-      this.hasTimer = true;
-      this.options.clock.after(ms, () => {
-        this.hasTimer = false;
+    if (ms > 0 && ms < Infinity && !this.timer) {
+      this.timer = this.options.clock.after(ms, () => {
+        this.timer = undefined;
         this.poll();
       });
     }
@@ -176,6 +181,11 @@ export class Gate {
 
   ended(task: number | string): void {
     this.running.delete(task);
+  }
+
+  /** Cancels the dispatch that {@link allowsStart} has scheduled. */
+  close(): void {
+    this.timer?.cancel();
   }
 
   /** Dispatches the gate's mailbox. */
