@@ -349,11 +349,13 @@ describe('search and administration', () => {
     expect((await http.get(task, { headers })).json).toMatchObject({ mailbox: 'upper', state: 'queued' });
   });
 
-  test('the OpenAPI document requires only the parameters in the path', async () => {
+  test('the OpenAPI document requires only the parameters in the path, and the limit of a throttle', async () => {
     const { json } = await http.get('/v1/openapi.json');
     const operations = Object.values<object>(json.paths).flatMap((methods) => Object.values(methods));
     const required = operations.flatMap(({ parameters }) => parameters).filter((one) => one.required);
-    expect(new Set(required.map(({ name }) => name))).toEqual(new Set(['mailbox', 'id']));
+    expect(new Set(required.map(({ name }) => name))).toEqual(
+      new Set(['mailbox', 'mailboxes', 'id', 'limit']),
+    );
   });
 
   test('the OpenAPI document describes parameters and events', async () => {
