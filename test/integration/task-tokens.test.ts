@@ -260,6 +260,7 @@ describe('task tokens without authentication', () => {
       const task = await publish(first, 'writer', id, undefined, earlier);
       const { token } = await mint(first, task, undefined, '?allow=input,cancel');
       copyFileSync(join(first.dir, 'metadata.json'), join(second.dir, 'metadata.json'));
+      await second.restart();
       expect(await outcome(second, `GET ${task}`, token)).toMatch(/^404/);
       await publish(second, 'writer', id, undefined, later);
       for (const request of [
