@@ -835,7 +835,9 @@ type Settlement struct {
 	//	*Settlement_Completed
 	//	*Settlement_Failed
 	//	*Settlement_Released
-	Verdict       isSettlement_Verdict `protobuf_oneof:"verdict"`
+	Verdict isSettlement_Verdict `protobuf_oneof:"verdict"`
+	// What this delivery has really cost. If unset, the estimate in `Task.cost` counts.
+	Cost          *uint32 `protobuf:"varint,5,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -909,6 +911,13 @@ func (x *Settlement) GetReleased() *Released {
 		}
 	}
 	return nil
+}
+
+func (x *Settlement) GetCost() uint32 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
 }
 
 type isSettlement_Verdict interface {
@@ -1091,7 +1100,9 @@ type Released struct {
 	AfterMs uint32 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
 	// Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
 	// suspension, it fails the task with an error that names the cause. Needs `Welcome.level` 3.
-	Suspension    *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	Suspension *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	// No other task of the mailbox starts during `after_ms` either. Ignored with `suspension`.
+	HoldMailbox   bool `protobuf:"varint,3,opt,name=hold_mailbox,json=holdMailbox,proto3" json:"hold_mailbox,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1138,6 +1149,13 @@ func (x *Released) GetSuspension() *Suspension {
 		return x.Suspension
 	}
 	return nil
+}
+
+func (x *Released) GetHoldMailbox() bool {
+	if x != nil {
+		return x.HoldMailbox
+	}
+	return false
 }
 
 type Suspension struct {
@@ -2635,14 +2653,16 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12$\n" +
 	"\x0eaccepted_at_ms\x18\x04 \x01(\x03R\facceptedAtMs\x12%\n" +
 	"\x04task\x18\x05 \x01(\v2\x11.agenthub.v1.TaskR\x04task\x12+\n" +
-	"\x06result\x18\x06 \x01(\v2\x13.agenthub.v1.ResultR\x06result\"\xc9\x01\n" +
+	"\x06result\x18\x06 \x01(\v2\x13.agenthub.v1.ResultR\x06result\"\xeb\x01\n" +
 	"\n" +
 	"Settlement\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x126\n" +
 	"\tcompleted\x18\x02 \x01(\v2\x16.agenthub.v1.CompletedH\x00R\tcompleted\x12-\n" +
 	"\x06failed\x18\x03 \x01(\v2\x13.agenthub.v1.FailedH\x00R\x06failed\x123\n" +
-	"\breleased\x18\x04 \x01(\v2\x15.agenthub.v1.ReleasedH\x00R\breleasedB\t\n" +
-	"\averdict\"\xc3\x01\n" +
+	"\breleased\x18\x04 \x01(\v2\x15.agenthub.v1.ReleasedH\x00R\breleased\x12\x17\n" +
+	"\x04cost\x18\x05 \x01(\rH\x01R\x04cost\x88\x01\x01B\t\n" +
+	"\averdictB\a\n" +
+	"\x05_cost\"\xc3\x01\n" +
 	"\tCompleted\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x12=\n" +
@@ -2656,12 +2676,13 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x03 \x01(\rR\fretryAfterMs\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
-	"\x05stack\x18\x06 \x01(\tR\x05stack\"^\n" +
+	"\x05stack\x18\x06 \x01(\tR\x05stack\"\x81\x01\n" +
 	"\bReleased\x12\x19\n" +
 	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\x127\n" +
 	"\n" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
-	"suspension\"j\n" +
+	"suspension\x12!\n" +
+	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"j\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +

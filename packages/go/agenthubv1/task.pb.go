@@ -282,7 +282,10 @@ type Task struct {
 	// How many deliveries the fairness key gets per turn, at most 1,000. 0 means 1. Requires `fairness_key`.
 	FairnessWeight uint32 `protobuf:"varint,26,opt,name=fairness_weight,json=fairnessWeight,proto3" json:"fairness_weight,omitempty"`
 	// Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key.
-	AffinityKey   string `protobuf:"bytes,27,opt,name=affinity_key,json=affinityKey,proto3" json:"affinity_key,omitempty"`
+	AffinityKey string `protobuf:"bytes,27,opt,name=affinity_key,json=affinityKey,proto3" json:"affinity_key,omitempty"`
+	// An estimate of what one attempt costs, in a unit of your choice, such as tokens. Throttles that count cost reserve
+	// it at each delivery, until `Settlement.cost` corrects it.
+	Cost          uint32 `protobuf:"varint,28,opt,name=cost,proto3" json:"cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +507,13 @@ func (x *Task) GetAffinityKey() string {
 		return x.AffinityKey
 	}
 	return ""
+}
+
+func (x *Task) GetCost() uint32 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1054,7 +1064,7 @@ var File_agenthub_v1_task_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xd1\a\n" +
+	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xe5\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -1089,7 +1099,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\aif_busy\x18\x18 \x01(\x0e2\x17.agenthub.v1.BusyPolicyR\x06ifBusy\x12!\n" +
 	"\ffairness_key\x18\x19 \x01(\tR\vfairnessKey\x12'\n" +
 	"\x0ffairness_weight\x18\x1a \x01(\rR\x0efairnessWeight\x12!\n" +
-	"\faffinity_key\x18\x1b \x01(\tR\vaffinityKey\x1a:\n" +
+	"\faffinity_key\x18\x1b \x01(\tR\vaffinityKey\x12\x12\n" +
+	"\x04cost\x18\x1c \x01(\rR\x04cost\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
