@@ -19,6 +19,7 @@ import { TakeoverBarrier } from './remote/takeover-barrier.ts';
 import { RelayServer } from './remote/relay-server.ts';
 import { Ingress } from './ingress/ingress.ts';
 import { DuplicateReporter } from './tasks/duplicate-report.ts';
+import { SharedLimits } from './shared-limits.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { LayoutFollower } from './layout.ts';
@@ -161,6 +162,7 @@ export class Broker {
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
   private readonly rejectionCheck: RejectionCheck;
+  private readonly sharedLimits: SharedLimits;
   private readonly maintenance: MaintenanceScheduler;
   private current: Phase = 'starting';
   private whenReady = (): void => {};
@@ -237,6 +239,7 @@ export class Broker {
           abortGraceMs: options.abortGraceMs,
           traces: options.traces,
           throttles: this.throttles,
+          reportUsage: (name, report, done) => this.sharedLimits.report(name, report, done),
           streamLimits,
           history,
           level: () => cluster.level,
@@ -309,6 +312,7 @@ export class Broker {
     }
     this.duplicateCheck = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
     this.duplicateReporter = new DuplicateReporter(this.router, (shard) => shards.owner(shard));
+    this.sharedLimits = new SharedLimits(this.router, this.shardMap, (shard) => shards.owner(shard));
     this.rejectionCheck = new RejectionCheck(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
     this.records = new RecordReader(this.router, this, history);
@@ -407,6 +411,7 @@ export class Broker {
   private onShardServed(owner: Owner): void {
     this.maintenance.add(owner);
     this.binder.shardServed(owner);
+    this.sharedLimits.shardServed(owner);
     this.sessions.beginRecovery(owner.state.sessions.values());
     owner.dispatcher.pause(this.paused);
     const { refreshThrottles = (done) => done() } = this.options;

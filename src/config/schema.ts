@@ -467,7 +467,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         throttles: key(
           throttles,
           '',
-          'Cluster-wide limits for mailboxes: concurrency limits (`type:gpt-*=5`) or rate limits (`type:crawl=60/1m`). All throttles that match a mailbox apply.',
+          'Cluster-wide limits for mailboxes: concurrency limits (`type:gpt-*=5`) or rate limits (`type:crawl=60/1m`). A limit can count cost, and be shared (`type:gpt-*=90000 cost/1m shared openai`). All throttles that match a mailbox apply.',
         ),
         throttlesFile: optional(text, 'File with more throttles, one per line. Reloaded when it changes.'),
       }).superRefine((delivery, check) => {

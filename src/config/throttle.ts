@@ -2,12 +2,20 @@ import { itemsOf } from './kinds.ts';
 import type { Kind } from './kinds.ts';
 import { formatDuration, parseDuration } from './units.ts';
 
-/** A throttle for each mailbox that matches, written as `type:gpt-*=5` or `type:crawl=60/1m`. */
-export interface ThrottleSetting {
-  readonly mailboxes: string;
+/** What follows the `=` of a throttle: `5`, `60/1m`, `90000 cost/1m`, each optionally followed by `shared <name>`. */
+interface LimitSetting {
   readonly max: number;
-  /** Length of the period in milliseconds. 0: `max` limits how many tasks run at a time. */
+  /** Length of the period in milliseconds. 0: `max` limits what runs at a time. */
   readonly perMs: number;
+  /** Set if `max` is the cost of tasks instead of their number. */
+  readonly countsCost?: true;
+  /** The name under which mailboxes share the limit. */
+  readonly shared?: string;
+}
+
+/** A throttle for each mailbox that matches, written as `type:gpt-*=5` or `type:crawl=60/1m`. */
+export interface ThrottleSetting extends LimitSetting {
+  readonly mailboxes: string;
 }
 
 /** Bounded because the time of each start within a period is stored. */
@@ -15,29 +23,38 @@ const MAX_STARTS = 100_000;
 const MAX_RUNNING = 1_000_000;
 const DAY = 86_400_000;
 
+const LIMIT = String.raw`(\d{1,12})(\s*cost)?(?:\s*/\s*(.+?))?(?:\s+shared\s+([\w.-]{1,32}))?`;
+const THROTTLE = new RegExp(String.raw`^(\S+?)\s*=\s*${LIMIT}$`);
+
 /** Parses a throttle; undefined if `text` is not one. */
 export function parseThrottle(text: string): ThrottleSetting | undefined {
-  const [, mailboxes, digits, period] = /^(\S+?)\s*=\s*(\d{1,9})(?:\s*\/\s*(.+))?$/.exec(text.trim()) ?? [];
+  const [, mailboxes, digits, cost, period, shared] = THROTTLE.exec(text.trim()) ?? [];
   if (mailboxes === undefined) return undefined;
   const max = Number(digits);
-  if (period === undefined) return max <= MAX_RUNNING ? { mailboxes, max, perMs: 0 } : undefined;
-  const perMs = parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0;
-  const fits = max >= 1 && max <= MAX_STARTS && perMs >= 1 && perMs <= DAY;
-  return fits ? { mailboxes, max, perMs } : undefined;
+  const perMs = period === undefined ? 0 : (parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0);
+  if (period !== undefined && (max < 1 || perMs < 1 || perMs > DAY)) return undefined;
+  if (cost === undefined && max > (perMs === 0 ? MAX_RUNNING : MAX_STARTS)) return undefined;
+  return {
+    mailboxes,
+    max,
+    perMs,
+    ...(cost === undefined ? {} : { countsCost: true }),
+    ...(shared === undefined ? {} : { shared }),
+  };
 }
 
-/** A throttle without its mailboxes. */
-type Limit = Omit<ThrottleSetting, 'mailboxes'>;
-
 /** Parses what follows the `=` of a throttle; undefined if `text` is not that. */
-export function parseLimit(text: string): Limit | undefined {
+export function parseLimit(text: string): LimitSetting | undefined {
   const throttle = parseThrottle(`*=${text}`);
-  return throttle?.mailboxes === '*' ? { max: throttle.max, perMs: throttle.perMs } : undefined;
+  if (!throttle) return undefined;
+  const { mailboxes, ...limit } = throttle;
+  return mailboxes === '*' ? limit : undefined;
 }
 
 /** The shortest form of a limit; {@link parseLimit} accepts it. */
-export function formatLimit({ max, perMs }: Limit): string {
-  return perMs === 0 ? `${max}` : `${max}/${formatDuration(perMs)}`;
+export function formatLimit({ max, perMs, countsCost, shared }: LimitSetting): string {
+  const period = perMs === 0 ? '' : `/${formatDuration(perMs)}`;
+  return `${max}${countsCost ? ' cost' : ''}${period}${shared === undefined ? '' : ` shared ${shared}`}`;
 }
 
 /** Several throttles: a list, or one comma-separated string. */

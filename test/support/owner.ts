@@ -40,6 +40,7 @@ export function ownerOptions(
     graceMs: 1000,
     recoveryGraceUntil: () => 0,
     forward: () => {},
+    reportUsage: () => {},
     isAway: () => true,
     deliveryBlocked: () => false,
     reachableSince: () => -Infinity,

@@ -116,8 +116,7 @@ function limitsOf(throttles: Throttles, mailbox: string): Pick<MailboxView, 'pau
   // A glob may match a mailbox of dead letters, which are never delivered anyway.
   const found = sourceMailbox(mailbox) === mailbox ? throttles.of(mailbox) : undefined;
   if (!found) return { paused: false, limits: [] };
-  const running = found.running < Infinity ? [{ max: found.running, perMs: 0 }] : [];
-  return { paused: found.paused, limits: [...new Set([...running, ...found.starts].map(formatLimit))] };
+  return { paused: found.paused, limits: [...new Set(found.limits.map(formatLimit))] };
 }
 
 /** The time at which the oldest dead letter of each mailbox was dead-lettered. */

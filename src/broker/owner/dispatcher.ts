@@ -168,6 +168,7 @@ export class Dispatcher {
 
   /** Dispatches all mailboxes, after a change outside the shard. */
   pollAll(): void {
+    if (this.isOpen) this.options.throttling.refresh();
     for (const mailbox of this.options.subscriptions.mailboxes()) this.mark(mailbox);
     this.pollReplyQueues();
   }
@@ -269,7 +270,10 @@ export class Dispatcher {
         continue;
       }
       if (state.tasks.kind[slot] === Kind.task && this.isDeliveryBlocked()) break;
-      if (gate !== undefined && !gate.allowsStart()) break;
+      // Credit of a shared limit must not be requested for a task that no worker can take.
+      if (gate !== undefined && hasWorkers && !subscriptions.hasFreeWorker(receivers)) break;
+      const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
+      if (gate !== undefined && !gate.allowsStart(cost, ready.count(mailbox))) break;
       if (ready.isParked(slot)) {
         ready.park(slot);
         left--;
@@ -284,8 +288,7 @@ export class Dispatcher {
           if (listeners.length > 0) this.copyTo(listeners, slot, type);
           this.deliverTo(slot, worker);
           if (isSuspect) this.options.leaseTable.startProbe(slot);
-          gate?.addRunning(slot);
-          gate?.countStart();
+          gate?.start(cost, slot);
           continue;
         }
         if (isSuspect) this.pollLater(mailbox);
@@ -295,7 +298,7 @@ export class Dispatcher {
         this.pollLater(mailbox);
         break;
       } else if (this.copyToAll(listeners, slot, type)) {
-        gate?.countStart();
+        gate?.start(cost);
         continue;
       } else if (!filtered) break;
       else if (!listeners.some((listener) => acceptsType(listener, type))) ready.park(slot);

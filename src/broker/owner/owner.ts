@@ -38,6 +38,7 @@ import { Journal } from './journal.ts';
 import { ReplyQueues } from './reply-queues.ts';
 import { Migrator } from './migrator.ts';
 import { OutboxWriter } from './outbox-writer.ts';
+import type { ReportUsage } from './throttling.ts';
 import { Throttling } from './throttling.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
@@ -87,6 +88,7 @@ export interface OwnerOptions {
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   readonly throttles: () => Throttles;
+  readonly reportUsage: ReportUsage;
   readonly streamLimits: StreamLimits;
   readonly history: History;
   /** The feature level of the cluster. */
@@ -218,7 +220,7 @@ export class Owner implements StateListener {
       allowsReclaim: (slot) => this.keyScheduler.allowsReclaim(slot),
       reclaimed: (slot) => {
         this.keyScheduler.reclaimed(slot);
-        this.throttling.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
+        this.throttling.reclaimed(slot);
         this.watchBuffer.record(slot, TaskState.RUNNING);
       },
       aborted: (slot) => {

@@ -25,12 +25,15 @@ export function settle(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { leaseTable, transitions, abortedLeases, events } = owner;
+  const { leaseTable, transitions, throttling, abortedLeases, events } = owner;
   abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
+  if (scan.cost !== undefined) throttling.reported(slot, scan.cost);
   if (scan.suspension) return suspend(owner, slot, { session, lease }, scan.suspension, now);
+  const { kind, mailbox } = owner.state.tasks;
+  if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
   if (scan.verdict === Verdict.released)
     return transitions.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
   if (hasEvents) events.supersedeOutput(slot, { session, lease }, now);

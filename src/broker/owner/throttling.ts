@@ -1,30 +1,44 @@
 import type { ShardState } from '../../core/shard/state.ts';
-import type { MailboxLimits } from '../../core/throttles.ts';
-import { RateLimiter, Throttles } from '../../core/throttles.ts';
-import type { Clock, Timer } from '../../std/clock.ts';
+import type { Grant, UsageReport } from '../../core/shared-limit.ts';
+import type { Limit, MailboxLimits } from '../../core/throttles.ts';
+import { sharedName, Throttles } from '../../core/throttles.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import { leaseKey } from './aborted-leases.ts';
+import { Gate } from './gate.ts';
 import type { LeaseTable } from './lease-table.ts';
+import type { Amounts } from './shared-credit.ts';
+import { fieldsOf } from './task-fields.ts';
 
 /** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
 const MIN_PRUNE_SIZE = 1000;
+/** The longest hold of a mailbox, in milliseconds. It is bounded because no command ends a hold. */
+const MAX_HOLD_MS = 3_600_000;
+
+const NO_LIMITS: MailboxLimits = { paused: false, limits: [] };
+
+/** Sends a report to the shard that divides the shared limit with this name. `done` is called once. */
+export type ReportUsage = (name: string, report: UsageReport, done: Done<Grant>) => void;
 
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
+  readonly shard: number;
   readonly state: ShardState;
   readonly leaseTable: LeaseTable;
+  readonly abortedLeases: AbortedLeases;
   /** Returns the current throttles. Each change yields a new object. */
   readonly throttles: () => Throttles;
+  readonly reportUsage: ReportUsage;
   /** Dispatches the mailbox. */
   readonly poll: (mailbox: number) => void;
   readonly clock: Clock;
-  readonly abortedLeases: AbortedLeases;
 }
 
 /**
- * Enforces the throttles of a shard's mailboxes. They are exact across the cluster, because only one broker delivers
- * the tasks of a mailbox. When another broker takes over the shard, the starts of the current period are forgotten.
- * Running tasks still count.
+ * Keeps a {@link Gate} for each throttled, paused or held mailbox of a shard. A mailbox's own limits are exact across the
+ * cluster, because only one broker delivers its tasks. When another broker takes over the shard, holds and the usage of
+ * the current period are forgotten. Running tasks still count.
  *
  * An aborted task counts as running for as long as its lease is in {@link AbortedLeases}.
  */
@@ -32,9 +46,11 @@ export class Throttling {
   private readonly options: ThrottlingOptions;
   private throttles = Throttles.none;
   private readonly gates = new Map<string, Gate>();
-  /** The mailboxes of the aborted leases that count as running, by {@link leaseKey}. */
-  private readonly abortedIn = new Map<string, string>();
+  /** The aborted leases that count as running, by {@link leaseKey}. */
+  private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly cost: number }>();
   private pruneAt = MIN_PRUNE_SIZE;
+  private reports = 0;
+  private isClosed = false;
 
   constructor(options: ThrottlingOptions) {
     this.options = options;
@@ -42,9 +58,23 @@ export class Throttling {
 
   /** The gate that the tasks of the mailbox have to pass, or `undefined` if there is none. */
   gate(mailbox: number): Gate | undefined {
+    this.refresh();
+    if (this.throttles.empty && this.gates.size === 0) return undefined;
+    return this.gateOf(this.options.state.mailboxes.name(mailbox));
+  }
+
+  /** Applies the current throttles, if they have changed. Running tasks count against the new ones. */
+  refresh(): void {
     const throttles = this.options.throttles();
-    if (throttles !== this.throttles) this.change(throttles);
-    return throttles.empty ? undefined : this.gateOf(this.options.state.mailboxes.name(mailbox));
+    if (throttles === this.throttles) return;
+    this.throttles = throttles;
+    for (const [name, gate] of this.gates) {
+      gate.configure(throttles.of(name) ?? NO_LIMITS);
+      this.deleteIfUnlimited(name);
+    }
+    if (throttles.empty) return;
+    this.options.leaseTable.forEach((slot) => this.reclaimed(slot));
+    for (const [key, { mailbox, cost }] of this.abortedRuns) this.gateOf(mailbox)?.addRunning(key, cost);
   }
 
   /** Whether the mailbox is paused. */
@@ -53,16 +83,25 @@ export class Throttling {
     return throttles().of(state.mailboxes.name(mailbox))?.paused === true;
   }
 
-  /** Cancels all timers, which could otherwise keep the process alive for a whole period. */
-  close(): void {
-    for (const gate of this.gates.values()) gate.close();
+  /** Lets no task of the mailbox start for this long. */
+  hold(mailbox: number, ms: number): void {
+    const { state, clock } = this.options;
+    const name = state.mailboxes.name(mailbox);
+    const heldMs = Math.min(ms, MAX_HOLD_MS);
+    (this.gate(mailbox) ?? this.createGate(name, NO_LIMITS)).hold(heldMs);
+    // Later than the hold, because timers may fire a little early.
+    clock.after(heldMs + 100, () => this.deleteIfUnlimited(name));
   }
 
-  private gateOf(name: string): Gate | undefined {
-    const gate = this.gates.get(name);
-    if (gate !== undefined) return gate;
-    const limits = this.throttles.of(name);
-    return limits && this.createGate(name, limits);
+  /** Call when a task runs that this owner has not delivered. */
+  reclaimed(slot: number): void {
+    const { state } = this.options;
+    this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot, fieldsOf(state, slot).cost);
+  }
+
+  /** Call when the holder of a task has reported its real cost, before the task is settled. */
+  reported(slot: number, cost: number): void {
+    this.gate(this.options.state.tasks.mailbox[slot]!)?.correct(slot, cost);
   }
 
   /** Call when a task has stopped running. */
@@ -76,122 +115,73 @@ export class Throttling {
   aborted(slot: number): void {
     const { state, leaseTable, abortedLeases, clock } = this.options;
     const gate = this.gate(state.tasks.mailbox[slot]!);
-    if (!gate?.limitsRunning) return;
+    if (!gate) return;
     const lease = leaseTable.leaseOf(slot);
     const key = leaseKey(lease);
-    gate.addRunning(key);
-    this.abortedIn.set(key, gate.name);
+    const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
+    const { cost } = fieldsOf(state, slot);
+    gate.addRunning(key, cost);
+    this.abortedRuns.set(key, { mailbox, cost });
     abortedLeases.whenStopped(lease, leaseTable.isReachable(slot), () => {
-      this.abortedIn.delete(key);
-      const current = this.gates.get(gate.name);
-      current?.ended(key);
+      this.abortedRuns.delete(key);
+      this.gates.get(mailbox)?.ended(key);
       // Deferred, because the caller may be in the middle of a batch of settlements.
-      clock.soon(() => current?.poll());
+      clock.soon(() => this.poll(mailbox));
     });
   }
 
+  /** Stops all timers and reports. */
+  close(): void {
+    this.isClosed = true;
+    for (const gate of this.gates.values()) gate.close();
+  }
+
+  private gateOf(name: string): Gate | undefined {
+    const gate = this.gates.get(name);
+    if (gate !== undefined) return gate;
+    const limits = this.throttles.of(name);
+    return limits && this.createGate(name, limits);
+  }
+
   private createGate(name: string, limits: MailboxLimits): Gate {
-    const { state } = this.options;
+    const { state, clock } = this.options;
     if (this.gates.size >= this.pruneAt) {
+      // An idle gate is not closed, because its last report may be pending.
       for (const [known, gate] of this.gates)
-        if (state.mailboxes.find(known) < 0 && gate.isIdle()) this.gates.delete(known);
+        if (state.mailboxes.find(known) < 0 && gate.isIdle) this.gates.delete(known);
       this.pruneAt = Math.max(MIN_PRUNE_SIZE, this.gates.size * 2);
     }
-    const gate = new Gate(name, limits, this.options);
+    const gate = new Gate({
+      clock,
+      poll: () => this.poll(name),
+      report: (limit, amounts, done) => this.report(name, limit, amounts, done),
+    });
+    gate.configure(limits);
     this.gates.set(name, gate);
     return gate;
   }
 
-  /** Replaces the throttles. Running tasks and the starts of the current period count against the new ones. */
-  private change(throttles: Throttles): void {
-    const { state, leaseTable } = this.options;
-    this.throttles = throttles;
-    for (const [name, gate] of this.gates) {
-      gate.close();
-      const limits = throttles.of(name);
-      if (limits) this.gates.set(name, new Gate(name, limits, this.options, gate));
-      else this.gates.delete(name);
-    }
-    if (throttles.empty) return;
-    for (const slot of state.tasks.slots()) {
-      if (leaseTable.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot);
-    }
-    for (const [key, mailbox] of this.abortedIn) this.gateOf(mailbox)?.addRunning(key);
-  }
-}
-
-/** Limits the tasks of one mailbox. */
-export class Gate {
-  readonly name: string;
-  private readonly limits: MailboxLimits;
-  private readonly rateLimiters: readonly RateLimiter[];
-  private readonly options: ThrottlingOptions;
-  /** Slots of running tasks, and keys of aborted leases whose handlers may still be running. */
-  private readonly running = new Set<number | string>();
-  private timer: Timer | undefined;
-
-  constructor(name: string, limits: MailboxLimits, options: ThrottlingOptions, replaced?: Gate) {
-    this.name = name;
-    this.limits = limits;
-    this.options = options;
-    this.rateLimiters = limits.starts.map((rate) => new RateLimiter(rate, replaced?.rateLimiters));
+  private deleteIfUnlimited(name: string): void {
+    const gate = this.gates.get(name);
+    if (!gate || gate.isHeld || this.throttles.of(name)) return;
+    gate.close();
+    this.gates.delete(name);
+    this.options.clock.soon(() => this.poll(name));
   }
 
-  /** Whether the number of running tasks is limited. */
-  get limitsRunning(): boolean {
-    return this.limits.running < Infinity;
-  }
-
-  /** Milliseconds until another task may start; `Infinity` if a running task or a pause must end first. */
-  wait(): number {
-    if (this.limits.paused || this.running.size >= this.limits.running) return Infinity;
-    const now = this.options.clock.elapsed();
-    return Math.max(0, ...this.rateLimiters.map((limiter) => limiter.wait(now)));
-  }
-
-  /** Whether the gate has no state worth keeping. */
-  isIdle(): boolean {
-    const now = this.options.clock.elapsed();
-    return this.running.size === 0 && this.rateLimiters.every((limiter) => limiter.recent(now) === 0);
-  }
-
-  /**
-   * Whether another task may start now. If a rate limit blocks it, schedules a dispatch for when the limit allows it.
-   */
-  allowsStart(): boolean {
-    const ms = this.wait();
-    if (ms > 0 && ms < Infinity && !this.timer) {
-      this.timer = this.options.clock.after(ms, () => {
-        this.timer = undefined;
-        this.poll();
-      });
-    }
-    return ms === 0;
-  }
-
-  /** Counts the start of a task. */
-  countStart(): void {
-    for (const limiter of this.rateLimiters) limiter.add(this.options.clock.elapsed());
-  }
-
-  /** Counts a task that runs until {@link ended}. */
-  addRunning(task: number | string): void {
-    if (this.limitsRunning) this.running.add(task);
-  }
-
-  ended(task: number | string): void {
-    this.running.delete(task);
-  }
-
-  /** Cancels the dispatch that {@link allowsStart} has scheduled. */
-  close(): void {
-    this.timer?.cancel();
-  }
-
-  /** Dispatches the gate's mailbox. */
-  poll(): void {
+  private poll(name: string): void {
     const { state, poll } = this.options;
-    const mailbox = state.mailboxes.find(this.name);
+    const mailbox = state.mailboxes.find(name);
     if (mailbox >= 0) poll(mailbox);
+  }
+
+  private report(mailbox: string, limit: Limit, amounts: Amounts, done: Done<Grant>): void {
+    if (this.isClosed) return;
+    const { shard, leaseTable, reportUsage } = this.options;
+    const { epoch } = leaseTable;
+    const { max, perMs } = limit;
+    // A new owner knows the running tasks, so its report replaces that of the former owner. It does not know past starts.
+    const member = `${shard}/${perMs === 0 ? '' : epoch}/${mailbox}`;
+    reportUsage(sharedName(limit), { member, epoch, number: ++this.reports, max, perMs, ...amounts }, done);
   }
 }

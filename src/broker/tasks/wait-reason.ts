@@ -84,5 +84,5 @@ function blockerOf({ state, serialKeys }: Owner, slot: number): string {
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
 function throttledFor(owner: Owner, slot: number, now: number): number {
   if (!owner.dispatcher.canDeliver(now)) return 0;
-  return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait() ?? 0;
+  return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait(fieldsOf(owner.state, slot).cost) ?? 0;
 }

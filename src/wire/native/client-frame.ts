@@ -266,6 +266,10 @@ export class SettlementScan {
   retryAfterMs = 0;
   /** The serialized `agenthub.v1.Suspension` of a released task. */
   suspension: Uint8Array | undefined;
+  /** Whether the mailbox of a released task waits for {@link retryAfterMs} too. */
+  holdsMailbox = false;
+  /** The real cost of the delivery, if the worker has reported it. */
+  cost: number | undefined;
   /** The positions of the result's headers, as serialized entries. */
   readonly headers = new Ranges();
   private readonly outer = new Scanner();
@@ -289,9 +293,15 @@ export class SettlementScan {
     this.retryable = false;
     this.retryAfterMs = 0;
     this.suspension = undefined;
+    this.holdsMailbox = false;
+    this.cost = undefined;
     this.headers.clear();
     outer.open(bytes, start, end);
     while (outer.next()) {
+      if (outer.field === 5) {
+        outer.expectVarint('settlement.cost');
+        this.cost = uint32(outer.value);
+      }
       if (outer.field < 1 || outer.field > 4) continue;
       outer.expectBytes(`settlement field ${outer.field}`);
       if (outer.field === 1) {
@@ -302,7 +312,9 @@ export class SettlementScan {
       else this.released(bytes, outer.start, outer.stop);
     }
     // Of several verdicts, the last one counts.
-    if (this.verdict !== Verdict.released) this.suspension = undefined;
+    if (this.verdict === Verdict.released) return;
+    this.suspension = undefined;
+    this.holdsMailbox = false;
   }
 
   private completed(bytes: Uint8Array, start: number, end: number): void {
@@ -364,7 +376,7 @@ export class SettlementScan {
       else if (inner.field === 2) {
         inner.expectBytes('released.suspension');
         this.suspension = bytes.subarray(inner.start, inner.stop);
-      }
+      } else if (inner.field === 3) this.holdsMailbox = inner.value !== 0;
     }
   }
 }

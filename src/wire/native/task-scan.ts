@@ -41,6 +41,7 @@ export const TaskField = {
   continuation: 21,
   noReplay: 22,
   ...KeyField,
+  cost: 28,
 } as const;
 
 /** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
@@ -182,6 +183,10 @@ export class TaskScan {
           break;
         case TaskField.backoff:
           scanner.expectVarint('task.backoff_ms');
+          break;
+        case TaskField.cost:
+          scanner.expectVarint('task.cost');
+          if (scanner.value > MAX_COST) throw invalidField('task.cost', `must be at most ${MAX_COST}`);
           break;
         case TaskField.keepResult:
           scanner.expectVarint('task.keep_result');
@@ -352,6 +357,8 @@ function whole(bytes: Uint8Array): [Uint8Array, number, number] {
 /** The maximum length of a context id, in bytes of UTF-8. It is limited because results repeat it. */
 const MAX_CONTEXT_BYTES = 1024;
 
+const MAX_COST = 0xffff_ffff;
+
 /** The maximum length of a task id, in bytes of UTF-8. */
 export const MAX_ID_BYTES = 256;
 
@@ -381,6 +388,7 @@ export interface TaskFields {
   readonly repeat: Repeat | undefined;
   readonly ttlMs: number;
   readonly noReplay: boolean;
+  readonly cost: number;
 }
 
 /** Reads {@link TaskFields} from a serialized task, which was checked when it was accepted. */
@@ -398,6 +406,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     repeat: undefined as Repeat | undefined,
     ttlMs: 0,
     noReplay: false,
+    cost: 0,
   };
   scanner.open(bytes, 0, bytes.length);
   while (scanner.next()) {
@@ -412,6 +421,8 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     else if (field === TaskField.context) fields.contextId = textOf(bytes, start, stop);
     else if (field === TaskField.ttl) fields.ttlMs = scanner.value;
     else if (field === TaskField.noReplay) fields.noReplay = scanner.value !== 0;
+    // A broker of release 0.1.0 accepts any value.
+    else if (field === TaskField.cost) fields.cost = Math.min(scanner.value, MAX_COST);
     else if (field === TaskField.repeat)
       fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);
   }

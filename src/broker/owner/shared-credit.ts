@@ -1,0 +1,116 @@
+import type { Grant, UsageReport } from '../../core/shared-limit.ts';
+import { GRANT_MS, MIN_REPORT_MS } from '../../core/shared-limit.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
+
+/** The longest interval between the reports of a member that holds anything, in milliseconds. */
+const MAX_REPORT_MS = 1000;
+const ERROR_RETRY_MS = 250;
+
+/** The amounts in a {@link UsageReport}. */
+export type Amounts = Pick<UsageReport, 'held' | 'needs' | 'wants'>;
+
+/** Options of {@link SharedCredit}. */
+export interface SharedCreditOptions {
+  readonly clock: Clock;
+  /** Returns the mailbox's usage of the limit. */
+  readonly used: () => number;
+  /** Returns the milliseconds until some of that usage expires. */
+  readonly expiresIn: () => number;
+  readonly send: (amounts: Amounts, done: Done<Grant>) => void;
+  /** Dispatches the mailbox, which renews its {@link SharedCredit.request}. */
+  readonly poll: () => void;
+}
+
+/**
+ * One mailbox's side of a `SharedLimit`. Each start spends credit, so a busy mailbox can't keep its share. Each report
+ * returns the credit that the next task does not need.
+ */
+export class SharedCredit {
+  /** Whether the last request was not granted. */
+  isWaiting = false;
+  private readonly options: SharedCreditOptions;
+  private credit = 0;
+  private validUntil = 0;
+  private needs = 0;
+  private wants = 0;
+  private isReporting = false;
+  private isClosed = false;
+  /** When the next report is due, on the monotonic clock. */
+  private dueAt = Infinity;
+  private timer: Timer | undefined;
+
+  constructor(options: SharedCreditOptions) {
+    this.options = options;
+  }
+
+  /** Whether there is credit for this amount. If not, asks for enough to start up to `tasks` such tasks. */
+  request(amount: number, tasks: number): boolean {
+    this.needs = amount;
+    this.wants = amount * tasks;
+    const isCovered = this.covers(amount);
+    if (!isCovered && !this.isWaiting) this.reportIn(0);
+    return isCovered;
+  }
+
+  /** Call when a task has started. */
+  spend(amount: number): void {
+    this.credit = Math.max(0, this.credit - amount);
+    this.needs = 0;
+  }
+
+  /** Call when the usage has changed in another way than by a start or by time. */
+  changed(): void {
+    this.reportIn(0);
+  }
+
+  /** Stops reporting. */
+  close(): void {
+    this.isClosed = true;
+    this.timer?.cancel();
+  }
+
+  private covers(amount: number): boolean {
+    return this.credit >= amount && this.options.clock.elapsed() < this.validUntil;
+  }
+
+  private reportIn(ms: number): void {
+    const dueAt = this.options.clock.elapsed() + ms;
+    if (dueAt >= this.dueAt) return;
+    this.dueAt = dueAt;
+    this.schedule();
+  }
+
+  private schedule(): void {
+    if (this.isReporting || this.isClosed || this.dueAt === Infinity) return;
+    const { clock } = this.options;
+    this.timer?.cancel();
+    this.timer = clock.after(Math.max(0, this.dueAt - clock.elapsed()), () => this.report());
+  }
+
+  private report(): void {
+    const { clock, used, expiresIn, send, poll } = this.options;
+    const sentAt = clock.elapsed();
+    this.dueAt = Infinity;
+    this.isReporting = true;
+    // The next task keeps its credit while it waits for another limit.
+    this.credit = this.covers(this.needs) ? this.needs : 0;
+    const amounts = { held: used() + this.credit, needs: this.needs - this.credit, wants: this.wants };
+    send(amounts, (error, grant) => {
+      if (this.isClosed) return;
+      if (!error) {
+        this.credit += grant.credit;
+        this.validUntil = sentAt + GRANT_MS;
+      }
+      this.isWaiting = amounts.needs > 0 && !grant?.credit;
+      if (error) this.reportIn(ERROR_RETRY_MS);
+      else if (this.isWaiting) this.reportIn(grant.retryMs);
+      else if (this.credit > 0) this.reportIn(MIN_REPORT_MS);
+      if (amounts.held > 0) this.reportIn(Math.min(MAX_REPORT_MS, Math.max(MIN_REPORT_MS, expiresIn())));
+      this.needs = 0;
+      this.isReporting = false;
+      this.schedule();
+      poll();
+    });
+  }
+}

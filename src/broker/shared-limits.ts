@@ -1,0 +1,102 @@
+import type { ShardMap } from '../core/placement/shard-map.ts';
+import type { Grant, UsageReport } from '../core/shared-limit.ts';
+import { GRANT_MS, SharedLimit } from '../core/shared-limit.ts';
+import type { Clock } from '../std/clock.ts';
+import type { Done } from '../std/done.ts';
+import { fnv1aText } from '../std/hash/fnv1a.ts';
+import { BoundedReader } from '../wire/codec/bounded-reader.ts';
+import { ByteWriter } from '../wire/codec/bytes.ts';
+import type { Owner } from './owner/owner.ts';
+import type { Codec } from './rpc/method.ts';
+import type { Router, ShardRpc } from './rpc/router.ts';
+
+/** The shared limits that one owner divides. */
+interface Divided {
+  readonly limits: Map<string, SharedLimit>;
+  /** When the grants of the former owner have expired, and its members have reported. On the monotonic clock. */
+  readonly grantsFrom: number;
+}
+
+interface NamedReport extends UsageReport {
+  readonly name: string;
+}
+
+/** Has the owner of one shard of the default pool divide each shared limit. The name of the limit selects the shard. */
+export class SharedLimits {
+  private readonly clock: Clock;
+  private readonly shardMap: ShardMap;
+  private readonly rpc: ShardRpc<NamedReport, Grant>;
+  private readonly divided = new WeakMap<Owner, Divided>();
+
+  constructor(router: Router, shardMap: ShardMap, ownerOf: (shard: number) => Owner | undefined) {
+    this.clock = router.options.clock;
+    this.shardMap = shardMap;
+    this.rpc = router.defineShardRpc(
+      { name: 'ReportUsage', request: reports, response: grants },
+      true,
+      (report, [shard], done) => done(undefined, this.divide(ownerOf(shard!)!, report)),
+    );
+  }
+
+  /** Sends a report to the local or remote owner that divides the limit. */
+  report(name: string, report: UsageReport, done: Done<Grant>): void {
+    const { first, shards } = this.shardMap.layout.pools[0]!;
+    this.rpc.call(first + (fnv1aText(name) % shards), { name, ...report }, done);
+  }
+
+  /** Call when an owner begins to serve. */
+  shardServed(owner: Owner): Divided {
+    let divided = this.divided.get(owner);
+    const grantsFrom = owner.currentEpoch.counter > 1 ? this.clock.elapsed() + GRANT_MS : 0;
+    if (!divided) this.divided.set(owner, (divided = { limits: new Map(), grantsFrom }));
+    return divided;
+  }
+
+  private divide(owner: Owner, report: NamedReport): Grant {
+    const { limits, grantsFrom } = this.shardServed(owner);
+    const now = this.clock.elapsed();
+    let limit = limits.get(report.name);
+    if (!limit) {
+      for (const [name, known] of limits) if (known.isIdle(now)) limits.delete(name);
+      limits.set(report.name, (limit = new SharedLimit()));
+    }
+    return limit.report(report, now, now >= grantsFrom);
+  }
+}
+
+/** `name | member`, each preceded by its length in 32 bits, then `f64 epoch, number, max, period, held, needs, wants`. */
+const reports: Codec<NamedReport> = {
+  write({ name, member, epoch, number, max, perMs, held, needs, wants }) {
+    const writer = new ByteWriter(256);
+    writer.longText(name);
+    writer.longText(member);
+    for (const value of [epoch, number, max, perMs, held, needs, wants]) writer.f64(value);
+    return writer.written();
+  },
+  read(bytes) {
+    const reader = readerOf(bytes);
+    const names = { name: reader.longText(), member: reader.longText() };
+    const limit = { epoch: reader.f64(), number: reader.f64(), max: reader.f64(), perMs: reader.f64() };
+    return { ...names, ...limit, held: reader.f64(), needs: reader.f64(), wants: reader.f64() };
+  },
+};
+
+/** `f64 credit | f64 retry delay` */
+const grants: Codec<Grant> = {
+  write({ credit, retryMs }) {
+    const writer = new ByteWriter(16);
+    writer.f64(credit);
+    writer.f64(retryMs);
+    return writer.written();
+  },
+  read(bytes) {
+    const reader = readerOf(bytes);
+    return { credit: reader.f64(), retryMs: reader.f64() };
+  },
+};
+
+function readerOf(bytes: Buffer): BoundedReader {
+  const reader = new BoundedReader('a message about a shared limit from another broker');
+  reader.open(bytes, 0, bytes.length);
+  return reader;
+}
