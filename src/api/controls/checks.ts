@@ -4,9 +4,9 @@ import { parsePartition } from '../../core/placement/rules.ts';
 import { invalid } from '../../std/errors.ts';
 
 const MAX_LIMITS = 4;
-const MAX_LIMIT_LENGTH = 64;
+const MAX_LIMIT_LENGTH = 80;
 const LIMIT_ADVICE =
-  'use a concurrency limit such as 5 (0 to 1000000), or a rate limit such as 60/1m (1 to 100000 in at most 1d)';
+  'use a concurrency limit such as 5 (0 to 1000000), or a rate limit such as 60/1m (1 to 100000 in at most 1d); either can count cost and be shared, as in "90000 cost/1m shared openai"';
 
 /** @throws HubError `invalid` unless the unqualified name is that of an agent or of a whole capability. */
 export function checkPausable(mailbox: string): void {

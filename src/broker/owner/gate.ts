@@ -32,8 +32,9 @@ interface Meter {
 /** A running task, or an aborted handler that may still be running. */
 interface Run {
   readonly cost: number;
-  /** Where its cost is reserved. */
+  /** Where its estimate is reserved. */
   readonly buckets?: ReadonlyMap<UsageWindow, UsageBucket>;
+  readonly isCorrected?: boolean;
 }
 
 /** Limits the tasks of one mailbox. */
@@ -129,7 +130,9 @@ export class Gate {
   /** Replaces the estimate of a running task by its real cost. An excess counts from now on. */
   correct(slot: number, cost: number): void {
     const run = this.running.get(slot);
-    if (!run || cost === run.cost) return;
+    // A settlement that was refused for a while is sent again.
+    if (!run || run.isCorrected || cost === run.cost) return;
+    this.running.set(slot, { ...run, isCorrected: true });
     for (const { limit, window, credit } of this.meters.values()) {
       if (!window || !limit.countsCost) continue;
       const bucket = run.buckets?.get(window);

@@ -30,7 +30,8 @@ export function settle(
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
-  if (scan.cost !== undefined) throttling.reported(slot, scan.cost);
+  if (scan.cost !== undefined && leaseTable.isHolder(slot, session, lease))
+    throttling.reported(slot, scan.cost);
   if (scan.suspension) return suspend(owner, slot, { session, lease }, scan.suspension, now);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);

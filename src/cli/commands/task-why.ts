@@ -102,7 +102,10 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
     case WaitCause.PAUSED:
       return `${mailbox} is paused; ${position}. To continue: agenthub resume ${quoted(mailbox)}`;
     case WaitCause.THROTTLE: {
-      const next = wait.untilMs > 0n ? `the next task starts in ${until}` : 'a running task must end first';
+      const next =
+        wait.untilMs > 0n
+          ? `the next task starts in ${until}`
+          : 'a running task must end first, or a shared limit must have room';
       return `${mailbox} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
     }
     case WaitCause.SERIAL_KEY:

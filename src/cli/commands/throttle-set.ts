@@ -9,12 +9,16 @@ export function addThrottleSet(throttle: Command, cli: Cli): void {
     .command('set')
     .description('Limit each mailbox that matches. Replaces the limits that were set for the same glob')
     .argument('<mailboxes>', 'a mailbox, or a glob with * and ?')
-    .argument('[limits...]', 'tasks that run at a time (5), or that start per period (60/1m)')
+    .argument(
+      '[limits...]',
+      "tasks that run at a time (5), or that start per period (60/1m); or their cost ('90000 cost/1m')",
+    )
     .addHelpText(
       'after',
       examples(
         ['agenthub throttle set type:crawl 60/1m', 'at most 60 starts in any minute'],
         ["agenthub throttle set 'type:gpt-*' 5 1000/1h", 'two limits for each such capability'],
+        ["agenthub throttle set 'type:gpt-*' '90000 cost/1m shared openai'", 'one limit for all of them'],
         ['agenthub throttle set billing=1', 'as in delivery.throttles'],
       ),
     )

@@ -171,9 +171,11 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
   const clock = new VirtualClock();
   const state = new ShardState(1);
   const throttles = new Throttles([{ mailboxes: '*', max: 1, perMs: 1000 }]);
-  const leaseTable = { isHeld: () => false } as unknown as LeaseTable;
+  const leaseTable = { forEach() {} } as unknown as LeaseTable;
   const abortedLeases = new AbortedLeases({ clock });
   const throttling = new Throttling({
+    shard: 0,
+    reportUsage() {},
     state,
     leaseTable,
     abortedLeases,
@@ -184,8 +186,8 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
   const begin = (name: string): number => {
     const mailbox = state.mailboxes.acquire(name);
     const gate = throttling.gate(mailbox)!;
-    const wait = gate.wait();
-    if (wait === 0) gate.countStart();
+    const wait = gate.wait(0);
+    if (wait === 0) gate.start(0);
     state.mailboxes.release(mailbox);
     return wait;
   };

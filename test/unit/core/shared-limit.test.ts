@@ -1,0 +1,58 @@
+import { expect, test } from '@jest/globals';
+import { SharedLimit, type UsageReport } from '../../../src/core/shared-limit.ts';
+
+/** A limit of 100 per second. The returned function reports for a member, and returns the credit. */
+function limitOf100() {
+  const limit = new SharedLimit();
+  let number = 0;
+  return (member: string, fields: Partial<UsageReport>, now = 0, mayGrant = true): number => {
+    const defaults = { epoch: 1, number: ++number, max: 100, perMs: 1000, held: 0, needs: 0, wants: 0 };
+    return limit.report({ member, ...defaults, ...fields }, now, mayGrant).credit;
+  };
+}
+
+test('credit of a shared limit counts as held until the next report of its member', () => {
+  const report = limitOf100();
+  expect(report('a', { needs: 10, wants: 500 })).toBe(100);
+  expect(report('b', { needs: 10, wants: 10 })).toBe(0);
+  report('a', { held: 90 });
+  expect(report('b', { needs: 10, wants: 10 })).toBe(10);
+});
+
+test('a member that needs much of a shared limit is not overtaken by members that need little', () => {
+  const report = limitOf100();
+  report('small', { held: 50 });
+  expect(report('large', { needs: 80 })).toBe(0);
+  expect(report('small', { held: 50, needs: 1 })).toBe(0);
+  expect(report('small', { held: 20, needs: 1 })).toBe(0);
+  expect(report('large', { needs: 80 })).toBe(80);
+});
+
+test('a task that costs more than a shared limit gets credit when nothing else counts', () => {
+  const report = limitOf100();
+  report('a', { held: 1 });
+  expect(report('b', { needs: 300 })).toBe(0);
+  report('a', { held: 0 });
+  expect([report('b', { needs: 300 }), report('a', { needs: 1 })]).toEqual([300, 0]);
+});
+
+test.each([[{ number: 1, epoch: 2 }], [{ number: 9, epoch: 1 }]])(
+  'a report that was overtaken does not free a shared limit: %j',
+  (late) => {
+    const report = limitOf100();
+    report('a', { held: 100, number: 2, epoch: 2 });
+    report('a', { held: 0, ...late });
+    expect(report('b', { needs: 1 })).toBe(0);
+  },
+);
+
+test('the usage of a silent member counts until its last credit and one period have passed', () => {
+  const report = limitOf100();
+  report('a', { needs: 100 });
+  expect([report('b', { needs: 1 }, 3999), report('b', { needs: 1 }, 5000)]).toEqual([0, 1]);
+});
+
+test('a shared limit grants nothing while the credit of its members is unknown', () => {
+  const report = limitOf100();
+  expect([report('a', { needs: 1 }, 0, false), report('a', { needs: 1 })]).toEqual([0, 1]);
+});
