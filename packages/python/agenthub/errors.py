@@ -20,11 +20,13 @@ class RetryLater(Exception):
     """Raised by a handler to requeue its task for `seconds` without using an attempt, as after a rate limit.
 
     0, which a missing header may become, means one second. Otherwise the task would be redelivered in a tight loop.
+    With `hold_mailbox`, no other task of the mailbox starts during that time either, on any worker.
     """
 
-    def __init__(self, seconds: float, reason: str = "busy") -> None:
-        # Pass all arguments, because unpickling recreates the exception from them.
+    def __init__(self, seconds: float, reason: str = "busy", *, hold_mailbox: bool = False) -> None:
+        # Unpickling recreates the exception from these arguments, and then restores its attributes.
         super().__init__(seconds, reason)
+        self.hold_mailbox = hold_mailbox
         self.ms = max(1, int(min(seconds if seconds > 0 else 1, 1e6) * 1000))
 
 

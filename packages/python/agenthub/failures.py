@@ -26,6 +26,7 @@ class Verdict:
     permanent: bool = False
     retry_later_ms: int = 0
     """If set, the task is requeued for that long without using an attempt."""
+    hold_mailbox: bool = False
 
 
 def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
@@ -33,7 +34,7 @@ def classify(error: BaseException, unreadable: Sequence[BaseException] = (), anc
     if isinstance(error, PermanentError) or any(error is each for each in unreadable):
         return Verdict(permanent=True)
     if isinstance(error, RetryLater):
-        return Verdict(retry_later_ms=error.ms)
+        return Verdict(retry_later_ms=error.ms, hold_mailbox=error.hold_mailbox)
     if isinstance(error, TaskFailedError):
         # The sub-task has used up its attempts, which would multiply with those of this task.
         return Verdict(permanent=error.result.outcome != "expired")
@@ -42,7 +43,9 @@ def classify(error: BaseException, unreadable: Sequence[BaseException] = (), anc
     if any(each.permanent for each in verdicts):
         return Verdict(permanent=True)
     delays = [each.retry_later_ms for each in verdicts]
-    return Verdict(retry_later_ms=max(delays) if delays and all(delays) else 0)
+    if not delays or not all(delays):
+        return Verdict()
+    return Verdict(retry_later_ms=max(delays), hold_mailbox=any(each.hold_mailbox for each in verdicts))
 
 
 def is_suspension(error: BaseException, ancestors: Ancestors = ()) -> bool:

@@ -8,6 +8,7 @@ from typing import NoReturn, ParamSpec, TypeVar
 
 from agenthub.abort import Aborted, current_abort
 from agenthub.content import Content, encode_content
+from agenthub.cost import MAX_COST, check_cost
 from agenthub.errors import HubError, PermanentError, Suspended
 from agenthub.futures import Answer
 from agenthub.logs import log
@@ -44,6 +45,7 @@ class Job:
         self._is_task = not delivery.HasField("result")
         self._output = Output(session, delivery.lease, aborted)
         self._suspension: session_pb2.Suspension | None = None
+        self._cost: int | None = None
 
     @property
     def aborted(self) -> threading.Event:
@@ -106,6 +108,15 @@ class Job:
             log.warning("a progress report of %d bytes is too large, and not sent", size)
         else:
             self._session._send_frame(progress=[update])
+
+    def report_cost(self, cost: int) -> None:
+        """Reports what this delivery has really cost. That replaces the task's estimate when the handler ends.
+
+        Calls add up, from any thread. Raises ValueError unless `cost` is an integer from 0 to 4,294,967,295.
+        """
+        check_cost(cost)
+        with self._session._lock:
+            self._cost = min((self._cost or 0) + cost, MAX_COST)
 
     def extend(self, seconds: float) -> None:
         """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict, Unpack
 
 from google.protobuf import message as protobuf
 
+from agenthub.cost import check_cost
 from agenthub.keys import BusyPolicy, busy_policy_name, check_fairness_weight, check_required_keys
 from agenthub.v1 import broker_pb2, task_pb2
 from agenthub.values import encode
@@ -68,6 +69,8 @@ class Message(Payload):
     fairness_weight: int
     """0 means 1."""
     affinity_key: str
+    cost: int
+    """The estimated cost of one attempt."""
     # Results and progress reports:
     task_id: str
     executor: str
@@ -175,6 +178,8 @@ class TaskFields(TypedDict, total=False):
     """How many deliveries the fairness key gets per turn, from 1 (the default) to 1000."""
     affinity_key: str
     """Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key."""
+    cost: int
+    """An estimate of what one attempt costs, such as tokens, for throttles that count cost. See `Job.report_cost`."""
 
 
 def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> task_pb2.Task:
@@ -204,6 +209,8 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
                 known = {name: busy_policy_name(value)}
             elif name == "fairness_weight":
                 check_fairness_weight(value)
+            elif name == "cost":
+                check_cost(value)
             elif name.endswith("_key"):
                 checked_text(value, "a key")
             built.MergeFrom(task_pb2.Task(**known))

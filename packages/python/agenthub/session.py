@@ -211,18 +211,18 @@ class Session(Link):
             if is_final:
                 self._send_reliably(Item("settle", settlement.SerializeToString(), lease=lease))
             if not is_final or lease not in self._held:
-                self._release(lease)
+                self._release(lease, settlement.cost if settlement.HasField("cost") else None)
             self._held.pop(lease, None)
             self._lock.notify_all()
 
-    def _release(self, lease: bytes) -> None:
+    def _release(self, lease: bytes, cost: int | None = None) -> None:
         """Requeues a task without using an attempt. For an aborted lease, that frees its throttle slot and serial key.
 
         Sent once, and its ack is ignored: the broker also releases a lease that the session no longer lists.
         """
         with self._lock:
             self._held.pop(lease, None)
-            released = session_pb2.Settlement(lease=lease, released=session_pb2.Released())
+            released = session_pb2.Settlement(lease=lease, released=session_pb2.Released(), cost=cost)
             self._outgoing.put(Item("settle", released.SerializeToString()))
             self._lock.notify_all()
 

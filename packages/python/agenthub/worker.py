@@ -83,6 +83,9 @@ class Worker:
     def _stop(self) -> None:
         """Detaches from the mailbox, and requeues the tasks that have not started."""
         self._session._detach(self._attach.attachment)
+        self._release_waiting()
+
+    def _release_waiting(self) -> None:
         for attempt in list(self._waiting):
             self._session._abort([attempt.delivery.lease])
 
@@ -201,7 +204,11 @@ class Worker:
         """Settles the task with what `outcome` returns or raises. On an event loop, `ended` has run the handler."""
         settlement = self._settlement(attempt.delivery, job, span, outcome, ended)
         with self._lock:
+            if job._cost is not None:
+                settlement.cost = job._cost
             self._session._settle(settlement)
+            if self._waiting and settlement.released.hold_mailbox:
+                self._release_waiting()
             self._free_slot(attempt)
             attempt.aborted.end()
 
@@ -252,6 +259,7 @@ class Worker:
             settlement.failed.retryable = not verdict.permanent
         elif delivery.HasField("task"):
             settlement.released.after_ms = verdict.retry_later_ms
+            settlement.released.hold_mailbox = verdict.hold_mailbox
         else:  # A result is failed instead of released, because its backoff grows with the attempts.
             settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
         return settlement
