@@ -33,6 +33,8 @@ type verdict struct {
 	kind errorKind
 	// The delay of kindRetryLater.
 	after time.Duration
+	// Whether the delay applies to the whole mailbox.
+	holdMailbox bool
 	// The question and the state of kindSuspend.
 	suspension *suspendError
 }
@@ -60,9 +62,10 @@ func classify(err error) verdict {
 		for _, cause := range causes {
 			member := visit(cause)
 			combined = verdict{
-				kind:       max(combined.kind, member.kind),
-				after:      max(combined.after, member.after),
-				suspension: cmp.Or(combined.suspension, member.suspension),
+				kind:        max(combined.kind, member.kind),
+				after:       max(combined.after, member.after),
+				holdMailbox: combined.holdMailbox || member.holdMailbox,
+				suspension:  cmp.Or(combined.suspension, member.suspension),
 			}
 			hasOrdinary = hasOrdinary || member.kind == kindOrdinary
 		}
@@ -87,7 +90,7 @@ func ownVerdict(err error) (verdict, bool) {
 		return verdict{kind: kindPermanent}, true
 	}
 	if later, ok := matches[laterError](err); ok {
-		return verdict{kind: kindRetryLater, after: later.after}, true
+		return verdict{kind: kindRetryLater, after: later.after, holdMailbox: later.holdMailbox}, true
 	}
 	if suspension, ok := matches[*suspendError](err); ok {
 		return verdict{kind: kindSuspend, suspension: suspension}, true

@@ -100,8 +100,9 @@ func (e permanentError) Unwrap() error { return e.cause }
 func Permanent(err error) error { return permanentError{err} }
 
 type laterError struct {
-	cause error
-	after time.Duration
+	cause       error
+	after       time.Duration
+	holdMailbox bool
 }
 
 func (e laterError) Error() string {
@@ -116,10 +117,19 @@ func (e laterError) Unwrap() error { return e.cause }
 // RetryLater marks a handler's error as temporary, such as a rate limit. The task is requeued for the given time
 // without using an attempt. 0, which a missing header may become, means one second.
 func RetryLater(after time.Duration, err error) error {
+	return laterError{cause: err, after: retryDelay(after)}
+}
+
+// HoldMailbox is like [RetryLater], but no other task of the mailbox starts during that time either, on any worker.
+func HoldMailbox(after time.Duration, err error) error {
+	return laterError{cause: err, after: retryDelay(after), holdMailbox: true}
+}
+
+func retryDelay(after time.Duration) time.Duration {
 	if after <= 0 {
-		after = time.Second
+		return time.Second
 	}
-	return laterError{err, after}
+	return after
 }
 
 // refusalsByIndex returns the refusals of a batch by the position of their item.

@@ -1,8 +1,11 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -21,6 +24,12 @@ type lease struct {
 	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot and
 	// the serial key.
 	aborted bool
+	// The sum that the handler has reported, or nil.
+	cost *uint32
+	// The position among the deliveries of its worker.
+	order uint64
+	// Set by whichever comes first: the start of the handler, or the release for a held mailbox.
+	claimed atomic.Bool
 }
 
 func (s *session) delivered(delivery *pb.Delivery) {
@@ -68,6 +77,7 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	if s.held[string(held.id)] != held {
 		return
 	}
+	settlement.Cost = held.cost
 	s.finish(held.id, settlement)
 	s.drop(held, context.Canceled)
 }
@@ -88,6 +98,27 @@ func (s *session) releaseAll(a *attachment) {
 		if each.attachment == a {
 			s.settle(each, release(0))
 		}
+	}
+}
+
+// holdMailbox sends a release that holds its mailbox, and then releases the attachment's tasks that have not started,
+// in the order of their delivery.
+func (s *session) holdMailbox(held *lease, settlement *pb.Settlement) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.held[string(held.id)] != held {
+		return
+	}
+	s.settle(held, settlement)
+	var unstarted []*lease
+	for _, each := range s.held {
+		if each.attachment == held.attachment && each.claimed.CompareAndSwap(false, true) {
+			unstarted = append(unstarted, each)
+		}
+	}
+	slices.SortFunc(unstarted, func(a, b *lease) int { return cmp.Compare(a.order, b.order) })
+	for _, each := range unstarted {
+		s.settle(each, release(0))
 	}
 }
 
@@ -114,7 +145,9 @@ func (s *session) settled(ack *pb.SettleAck, calls []*call) {
 			continue
 		case refusal.Code == codes.ResourceExhausted && c.settlement.GetFailed() == nil:
 			// The result is too large, and the lease is still held, so fail the task.
-			s.finish(c.settlement.Lease, failure(refusal.Message, false))
+			failed := failure(refusal.Message, false)
+			failed.Cost = c.settlement.Cost
+			s.finish(c.settlement.Lease, failed)
 		default:
 			s.log.Debug("a settlement came too late", "reason", refusal.Message)
 		}

@@ -89,6 +89,9 @@ type TaskInput struct {
 	// AffinityKey prefers the worker that had this key last, without ordering the tasks. It is ignored if there is a
 	// SerialKey.
 	AffinityKey string
+	// Cost estimates what one attempt costs, such as tokens, for throttles that count cost. At most 4,294,967,295. See
+	// [Task.ReportCost].
+	Cost int64
 }
 
 // Repeat is the schedule of a repeating task.
@@ -141,10 +144,11 @@ func (t TaskInput) message() (*pb.Task, error) {
 		FairnessKey:    t.FairnessKey,
 		FairnessWeight: uint32(t.FairnessWeight),
 		AffinityKey:    t.AffinityKey,
+		Cost:           uint32(t.Cost),
 	}
 	err = cmp.Or(
 		checkText("ID", t.ID), checkText("To", t.To), checkText("Type", t.Type), checkText("Requester", t.Requester),
-		checkText("ContentType", contentType), checkText("ContextID", t.ContextID), t.checkKeys(),
+		checkText("ContentType", contentType), checkText("ContextID", t.ContextID), t.checkKeys(), checkCost("Cost", t.Cost),
 	)
 	if t.Repeat != nil {
 		task.Repeat = &pb.Repeat{Cron: t.Repeat.Cron, TimeZone: t.Repeat.TimeZone}
@@ -170,6 +174,8 @@ type Task struct {
 	ContextID   string
 	// SerialKey, FairnessKey and AffinityKey are those of the [TaskInput], or empty.
 	SerialKey, FairnessKey, AffinityKey string
+	// Cost is the estimate of the [TaskInput].
+	Cost int64
 	// Attempt is the attempt number, from 1.
 	Attempt int
 	// AcceptedAt is when the broker accepted the task.
@@ -220,6 +226,7 @@ func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
 		SerialKey:   task.GetSerialKey(),
 		FairnessKey: task.GetFairnessKey(),
 		AffinityKey: task.GetAffinityKey(),
+		Cost:        int64(task.GetCost()),
 		Attempt:     int(attempt),
 		AcceptedAt:  time.UnixMilli(acceptedAtMs),
 	}

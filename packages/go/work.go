@@ -25,7 +25,7 @@ const (
 var abortGrace = 10 * time.Second
 
 // Handler processes a task. Its return value is the result: bytes, text, or a JSON-serializable value. After an error
-// the task is retried until its attempts are used up; see [Permanent], [RetryLater] and [Suspend].
+// the task is retried until its attempts are used up; see [Permanent], [RetryLater], [HoldMailbox] and [Suspend].
 //
 // ctx ends when the task is cancelled, redelivered to another worker, or requeued. What the handler returns after that
 // is discarded.
@@ -93,7 +93,9 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		fail(span, err)
 		verdict := classify(err)
 		if verdict.kind == kindRetryLater {
-			return release(verdict.after), nil
+			released := release(verdict.after)
+			released.GetReleased().HoldMailbox = verdict.holdMailbox
+			return released, nil
 		}
 		return failure(describe(err), verdict.kind != kindPermanent), err
 	})
@@ -184,11 +186,14 @@ type worker struct {
 	slots      chan struct{}
 	abortGrace time.Duration
 	running    sync.WaitGroup
+	// Guarded by the lock of the session.
+	deliveries uint64
 }
 
 func (w *worker) deliver(delivery *pb.Delivery, held *lease) {
 	ctx, cancel := context.WithCancelCause(w.ctx)
-	held.cancel = cancel
+	w.deliveries++
+	held.cancel, held.order = cancel, w.deliveries
 	w.running.Go(func() { w.run(ctx, delivery, held) })
 }
 
@@ -209,9 +214,15 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	}
 	freeSlot := sync.OnceFunc(func() { <-w.slots })
 	defer freeSlot()
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || !held.claimed.CompareAndSwap(false, true) {
 		return
 	}
+	// Before the slot is freed, which would start a waiting task.
+	defer func() {
+		if settlement.GetReleased().GetHoldMailbox() {
+			s.holdMailbox(held, settlement)
+		}
+	}()
 	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, freeSlot) })
 	defer stopAbortTimer()
 	settlement = failure("the handler called runtime.Goexit", true)
