@@ -55,7 +55,7 @@ export class SharedLimit {
   /** Whether no member holds or needs anything. */
   isIdle(now: number): boolean {
     this.sweep(now);
-    return this.members.size === 0;
+    return this.members.values().every(({ report, held }) => held + report.needs === 0);
   }
 
   /** Replaces the member's last report. `mayGrant` is false while members may hold credit that is not known here. */
@@ -63,7 +63,8 @@ export class SharedLimit {
     this.sweep(now);
     const { member, max, held, needs, wants } = report;
     const last = this.members.get(member);
-    if (last && isOlder(report, last.report)) return { credit: 0, retryMs: MIN_REPORT_MS };
+    // A repeated report must not replace the credit that was granted for it.
+    if (last && !isNewer(report, last.report)) return { credit: 0, retryMs: MIN_REPORT_MS };
     this.total += held - (last?.held ?? 0);
     // A task that costs more than the limit needs all of it.
     if (needs > 0) this.waiting.set(member, Math.min(needs, max));
@@ -73,8 +74,8 @@ export class SharedLimit {
     const credit = fits ? Math.max(needs, Math.min(wants, Math.floor(free / this.waiting.size))) : 0;
     if (fits || needs === 0) this.waiting.delete(member);
     this.total += credit;
-    if (held + needs === 0) this.members.delete(member);
-    else this.members.set(member, { report, held: held + credit, at: now });
+    // An idle member is kept too, so that a late report of its former owner is recognized.
+    this.members.set(member, { report, held: held + credit, at: now });
     return { credit, retryMs: MIN_REPORT_MS * (position + 1) };
   }
 
@@ -101,6 +102,6 @@ export class SharedLimit {
   }
 }
 
-function isOlder(a: UsageReport, b: UsageReport): boolean {
-  return a.epoch === b.epoch ? a.number < b.number : a.epoch < b.epoch;
+function isNewer(a: UsageReport, b: UsageReport): boolean {
+  return a.epoch === b.epoch ? a.number > b.number : a.epoch > b.epoch;
 }

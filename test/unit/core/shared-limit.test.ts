@@ -56,3 +56,16 @@ test('a shared limit grants nothing while the credit of its members is unknown',
   const report = limitOf100();
   expect([report('a', { needs: 1 }, 0, false), report('a', { needs: 1 })]).toEqual([0, 1]);
 });
+
+test('a repeated report does not free the credit that was granted for it', () => {
+  const report = limitOf100();
+  const repeated = { needs: 100, number: 1 };
+  expect([report('a', repeated), report('b', { needs: 1 }), report('a', repeated)]).toEqual([100, 0, 0]);
+  expect(report('b', { needs: 1 })).toBe(0);
+});
+
+test('a late report of a former owner gets no credit after the new owner has become idle', () => {
+  const report = limitOf100();
+  report('a', { held: 0, epoch: 2 });
+  expect([report('a', { needs: 100, epoch: 1 }), report('b', { needs: 100 })]).toEqual([0, 100]);
+});
