@@ -17,6 +17,8 @@ export interface SimSettlement {
   readonly text: string;
   readonly retryAfterMs: number;
   readonly suspension?: Suspension;
+  /** The real cost of a task that is completed without a result. */
+  readonly cost?: number;
   /** Called when the client learns that the broker has accepted the settlement. */
   readonly accepted?: () => void;
   /** Called when the broker has refused the settlement for that many milliseconds. */

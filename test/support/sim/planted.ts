@@ -6,7 +6,8 @@ export type Remove = () => void;
 /** A bug that a simulation must detect. */
 export interface PlantedBug {
   readonly plant: () => Remove;
-  readonly simulation: 'streams' | 'cluster-streams' | 'keys' | 'cluster-keys';
+  readonly simulation:
+    'streams' | 'cluster-streams' | 'keys' | 'cluster-keys' | 'shared-limits' | 'shared-overload';
   /** A seed that detects the bug. */
   readonly hint: number;
   /** The violations that this bug explains. */

@@ -99,6 +99,18 @@ export const SIMULATIONS = {
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
     },
   },
+  'shared-limits': {
+    title: 'a cluster with faults, whose mailboxes share limits',
+    defaultSeeds: 20,
+    chunk: 200,
+    load: async () => (await import('./shared-limit-worlds.ts')).runSharedLimits,
+  },
+  'shared-overload': {
+    title: 'an overloaded cluster without faults, whose mailboxes share limits',
+    defaultSeeds: 4,
+    chunk: 200,
+    load: async () => (await import('./shared-limit-worlds.ts')).runSharedOverload,
+  },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
     defaultSeeds: 60,
