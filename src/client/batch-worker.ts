@@ -4,10 +4,13 @@ import { toHubError } from '../std/errors.ts';
 import type { TaskOutput } from '../wire/native/client-batch.ts';
 import type { Attachment } from './attachments.ts';
 import { checkHeaders } from './checks.ts';
+import { addCost } from './cost.ts';
 import type { Delivery, Receiver } from './delivery.ts';
+import type { RetryLaterOptions } from './failures.ts';
 import { runCatching } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
+import { MailboxHold } from './mailbox-hold.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
 import { withTimeout } from './timeout.ts';
@@ -42,6 +45,7 @@ export class BatchWorker implements Receiver {
   /** Batches whose handlers have not started. */
   private readonly queue: Delivery[][] = [];
   private readonly gate: StartGate;
+  private readonly hold: MailboxHold;
   private attachment: Attachment | undefined;
   private closing = false;
 
@@ -55,6 +59,7 @@ export class BatchWorker implements Receiver {
     this.mailbox = mailbox;
     this.handler = handler;
     this.gate = new StartGate(session.pacer, clock, () => this.pump());
+    this.hold = new MailboxHold(session.settler, () => this.releaseQueue());
     this.clock = clock;
     this.logger = logger;
     this.closed = this.end.promise;
@@ -90,9 +95,24 @@ export class BatchWorker implements Receiver {
     this.session.settler.failed(delivery, error, retry, retryAfterMs);
   }
 
-  /** Requeues one delivery without using an attempt. @param afterMs minimum delay before it is redelivered */
-  release(delivery: Delivery, afterMs = 0): void {
-    this.session.settler.released(delivery, afterMs);
+  /**
+   * Requeues one delivery without using an attempt. With `holdMailbox`, batches whose handlers have not started are
+   * requeued too; the rest of a started batch is up to its handler.
+   *
+   * @param afterMs minimum delay before it is redelivered
+   */
+  release(delivery: Delivery, afterMs = 0, options?: Pick<RetryLaterOptions, 'holdMailbox'>): void {
+    if (options?.holdMailbox === true) this.hold.release(delivery, afterMs);
+    else this.session.settler.released(delivery, afterMs);
+  }
+
+  /**
+   * Reports what a delivery has really cost. Calls add up, and the settlement that follows carries the sum.
+   *
+   * @throws HubError `invalid` unless the cost is a whole number from 0 to 4,294,967,295.
+   */
+  reportCost(delivery: Delivery, cost: number): void {
+    addCost(delivery, cost);
   }
 
   /**
@@ -110,7 +130,8 @@ export class BatchWorker implements Receiver {
 
   deliver(deliveries: Delivery[]): void {
     this.queue.push(deliveries);
-    this.pump();
+    if (this.hold.isPending) this.releaseQueue();
+    else this.pump();
   }
 
   /** A handler that already has the delivery sees the abort in `delivery.held`. */
@@ -139,7 +160,10 @@ export class BatchWorker implements Receiver {
         const failure = failureOf(error);
         const level = failure.kind === 'later' ? 'debug' : 'error';
         this.logger[level]({ err: error, mailbox: this.mailbox }, 'the handler of a batch has thrown');
-        for (const delivery of deliveries) settler.threw(delivery, failure);
+        for (const delivery of deliveries) {
+          if (failure.kind === 'later') this.release(delivery, failure.afterMs, failure);
+          else settler.threw(delivery, failure);
+        }
       },
     );
     if (ends === undefined) return;

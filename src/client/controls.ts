@@ -2,7 +2,7 @@ import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { invalidField } from './checks.ts';
 import type { UnaryCaller } from './mailbox-hints.ts';
 
-/** A concurrency limit such as `5`, or a rate limit such as `'60/1m'`. */
+/** A concurrency limit such as `5`, or a rate limit such as `'60/1m'` or `'90000 cost/1m shared openai'`. */
 export type ThrottleLimit = number | string;
 
 /** The limits for each mailbox that matches a glob. */

@@ -42,6 +42,8 @@ export class Delivery {
   settled = false;
   /** Whether the broker has aborted it, and keeps its slot in the throttle until the worker reports the stop. */
   awaitsStop = false;
+  /** The cost that was reported so far, which its settlement carries. */
+  cost: number | undefined;
 
   constructor(scan: DeliveryScan, receiver: Receiver | undefined) {
     this.receiver = receiver;

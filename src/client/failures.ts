@@ -7,6 +7,12 @@ export class PermanentError extends Error {
   override readonly name = 'PermanentError';
 }
 
+/** Options of {@link RetryLater}. */
+export interface RetryLaterOptions extends ErrorOptions {
+  /** No other task of the mailbox starts during the delay either. The worker requeues those that it has not started. */
+  readonly holdMailbox?: boolean | undefined;
+}
+
 /**
  * Thrown by a handler to requeue its task for `ms` milliseconds, for example because a model is rate-limited. This uses
  * no attempt, so it is never immediate: 0 and NaN, which a missing `retry-after` header becomes, mean one second.
@@ -14,11 +20,18 @@ export class PermanentError extends Error {
 export class RetryLater extends Error {
   override readonly name = 'RetryLater';
   readonly ms: number;
+  readonly holdMailbox: boolean;
 
-  constructor(ms: number, message?: string, options?: ErrorOptions) {
+  constructor(ms: number, options?: RetryLaterOptions);
+  constructor(ms: number, message?: string, options?: RetryLaterOptions);
+  constructor(ms: number, second?: string | RetryLaterOptions, third?: RetryLaterOptions) {
+    // JavaScript programs also pass a caught error as the message.
+    const isOptions = typeof second === 'object' && !Error.isError(second) && third === undefined;
+    const [message, options] = isOptions ? [undefined, second] : [second as string | undefined, third];
     const pause = ms > 0 ? ms : 1_000;
     super(message ?? `try again in ${pause} ms`, options);
     this.ms = pause;
+    this.holdMailbox = options?.holdMailbox === true;
   }
 }
 

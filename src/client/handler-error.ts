@@ -3,11 +3,15 @@ import { isCancelledByCaller, PermanentError, RetryLater, TaskFailedError } from
 
 /** How to settle the task of a handler that has thrown. */
 export type Failure =
-  | { readonly kind: 'later'; readonly afterMs: number }
-  | { readonly kind: 'attempt' | 'permanent'; readonly text: string; readonly stack: string };
+  Postponement | { readonly kind: 'attempt' | 'permanent'; readonly text: string; readonly stack: string };
 
-type Classification =
-  { readonly kind: 'later'; readonly afterMs: number } | { readonly kind: 'attempt' | 'permanent' };
+interface Postponement {
+  readonly kind: 'later';
+  readonly afterMs: number;
+  readonly holdMailbox: boolean;
+}
+
+type Classification = Postponement | { readonly kind: 'attempt' | 'permanent' };
 
 /** A thrown value with the errors inside it. */
 interface ErrorTree {
@@ -66,7 +70,8 @@ function classify({ error, members, cause }: ErrorTree): Classification | undefi
 }
 
 function classifyOne(error: unknown): Classification | undefined {
-  if (error instanceof RetryLater) return { kind: 'later', afterMs: error.ms };
+  if (error instanceof RetryLater)
+    return { kind: 'later', afterMs: error.ms, holdMailbox: error.holdMailbox };
   // A failed sub-task has used up its own attempts. Retries would multiply with each level of agents.
   if (error instanceof TaskFailedError)
     return { kind: error.result.outcome === 'expired' ? 'attempt' : 'permanent' };
@@ -86,6 +91,7 @@ function classifyGroup(members: readonly ErrorTree[]): Classification | undefine
   return {
     kind: 'later',
     afterMs: classifications.reduce((longest, { afterMs }) => Math.max(longest, afterMs), 0),
+    holdMailbox: classifications.some(({ holdMailbox }) => holdMailbox),
   };
 }
 

@@ -46,6 +46,7 @@ export type { Delivery } from './delivery.ts';
 export type { Listener } from './listener.ts';
 export type { TaskEvent, Watcher } from './watcher.ts';
 export { PermanentError, RetryLater, TaskFailedError } from './failures.ts';
+export type { RetryLaterOptions } from './failures.ts';
 export { HubError } from '../std/errors.ts';
 export type { ErrorCode } from '../std/errors.ts';
 /** Service descriptors, for `hub.call`. */

@@ -3,6 +3,7 @@ import type { Timer } from '../std/clock.ts';
 import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/client-batch.ts';
 import { Content, Input } from './content.ts';
+import { addCost } from './cost.ts';
 import type { Delivery } from './delivery.ts';
 import { TaskSuspended } from './failures.ts';
 import type { LeaseWriter } from './lease-writer.ts';
@@ -31,6 +32,13 @@ export interface TaskContext {
    * `maxRunMs`: a broker that takes over from another one grants no more.
    */
   readonly extend: (ms: number) => void;
+  /**
+   * Reports what this delivery has really cost. Calls add up, and the sum replaces the task's estimate in throttles
+   * when the handler ends, with any outcome.
+   *
+   * @throws HubError `invalid` unless the cost is a whole number from 0 to 4,294,967,295.
+   */
+  readonly reportCost: (cost: number) => void;
   /**
    * Appends a chunk to the task's output: text, bytes or a JSON-serializable value. The chunk is buffered, and the
    * promise waits only while too much output is unacknowledged.
@@ -107,6 +115,10 @@ export class Job implements TaskContext {
     return (ms) => {
       if (delivery.held) session.leaseUpdates.extend(delivery, ms);
     };
+  }
+
+  get reportCost(): TaskContext['reportCost'] {
+    return (cost) => addCost(this.delivery, cost);
   }
 
   get emit(): TaskContext['emit'] {

@@ -68,6 +68,11 @@ export interface TaskInput extends TaskKeys {
   readonly backoffMs?: number | undefined;
   /** Time limit for an attempt, in milliseconds. Default: the broker's, or none. */
   readonly maxRunMs?: number | undefined;
+  /**
+   * Estimated cost of one attempt, as a whole number in a unit of your choice, such as tokens. Throttles that count cost
+   * reserve it at each delivery, until the handler's `reportCost` corrects it. Default 0.
+   */
+  readonly cost?: number | undefined;
   /** Media type of the payload. Default: derived from the payload. */
   readonly contentType?: string | undefined;
   /** Headers, delivered with the payload. */
@@ -119,6 +124,7 @@ const TASK = optionNames<TaskInput>({
   maxAttempts: true,
   backoffMs: true,
   maxRunMs: true,
+  cost: true,
   contentType: true,
   headers: true,
   contextId: true,
@@ -180,6 +186,8 @@ export class ReceivedTask extends Body {
   readonly fairnessKey: string | undefined;
   readonly fairnessWeight: number | undefined;
   readonly affinityKey: string | undefined;
+  /** The publisher's estimate; undefined if it gave none, or 0. */
+  readonly cost: number | undefined;
 
   constructor(fields: ReadTaskFields, acceptedAtMs: number) {
     super(fields.payload, fields.contentType);
@@ -198,6 +206,7 @@ export class ReceivedTask extends Body {
     this.fairnessKey = fields.fairnessKey || undefined;
     this.fairnessWeight = fields.fairnessWeight || undefined;
     this.affinityKey = fields.affinityKey || undefined;
+    this.cost = fields.cost || undefined;
   }
 
   /**
@@ -362,6 +371,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     fairnessKey,
     fairnessWeight,
     affinityKey,
+    cost: count(task.cost, 'task.cost'),
     hasChosenId: Boolean(task.id),
   };
 }

@@ -88,7 +88,7 @@ export class Settler {
       );
     }
     this.open();
-    this.writer.completed(delivery.frame, delivery.lease, output);
+    this.writer.completed(delivery.frame, delivery.lease, output, delivery.cost);
     this.added(delivery);
   }
 
@@ -103,6 +103,7 @@ export class Settler {
       canRetry,
       clampMs(retryAfterMs),
       stack,
+      delivery.cost,
     );
     this.added(delivery);
   }
@@ -111,10 +112,10 @@ export class Settler {
    * Hands a task back, to be delivered again after `afterMs` at the earliest. If its lease is no longer held, only
    * reports that the work has {@link stopped}.
    */
-  released(delivery: Delivery, afterMs = 0): void {
+  released(delivery: Delivery, afterMs = 0, holdMailbox = false): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.released(delivery.frame, delivery.lease, clampMs(afterMs));
+    this.writer.released(delivery.frame, delivery.lease, clampMs(afterMs), holdMailbox, delivery.cost);
     this.added(delivery);
   }
 
@@ -122,7 +123,7 @@ export class Settler {
   suspended(delivery: Delivery, suspension: Suspension): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.suspended(delivery.frame, delivery.lease, suspension);
+    this.writer.suspended(delivery.frame, delivery.lease, suspension, delivery.cost);
     this.added(delivery);
   }
 
@@ -269,7 +270,7 @@ export class Settler {
     readBatch(part, (bytes, ranges) => {
       scan.read(bytes, ranges.start(index), ranges.end(index));
       this.reopen();
-      this.writer.failed(bytes, scan.leaseStart, error, false, 0);
+      this.writer.failed(bytes, scan.leaseStart, error, false, 0, '', scan.cost);
       this.flushIfFull();
     });
   }

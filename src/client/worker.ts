@@ -13,6 +13,7 @@ import { failureOf } from './handler-error.ts';
 import type { TaskContext } from './job.ts';
 import { Job } from './job.ts';
 import type { Logger } from './logger.ts';
+import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask } from './messages.ts';
 import { outputOf } from './payload.ts';
 import { Prefetch } from './prefetch.ts';
@@ -140,6 +141,7 @@ export class TaskWorker implements Worker, Receiver {
   private readonly prefetch: Prefetch | undefined;
   private readonly queue: Delivery[] = [];
   private readonly gate: StartGate;
+  private readonly hold: MailboxHold;
   /** Queued tasks that wait for an aborted handler or a probe. That wait must not use up their time limits. */
   private readonly deferred = new WeakSet<Delivery>();
   /** Number of tasks started so far. */
@@ -166,6 +168,7 @@ export class TaskWorker implements Worker, Receiver {
     this.concurrency = concurrency;
     this.prefetch = prefetch ? new Prefetch(concurrency, clock) : undefined;
     this.gate = new StartGate(session.pacer, clock, () => this.pump());
+    this.hold = new MailboxHold(session.settler, () => this.releaseQueue());
     this.clock = clock;
     this.logger = logger;
     this.traces = traces;
@@ -189,6 +192,7 @@ export class TaskWorker implements Worker, Receiver {
 
   deliver(deliveries: Delivery[]): void {
     for (const delivery of deliveries) this.queue.push(delivery);
+    if (this.hold.isPending) return this.releaseQueue();
     this.pump();
     const waitsForAborted = this.abortedJobs > 0 && this.jobs.size >= this.concurrency;
     if (waitsForAborted || this.gate.isProbing) this.deferQueued();
@@ -227,7 +231,7 @@ export class TaskWorker implements Worker, Receiver {
   private async finish(graceMs: number): Promise<void> {
     this.stall?.cancel();
     if (this.attachment !== undefined) this.session.attachments.detach(this.attachment);
-    for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
+    this.releaseQueue();
     if (this.jobs.size > 0)
       await withTimeout(this.clock, graceMs, new Promise<void>((resolve) => (this.finished = resolve)));
     const late = this.heldJobs();
@@ -254,6 +258,10 @@ export class TaskWorker implements Worker, Receiver {
     while (queue.length > 0 && jobs.size < this.concurrency && gate.admit()) this.begin(queue.shift()!);
   }
 
+  private releaseQueue(): void {
+    for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
+  }
+
   private deferQueued(): void {
     for (const delivery of this.queue) {
       if (this.deferred.has(delivery)) continue;
@@ -271,7 +279,7 @@ export class TaskWorker implements Worker, Receiver {
       if (this.startedCount !== startedCount) return this.watchForStall(prefetch);
       prefetch.reset();
       this.resize(prefetch.window);
-      for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
+      this.releaseQueue();
     });
   }
 
@@ -371,7 +379,8 @@ export class TaskWorker implements Worker, Receiver {
           : 'a task failed permanently',
       );
     }
-    this.session.settler.threw(delivery, failure);
+    if (failure.kind === 'later' && failure.holdMailbox) this.hold.release(delivery, failure.afterMs);
+    else this.session.settler.threw(delivery, failure);
     this.done(delivery);
   };
 

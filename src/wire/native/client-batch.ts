@@ -138,17 +138,21 @@ export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): 
   return writer.written();
 }
 
-/** Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. */
+/**
+ * Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. `cost` is
+ * the real cost of the delivery; without it, the estimate counts.
+ */
 export class SettleWriter extends BatchWriter {
   constructor() {
     super((5 << 3) | 2);
   }
 
-  completed(bytes: Uint8Array, lease: number, output: TaskOutput | undefined): void {
+  completed(bytes: Uint8Array, lease: number, output: TaskOutput | undefined, cost?: number): void {
     const { writer } = this;
     if (output === undefined) {
       // A settlement without a verdict means completed, with an empty result.
-      this.lease(bytes, lease, 0);
+      this.lease(bytes, lease, cost === undefined ? 0 : 1 + varintSize(cost));
+      this.writeCost(cost);
       return this.added();
     }
     const { payload, contentType, headers } = output;
@@ -163,7 +167,7 @@ export class SettleWriter extends BatchWriter {
       writer.string(contentType);
     }
     if (headers !== undefined) writeHeaders(writer, 0x1a, headers);
-    this.done(start);
+    this.done(start, cost);
   }
 
   /** @param retryAfterMs overrides the back-off; 0 keeps the task's own. */
@@ -174,6 +178,7 @@ export class SettleWriter extends BatchWriter {
     retryable: boolean,
     retryAfterMs: number,
     stack = '',
+    cost?: number,
   ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x1a);
@@ -193,21 +198,25 @@ export class SettleWriter extends BatchWriter {
       writer.u8(0x32);
       writer.string(stack);
     }
-    this.done(start);
+    this.done(start, cost);
   }
 
   /** @param afterMs the minimum time before the task is delivered again. */
-  released(bytes: Uint8Array, lease: number, afterMs: number): void {
+  released(bytes: Uint8Array, lease: number, afterMs: number, holdMailbox = false, cost?: number): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x22);
     if (afterMs > 0) {
       writer.u8(0x08);
       writer.varint(afterMs);
     }
-    this.done(start);
+    if (holdMailbox) {
+      writer.u8(0x18);
+      writer.u8(1);
+    }
+    this.done(start, cost);
   }
 
-  suspended(bytes: Uint8Array, lease: number, { question, state }: Suspension): void {
+  suspended(bytes: Uint8Array, lease: number, { question, state }: Suspension, cost?: number): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x22);
     writer.u8(0x12);
@@ -215,7 +224,7 @@ export class SettleWriter extends BatchWriter {
     writeContent(writer, 0x0a, question);
     if (state !== undefined) writeContent(writer, 0x12, state);
     writer.setLength(length);
-    this.done(start);
+    this.done(start, cost);
   }
 
   /** Adds a settlement that is already serialized. */
@@ -243,10 +252,17 @@ export class SettleWriter extends BatchWriter {
     return { outer, inner: writer.reserveLength() };
   }
 
-  private done({ outer, inner }: { outer: number; inner: number }): void {
+  private done({ outer, inner }: { outer: number; inner: number }, cost: number | undefined): void {
     this.writer.setLength(inner);
+    this.writeCost(cost);
     this.writer.setLength(outer);
     this.added();
+  }
+
+  private writeCost(cost: number | undefined): void {
+    if (cost === undefined) return;
+    this.writer.u8(0x28);
+    this.writer.varint(cost);
   }
 }
 

@@ -45,6 +45,8 @@ export interface TaskFields extends Partial<KeyFields> {
   readonly repeat?: Repeat | undefined;
   readonly retain?: boolean | undefined;
   readonly noReply?: boolean | undefined;
+  /** The estimated cost of one attempt. */
+  readonly cost?: number | undefined;
 }
 
 /** The fields of a delivered task that concern its worker. The payload is a view of the original bytes. */
@@ -88,6 +90,7 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
   text(writer, 0xca, task.fairnessKey ?? '');
   number(writer, 0xd0, task.fairnessWeight ?? 0);
   text(writer, 0xda, task.affinityKey ?? '');
+  number(writer, 0xe0, task.cost ?? 0);
 }
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
@@ -157,6 +160,7 @@ export class TaskReader {
     let fairnessKey = '';
     let fairnessWeight = 0;
     let affinityKey = '';
+    let cost = 0;
     task.open(bytes, start, end);
     while (task.next()) {
       const { field } = task;
@@ -240,6 +244,10 @@ export class TaskReader {
           task.expectBytes('task');
           affinityKey = textOf(bytes, task.start, task.stop);
           break;
+        case 28:
+          task.expectVarint('task');
+          cost = task.value;
+          break;
         default:
       }
     }
@@ -267,6 +275,7 @@ export class TaskReader {
       fairnessKey,
       fairnessWeight,
       affinityKey,
+      cost,
     };
   }
 

@@ -8,14 +8,17 @@ import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { TaskReader, writeTask } from '../../../../src/wire/native/task.ts';
 import { bytes, longText, task as taskWithoutKeys, text } from '../arbitrary.ts';
 
-const keys = fc.record({
+const scheduling = fc.record({
   serialKey: text,
   ifBusy: fc.constantFrom(...Object.values(BusyPolicy)),
   fairnessKey: text,
   fairnessWeight: fc.integer({ min: 0, max: 1000 }),
   affinityKey: text,
+  cost: fc.integer({ min: 0, max: 0xffff_ffff }),
 });
-const task = fc.tuple(taskWithoutKeys, keys).map(([message, added]): Task => ({ ...message, ...added }));
+const task = fc
+  .tuple(taskWithoutKeys, scheduling)
+  .map(([message, added]): Task => ({ ...message, ...added }));
 
 function fieldsOf(message: Task): TaskFields {
   const { $typeName: _name, deadlineMs, notBeforeMs, delayMs, ttlMs, ...rest } = message;
