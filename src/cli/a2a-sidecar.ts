@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import type { Hub } from '../client/index.ts';
-import type { Sidecar } from '../frontend/a2a/outbound/sidecar.ts';
+import type { Sidecar, SidecarOptions } from '../frontend/a2a/outbound/sidecar.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { linesIn, textIn } from '../std/text.ts';
 import type { Cli } from './cli.ts';
@@ -34,12 +34,12 @@ export async function createSidecar(
   { clock, terminal }: Cli,
   hub: Hub,
   target: A2aTarget,
-  description: string | undefined,
+  options: Pick<SidecarOptions, 'description' | 'holdMailbox'>,
 ): Promise<Sidecar> {
   const { Sidecar: Loaded } = await import('../frontend/a2a/outbound/sidecar.ts');
   return new Loaded({
     ...target,
-    description,
+    ...options,
     hub,
     clock,
     warn: (message) => warn(terminal.stderr, message),

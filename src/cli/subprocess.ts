@@ -25,6 +25,17 @@ const MAX_OUTPUT_MIB = 6;
 
 type Emit = (chunk: string | Uint8Array) => Promise<void>;
 
+/** Options of {@link runCommand}. */
+export interface CommandOptions {
+  /**
+   * Gets the standard output as it comes. The command is blocked while a call is pending, and stopped if one rejects;
+   * that error is then thrown.
+   */
+  readonly emit?: Emit | undefined;
+  /** Whether exit code 75 holds the task's mailbox. */
+  readonly holdMailbox?: boolean | undefined;
+}
+
 /** Running commands. None may outlive this process, because their tasks are then redelivered. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -35,8 +46,6 @@ process.on('exit', () => {
  * Runs a shell command with a task's payload as its standard input. Resolves with its standard output. After an abort, the
  * promise settles only when all processes of the command have exited or were killed, so the task keeps its slot.
  *
- * @param emit gets the standard output as it comes. The command is blocked while a call is pending, and stopped if one
- *   rejects; that error is then thrown.
  * @throws PermanentError if it exits with 65, RetryLater if it exits with 75, Error for anything else but 0.
  */
 export async function runCommand(
@@ -44,7 +53,7 @@ export async function runCommand(
   task: ReceivedTask,
   { signal, attempt }: Pick<TaskContext, 'signal' | 'attempt'>,
   { env, stderr }: Pick<Terminal, 'env' | 'stderr'>,
-  emit?: Emit,
+  { emit, holdMailbox }: CommandOptions = {},
 ): Promise<Buffer> {
   const taskEnv = {
     TASK_ID: task.id,
@@ -106,7 +115,7 @@ export async function runCommand(
     if (code === 0) return printed;
     const what = killedBy === null ? `exited with code ${code}` : `was killed by ${killedBy}`;
     const message = `the command ${what}${errorTail === '' ? '' : `: ${errorTail.trim().toWellFormed()}`}`;
-    if (code === EX_TEMPFAIL) throw new RetryLater(RETRY_LATER_MS, message);
+    if (code === EX_TEMPFAIL) throw new RetryLater(RETRY_LATER_MS, message, { holdMailbox });
     const failure = code === EX_DATAERR ? new PermanentError(message) : new Error(message);
     // The dead letter would show the stack trace of this function, which says nothing about the command.
     failure.stack = '';

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { Option } from 'commander';
+import { MAX_COST } from '../../client/cost.ts';
 import { TaskFailedError } from '../../client/failures.ts';
 import type { Durability, Hub, Priority, TaskInput, TaskProgress, TaskResult } from '../../client/index.ts';
 import { DURABILITIES, PRIORITIES } from '../../client/messages.ts';
@@ -26,6 +27,7 @@ import { WaitReporter } from '../wait-reporter.ts';
 
 interface Flags extends KeyFlags {
   readonly file?: string;
+  readonly cost?: number;
   readonly lines?: boolean;
   readonly type?: string;
   readonly id?: string;
@@ -105,6 +107,11 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .option('--context <id>', 'conversation that the task belongs to');
   addKeyOptions(command);
   command
+    .option(
+      '--cost <number>',
+      'estimated cost of an attempt, such as tokens, for throttles that count cost',
+      integerParser(0, MAX_COST),
+    )
     .addOption(
       withChoices(
         new Option('--durability <level>', 'fail if the broker is less durable than this'),
@@ -276,6 +283,7 @@ function taskOf(
     contentType,
     contextId: flags.context,
     ...keysOf(flags),
+    cost: flags.cost,
     headers: header && Object.fromEntries(header.map(headerOf)),
   };
 }

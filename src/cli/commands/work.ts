@@ -18,6 +18,7 @@ interface Flags {
   readonly stream?: boolean;
   readonly a2a?: string;
   readonly a2aHeadersFile?: string;
+  readonly holdMailbox?: boolean;
   readonly concurrency?: number;
   readonly type?: readonly string[];
   readonly agent?: string;
@@ -45,6 +46,10 @@ export function addWork(program: Command, cli: Cli): void {
     .option(
       '--a2a-headers-file <path>',
       'file with headers for that server, such as credentials: one "Name: value" per line',
+    )
+    .option(
+      '--hold-mailbox',
+      'after exit code 75, or a 429 of the A2A server, no task of the mailbox starts while that task is postponed',
     )
     .option(
       '--concurrency <number>',
@@ -79,6 +84,7 @@ export function addWork(program: Command, cli: Cli): void {
 
 async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): Promise<void> {
   const { exec, stream = false, a2a, type: types, agent, description, limit = Infinity } = flags;
+  const { holdMailbox = false } = flags;
   const { terminal, clock } = cli;
   checkFlags(flags, terminal.stdin.isTTY === true);
   const target = a2a === undefined ? undefined : a2aTargetOf(a2a, flags.a2aHeadersFile);
@@ -98,13 +104,16 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   // Otherwise every task of the mailbox would fail permanently.
   if (stream) checkStreamsLevel(hub.featureLevel, '--stream', '--stream');
   if (target) checkStreamsLevel(hub.featureLevel, '--a2a', '--a2a');
-  await using sidecar = target && (await createSidecar(cli, hub, target, description));
+  await using sidecar = target && (await createSidecar(cli, hub, target, { description, holdMailbox }));
   const reporter = new WorkReporter({ output, clock, limit, onLimit: end });
 
   const handle = (task: ReceivedTask, context: TaskContext): Promise<unknown> => {
     if (sidecar) return sidecar.handle(task, context);
     if (interactive) return interactive.answer(task, context);
-    return runCommand(exec!, task, context, terminal, stream ? context.emit : undefined);
+    return runCommand(exec!, task, context, terminal, {
+      emit: stream ? context.emit : undefined,
+      holdMailbox,
+    });
   };
   const attach = async (card: WorkOptions<never, never>): Promise<Worker | undefined> => {
     const options = { ...card, concurrency: Math.min(concurrency, limit), types, agent };
@@ -137,7 +146,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
     terminal.stderr.write(`${count(done)} ${done === 1 ? 'task' : 'tasks'} done or failed.\n`);
 }
 
-function checkFlags({ exec, stream, a2a, a2aHeadersFile }: Flags, isTerminal: boolean): void {
+function checkFlags({ exec, stream, a2a, a2aHeadersFile, holdMailbox }: Flags, isTerminal: boolean): void {
   const refuse = (field: string, message: string): never => {
     throw new HubError('invalid', message, { field });
   };
@@ -148,6 +157,8 @@ function checkFlags({ exec, stream, a2a, a2aHeadersFile }: Flags, isTerminal: bo
   }
   if (a2aHeadersFile !== undefined) refuse('--a2a-headers-file', '--a2a-headers-file needs --a2a <url>');
   if (stream && exec === undefined) refuse('--stream', '--stream needs --exec <command>');
+  if (holdMailbox && exec === undefined)
+    refuse('--hold-mailbox', '--hold-mailbox needs --exec <command> or --a2a <url>');
   if (exec === undefined && !isTerminal)
     refuse('--exec', 'standard input is not a terminal, so --exec <command> is required');
 }

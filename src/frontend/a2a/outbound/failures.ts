@@ -20,10 +20,14 @@ const REFUSING_STATUSES = new Set([400, 413, 415, 422]);
 /**
  * What a handler throws after a failed call of the server. An unavailable server costs the task no attempt, unless
  * the server went down during this delivery: the task may be what has crashed it.
+ *
+ * @param holdMailbox whether a 429 holds the mailbox. Other failures may concern only this replica of the server.
  */
-export function failureOfCall(error: unknown, hadContact: boolean): Error {
+export function failureOfCall(error: unknown, hadContact: boolean, holdMailbox = false): Error {
   if (error instanceof Unavailable && !(error.isDown && hadContact))
-    return new RetryLater(error.retryAfterMs, `the A2A server is unavailable: ${error.message}`);
+    return new RetryLater(error.retryAfterMs, `the A2A server is unavailable: ${error.message}`, {
+      holdMailbox: holdMailbox && error.isRateLimited,
+    });
   return withoutStack(new Error(`the call of the A2A server failed: ${messageOf(error)}`));
 }
 

@@ -17,6 +17,7 @@ export function serverFetch(headers: () => Readonly<Record<string, string>>): ty
         throw new Unavailable(status, {
           retryAfterMs: pauseAfter(response),
           isDown: response.status === 503,
+          isRateLimited: response.status === 429,
         });
       const next = URL.parse(response.headers.get('location')!, url);
       if (next?.origin !== url.origin) throw new Unavailable(`${status}, a redirect to another origin`);
@@ -34,11 +35,13 @@ export class Unavailable extends Error {
   readonly retryAfterMs: number;
   /** Whether the server may have crashed, as opposed to refusing requests. */
   readonly isDown: boolean;
+  readonly isRateLimited: boolean;
 
-  constructor(message: string, { retryAfterMs = PAUSE_MS, isDown = false } = {}) {
+  constructor(message: string, { retryAfterMs = PAUSE_MS, isDown = false, isRateLimited = false } = {}) {
     super(message);
     this.retryAfterMs = retryAfterMs;
     this.isDown = isDown;
+    this.isRateLimited = isRateLimited;
   }
 }
 

@@ -20,6 +20,8 @@ export interface SidecarOptions {
   readonly headers: () => Readonly<Record<string, string>>;
   /** Replaces the description in the server's card. */
   readonly description: string | undefined;
+  /** Whether a 429 of the server holds the mailbox. */
+  readonly holdMailbox: boolean;
   readonly hub: Pick<Hub, 'getTask'>;
   readonly clock: Clock;
   readonly warn: (message: string) => void;
@@ -85,6 +87,7 @@ export class Sidecar implements AsyncDisposable {
       server: this.#server!,
       ids: this.#ids,
       clock: this.#options.clock,
+      holdMailbox: this.#options.holdMailbox,
     });
     this.#openTasks.delete(task);
     try {

@@ -25,6 +25,8 @@ export interface RelayDependencies {
   readonly server: A2aServer;
   readonly ids: TaskIds;
   readonly clock: Clock;
+  /** Whether a 429 of the server holds the mailbox. */
+  readonly holdMailbox: boolean;
 }
 
 const POLL = { initialMs: 50, maxMs: 2_000, factor: 1.5 };
@@ -143,7 +145,8 @@ export class TaskRelay {
         next = await responses.next();
       } catch (error) {
         this.#context.signal.throwIfAborted();
-        if (isFirst || !this.#state) throw refusalIn(error) ?? failureOfCall(error, !isFirst);
+        if (isFirst || !this.#state)
+          throw refusalIn(error) ?? failureOfCall(error, !isFirst, this.#deps.holdMailbox);
         return undefined;
       }
       // If the server has nothing more to say, it has asked the same question again.
@@ -216,7 +219,7 @@ export class TaskRelay {
       return task;
     } catch (error) {
       signal.throwIfAborted();
-      throw failureOfCall(error, this.#hadContact);
+      throw failureOfCall(error, this.#hadContact, this.#deps.holdMailbox);
     }
   }
 

@@ -37,6 +37,7 @@ export const taskSchema = z
     requester: z.string().optional(),
     context: z.string().optional(),
     ...keysSchema.shape,
+    cost: z.int().optional().describe("The publisher's estimate."),
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
     question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
@@ -167,10 +168,11 @@ function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
 function publishedFields(
   task: Task,
   fullBytes: number,
-): Pick<TaskDocument, 'context' | 'headers' | 'payload' | keyof typeof keysSchema.shape> {
+): Pick<TaskDocument, 'context' | 'cost' | 'headers' | 'payload' | keyof typeof keysSchema.shape> {
   return {
     context: task.contextId || undefined,
     ...keysDocument(task),
+    cost: task.cost || undefined,
     headers: Object.keys(task.headers).length > 0 ? task.headers : undefined,
     payload: payloadDocument(task, fullBytes),
   };

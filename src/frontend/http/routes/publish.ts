@@ -101,6 +101,9 @@ const querySchema = z.strictObject({
   backoff: milliseconds(1, DAY_MS, 'Delay before the second attempt. It doubles with each attempt.'),
   maxRun: milliseconds(1, 49 * DAY_MS, 'Time limit for an attempt.'),
   ...keyParameters.shape,
+  cost: integer(0, 0xffff_ffff)
+    .optional()
+    .describe('Estimated cost of an attempt, such as tokens, for throttles that count cost. Default: 0.'),
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
   callback: text
@@ -178,6 +181,7 @@ function taskOf(
     backoffMs: query.backoff ?? 0,
     maxRunMs: query.maxRun ?? 0,
     ...keyFieldsOf(query),
+    cost: query.cost ?? 0,
     retain: true,
     noReply: true,
   });

@@ -44,3 +44,13 @@ test.each([
     expect(failureOfCall(error, hadContact)).toMatchObject(expected);
   },
 );
+
+test.each([
+  ['/429', true, true],
+  ['/429', false, false],
+  ['/401', true, false],
+  ['/503', true, false],
+])('the response %s, with --hold-mailbox %s, holds the mailbox: %s', async (path, isSet, holdMailbox) => {
+  const error = await post(origin + path).catch((thrown: unknown) => thrown);
+  expect(failureOfCall(error, false, isSet)).toMatchObject({ name: 'RetryLater', holdMailbox });
+});
