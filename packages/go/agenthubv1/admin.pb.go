@@ -937,9 +937,10 @@ func (x *ResumeMailboxResponse) GetChanged() bool {
 
 type Throttle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself.
+	// A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself, unless they are shared.
 	Mailboxes string `protobuf:"bytes,1,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
-	// How many tasks may run at a time (`5`), or start per period (`60/1m`). All of them apply.
+	// How many tasks may run at a time (`5`), or start per period (`60/1m`). A limit can count cost instead, and be shared
+	// with other mailboxes (`90000 cost/1m shared openai`). All of them apply.
 	Limits        []string `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

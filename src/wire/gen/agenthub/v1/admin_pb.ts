@@ -474,14 +474,15 @@ export const ResumeMailboxResponseSchema: GenMessage<ResumeMailboxResponse> = /*
  */
 export type Throttle = Message<"agenthub.v1.Throttle"> & {
   /**
-   * A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself.
+   * A mailbox, or a glob with `*` and `?`. Each mailbox that matches has the limits to itself, unless they are shared.
    *
    * @generated from field: string mailboxes = 1;
    */
   mailboxes: string;
 
   /**
-   * How many tasks may run at a time (`5`), or start per period (`60/1m`). All of them apply.
+   * How many tasks may run at a time (`5`), or start per period (`60/1m`). A limit can count cost instead, and be shared
+   * with other mailboxes (`90000 cost/1m shared openai`). All of them apply.
    *
    * @generated from field: repeated string limits = 2;
    */
