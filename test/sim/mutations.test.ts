@@ -4,6 +4,7 @@
  * A bug is planted by replacing a method of a class while the simulation runs. `src` has no hooks for it.
  */
 import { describe, expect, test } from '@jest/globals';
+import { AbortedLeases } from '../../src/broker/owner/aborted-leases.ts';
 import { Replayer } from '../../src/broker/owner/replay.ts';
 import { Audience } from '../../src/broker/owner/audience.ts';
 import { Broadcasts } from '../../src/broker/owner/broadcasts.ts';
@@ -330,14 +331,14 @@ const THROTTLES: typeof BUGS = {
   'an aborted handler frees its slot in the throttle at once': () =>
     replace(Throttling, 'aborted', () => undefined),
   'an aborted handler keeps its slot in the throttle after it has returned': () =>
-    replace(Throttling, 'settled', () => undefined),
+    replace(AbortedLeases, 'settled', () => undefined),
   'an aborted handler that never returns keeps its slot in the throttle forever': () =>
     replace(
-      Throttling,
-      'aborted',
-      (self: { abortedLeases: Map<string, { grace: Timer }> }, original, args) => {
+      AbortedLeases,
+      'whenStopped',
+      (self: { leases: Map<string, { grace: Timer }> }, original, args) => {
         original(...args);
-        for (const { grace } of self.abortedLeases.values()) grace.cancel();
+        for (const { grace } of self.leases.values()) grace.cancel();
       },
     ),
 };
