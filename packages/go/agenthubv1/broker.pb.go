@@ -143,6 +143,8 @@ const (
 	WaitCause_WAIT_CAUSE_SERIAL_KEY WaitCause = 14
 	// Its mailbox is paused.
 	WaitCause_WAIT_CAUSE_PAUSED WaitCause = 15
+	// A worker holds it, and its handler has given up its slot to wait for sub-tasks.
+	WaitCause_WAIT_CAUSE_SUBTASKS WaitCause = 16
 )
 
 // Enum value maps for WaitCause.
@@ -164,6 +166,7 @@ var (
 		13: "WAIT_CAUSE_INPUT",
 		14: "WAIT_CAUSE_SERIAL_KEY",
 		15: "WAIT_CAUSE_PAUSED",
+		16: "WAIT_CAUSE_SUBTASKS",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -182,6 +185,7 @@ var (
 		"WAIT_CAUSE_INPUT":       13,
 		"WAIT_CAUSE_SERIAL_KEY":  14,
 		"WAIT_CAUSE_PAUSED":      15,
+		"WAIT_CAUSE_SUBTASKS":    16,
 	}
 )
 
@@ -754,6 +758,260 @@ func (x *GetTaskResponse) GetRecord() *TaskRecord {
 	return nil
 }
 
+type GetTaskTreeRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// Its mailbox. If empty, all unfinished tasks are searched.
+	Mailbox       string `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTaskTreeRequest) Reset() {
+	*x = GetTaskTreeRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTaskTreeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTaskTreeRequest) ProtoMessage() {}
+
+func (x *GetTaskTreeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTaskTreeRequest.ProtoReflect.Descriptor instead.
+func (*GetTaskTreeRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *GetTaskTreeRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *GetTaskTreeRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+type GetTaskTreeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In depth-first order, starting with the requested task. Siblings are in order of creation.
+	Tasks []*TreeTask `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// The `Task.budget` of the requested task.
+	Budget        uint64 `protobuf:"varint,2,opt,name=budget,proto3" json:"budget,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTaskTreeResponse) Reset() {
+	*x = GetTaskTreeResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTaskTreeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTaskTreeResponse) ProtoMessage() {}
+
+func (x *GetTaskTreeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTaskTreeResponse.ProtoReflect.Descriptor instead.
+func (*GetTaskTreeResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetTaskTreeResponse) GetTasks() []*TreeTask {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *GetTaskTreeResponse) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
+}
+
+// A task in a tree.
+type TreeTask struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0 for the requested task, 1 for its children, and so on.
+	Depth   uint32    `protobuf:"varint,1,opt,name=depth,proto3" json:"depth,omitempty"`
+	Mailbox string    `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Id      string    `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Type    string    `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
+	State   TaskState `protobuf:"varint,5,opt,name=state,proto3,enum=agenthub.v1.TaskState" json:"state,omitempty"`
+	// Why it has not ended.
+	WaitsFor WaitCause `protobuf:"varint,6,opt,name=waits_for,json=waitsFor,proto3,enum=agenthub.v1.WaitCause" json:"waits_for,omitempty"`
+	// It is the root of its own sub-tasks, which are not listed unless it is the requested task.
+	Detached bool `protobuf:"varint,7,opt,name=detached,proto3" json:"detached,omitempty"`
+	// Unix milliseconds, or 0. `started_at_ms` is that of its last delivery.
+	AcceptedAtMs int64 `protobuf:"varint,8,opt,name=accepted_at_ms,json=acceptedAtMs,proto3" json:"accepted_at_ms,omitempty"`
+	StartedAtMs  int64 `protobuf:"varint,9,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
+	FinishedAtMs int64 `protobuf:"varint,10,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
+	// Its own cost, and whether a worker has reported it. Otherwise it is the estimate.
+	Cost         uint64 `protobuf:"varint,11,opt,name=cost,proto3" json:"cost,omitempty"`
+	CostReported bool   `protobuf:"varint,12,opt,name=cost_reported,json=costReported,proto3" json:"cost_reported,omitempty"`
+	// The cost of the task and its descendants.
+	TotalCost     uint64 `protobuf:"varint,13,opt,name=total_cost,json=totalCost,proto3" json:"total_cost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeTask) Reset() {
+	*x = TreeTask{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeTask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeTask) ProtoMessage() {}
+
+func (x *TreeTask) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeTask.ProtoReflect.Descriptor instead.
+func (*TreeTask) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *TreeTask) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *TreeTask) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *TreeTask) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TreeTask) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *TreeTask) GetState() TaskState {
+	if x != nil {
+		return x.State
+	}
+	return TaskState_TASK_STATE_UNSPECIFIED
+}
+
+func (x *TreeTask) GetWaitsFor() WaitCause {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return WaitCause_WAIT_CAUSE_UNSPECIFIED
+}
+
+func (x *TreeTask) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
+}
+
+func (x *TreeTask) GetAcceptedAtMs() int64 {
+	if x != nil {
+		return x.AcceptedAtMs
+	}
+	return 0
+}
+
+func (x *TreeTask) GetStartedAtMs() int64 {
+	if x != nil {
+		return x.StartedAtMs
+	}
+	return 0
+}
+
+func (x *TreeTask) GetFinishedAtMs() int64 {
+	if x != nil {
+		return x.FinishedAtMs
+	}
+	return 0
+}
+
+func (x *TreeTask) GetCost() uint64 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+func (x *TreeTask) GetCostReported() bool {
+	if x != nil {
+		return x.CostReported
+	}
+	return false
+}
+
+func (x *TreeTask) GetTotalCost() uint64 {
+	if x != nil {
+		return x.TotalCost
+	}
+	return 0
+}
+
 type TaskWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Cause WaitCause              `protobuf:"varint,1,opt,name=cause,proto3,enum=agenthub.v1.WaitCause" json:"cause,omitempty"`
@@ -778,14 +1036,19 @@ type TaskWait struct {
 	Error string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
 	// With `WAIT_CAUSE_SERIAL_KEY`: the id of the task that has the key; empty while an aborted handler has it. `ahead`
 	// then counts the tasks with that key.
-	BlockedBy     string `protobuf:"bytes,12,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	BlockedBy string `protobuf:"bytes,12,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	// If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. The
+	// last one is the task that really waits.
+	Chain []*WaitStep `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`
+	// The last task of `chain` is this task or an earlier one of `chain`, so none of them can ever end.
+	Cycle         bool `protobuf:"varint,14,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskWait) Reset() {
 	*x = TaskWait{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +1060,7 @@ func (x *TaskWait) String() string {
 func (*TaskWait) ProtoMessage() {}
 
 func (x *TaskWait) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +1073,7 @@ func (x *TaskWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskWait.ProtoReflect.Descriptor instead.
 func (*TaskWait) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TaskWait) GetCause() WaitCause {
@@ -897,6 +1160,81 @@ func (x *TaskWait) GetBlockedBy() string {
 	return ""
 }
 
+func (x *TaskWait) GetChain() []*WaitStep {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *TaskWait) GetCycle() bool {
+	if x != nil {
+		return x.Cycle
+	}
+	return false
+}
+
+// A task that another one waits for.
+type WaitStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId        string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Cause         WaitCause              `protobuf:"varint,3,opt,name=cause,proto3,enum=agenthub.v1.WaitCause" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitStep) Reset() {
+	*x = WaitStep{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitStep) ProtoMessage() {}
+
+func (x *WaitStep) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitStep.ProtoReflect.Descriptor instead.
+func (*WaitStep) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *WaitStep) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *WaitStep) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *WaitStep) GetCause() WaitCause {
+	if x != nil {
+		return x.Cause
+	}
+	return WaitCause_WAIT_CAUSE_UNSPECIFIED
+}
+
 type CancelTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -909,7 +1247,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1259,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1272,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CancelTaskRequest) GetTaskId() string {
@@ -967,7 +1305,7 @@ type CancelTaskResponse struct {
 
 func (x *CancelTaskResponse) Reset() {
 	*x = CancelTaskResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1317,7 @@ func (x *CancelTaskResponse) String() string {
 func (*CancelTaskResponse) ProtoMessage() {}
 
 func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1330,7 @@ func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskResponse.ProtoReflect.Descriptor instead.
 func (*CancelTaskResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelTaskResponse) GetOutcome() CancelOutcome {
@@ -1024,7 +1362,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1374,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1387,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTasksRequest) GetMailbox() string {
@@ -1121,7 +1459,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1471,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1484,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTasksResponse) GetTasks() []*TaskView {
@@ -1184,7 +1522,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1534,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1547,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchTasksRequest) GetMailbox() string {
@@ -1247,7 +1585,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1597,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1610,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchTasksResponse) GetEvents() []*TaskEvent {
@@ -1322,7 +1660,7 @@ type TaskEvent struct {
 
 func (x *TaskEvent) Reset() {
 	*x = TaskEvent{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1334,7 +1672,7 @@ func (x *TaskEvent) String() string {
 func (*TaskEvent) ProtoMessage() {}
 
 func (x *TaskEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1347,7 +1685,7 @@ func (x *TaskEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskEvent.ProtoReflect.Descriptor instead.
 func (*TaskEvent) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TaskEvent) GetAtMs() int64 {
@@ -1432,7 +1770,7 @@ type ReadEventsRequest struct {
 
 func (x *ReadEventsRequest) Reset() {
 	*x = ReadEventsRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1782,7 @@ func (x *ReadEventsRequest) String() string {
 func (*ReadEventsRequest) ProtoMessage() {}
 
 func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1795,7 @@ func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
 func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadEventsRequest) GetMailbox() string {
@@ -1493,7 +1831,7 @@ type ReadEventsResponse struct {
 
 func (x *ReadEventsResponse) Reset() {
 	*x = ReadEventsResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1843,7 @@ func (x *ReadEventsResponse) String() string {
 func (*ReadEventsResponse) ProtoMessage() {}
 
 func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1856,7 @@ func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
 func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadEventsResponse) GetEvents() []*StreamEvent {
@@ -1553,7 +1891,7 @@ type SendInputRequest struct {
 
 func (x *SendInputRequest) Reset() {
 	*x = SendInputRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1903,7 @@ func (x *SendInputRequest) String() string {
 func (*SendInputRequest) ProtoMessage() {}
 
 func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1916,7 @@ func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputRequest.ProtoReflect.Descriptor instead.
 func (*SendInputRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SendInputRequest) GetMailbox() string {
@@ -1628,7 +1966,7 @@ type SendInputResponse struct {
 
 func (x *SendInputResponse) Reset() {
 	*x = SendInputResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1978,7 @@ func (x *SendInputResponse) String() string {
 func (*SendInputResponse) ProtoMessage() {}
 
 func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1991,7 @@ func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputResponse.ProtoReflect.Descriptor instead.
 func (*SendInputResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SendInputResponse) GetNumber() uint32 {
@@ -1699,7 +2037,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +2049,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +2062,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SearchTasksRequest) GetMailbox() string {
@@ -1832,7 +2170,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +2182,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +2195,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
@@ -1892,7 +2230,7 @@ type HistoryGap struct {
 
 func (x *HistoryGap) Reset() {
 	*x = HistoryGap{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2242,7 @@ func (x *HistoryGap) String() string {
 func (*HistoryGap) ProtoMessage() {}
 
 func (x *HistoryGap) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2255,7 @@ func (x *HistoryGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
 func (*HistoryGap) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HistoryGap) GetSinceMs() int64 {
@@ -1943,7 +2281,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2293,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2306,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -1993,7 +2331,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2343,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2356,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -2068,7 +2406,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2418,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2431,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -2132,7 +2470,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2482,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2495,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
 }
 
 type DescribeClusterResponse struct {
@@ -2175,7 +2513,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2525,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2538,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -2267,7 +2605,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2617,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2630,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BrokerView) GetId() string {
@@ -2454,7 +2792,29 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
 	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
-	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"\xe1\x02\n" +
+	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"G\n" +
+	"\x12GetTaskTreeRequest\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
+	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +
+	"\x13GetTaskTreeResponse\x12+\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TreeTaskR\x05tasks\x12\x16\n" +
+	"\x06budget\x18\x02 \x01(\x04R\x06budget\"\xa5\x03\n" +
+	"\bTreeTask\x12\x14\n" +
+	"\x05depth\x18\x01 \x01(\rR\x05depth\x12\x18\n" +
+	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x12\n" +
+	"\x04type\x18\x04 \x01(\tR\x04type\x12,\n" +
+	"\x05state\x18\x05 \x01(\x0e2\x16.agenthub.v1.TaskStateR\x05state\x123\n" +
+	"\twaits_for\x18\x06 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\bwaitsFor\x12\x1a\n" +
+	"\bdetached\x18\a \x01(\bR\bdetached\x12$\n" +
+	"\x0eaccepted_at_ms\x18\b \x01(\x03R\facceptedAtMs\x12\"\n" +
+	"\rstarted_at_ms\x18\t \x01(\x03R\vstartedAtMs\x12$\n" +
+	"\x0efinished_at_ms\x18\n" +
+	" \x01(\x03R\ffinishedAtMs\x12\x12\n" +
+	"\x04cost\x18\v \x01(\x04R\x04cost\x12#\n" +
+	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
+	"\n" +
+	"total_cost\x18\r \x01(\x04R\ttotalCost\"\xa4\x03\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -2470,7 +2830,13 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	" \x01(\tR\amailbox\x12\x14\n" +
 	"\x05error\x18\v \x01(\tR\x05error\x12\x1d\n" +
 	"\n" +
-	"blocked_by\x18\f \x01(\tR\tblockedBy\"^\n" +
+	"blocked_by\x18\f \x01(\tR\tblockedBy\x12+\n" +
+	"\x05chain\x18\r \x03(\v2\x15.agenthub.v1.WaitStepR\x05chain\x12\x14\n" +
+	"\x05cycle\x18\x0e \x01(\bR\x05cycle\"k\n" +
+	"\bWaitStep\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12,\n" +
+	"\x05cause\x18\x03 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\"^\n" +
 	"\x11CancelTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
@@ -2610,7 +2976,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\xff\x02\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\x98\x03\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -2628,11 +2994,13 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x12WAIT_CAUSE_SUSPECT\x10\f\x12\x14\n" +
 	"\x10WAIT_CAUSE_INPUT\x10\r\x12\x19\n" +
 	"\x15WAIT_CAUSE_SERIAL_KEY\x10\x0e\x12\x15\n" +
-	"\x11WAIT_CAUSE_PAUSED\x10\x0f2\xd1\x06\n" +
+	"\x11WAIT_CAUSE_PAUSED\x10\x0f\x12\x17\n" +
+	"\x13WAIT_CAUSE_SUBTASKS\x10\x102\xa3\a\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
-	"\aGetTask\x12\x1b.agenthub.v1.GetTaskRequest\x1a\x1c.agenthub.v1.GetTaskResponse\x12M\n" +
+	"\aGetTask\x12\x1b.agenthub.v1.GetTaskRequest\x1a\x1c.agenthub.v1.GetTaskResponse\x12P\n" +
+	"\vGetTaskTree\x12\x1f.agenthub.v1.GetTaskTreeRequest\x1a .agenthub.v1.GetTaskTreeResponse\x12M\n" +
 	"\n" +
 	"CancelTask\x12\x1e.agenthub.v1.CancelTaskRequest\x1a\x1f.agenthub.v1.CancelTaskResponse\x12J\n" +
 	"\tListTasks\x12\x1d.agenthub.v1.ListTasksRequest\x1a\x1e.agenthub.v1.ListTasksResponse\x12M\n" +
@@ -2659,7 +3027,7 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                  // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                  // 1: agenthub.v1.WaitCause
@@ -2668,101 +3036,112 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*TaskView)(nil),                // 4: agenthub.v1.TaskView
 	(*GetTaskRequest)(nil),          // 5: agenthub.v1.GetTaskRequest
 	(*GetTaskResponse)(nil),         // 6: agenthub.v1.GetTaskResponse
-	(*TaskWait)(nil),                // 7: agenthub.v1.TaskWait
-	(*CancelTaskRequest)(nil),       // 8: agenthub.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),      // 9: agenthub.v1.CancelTaskResponse
-	(*ListTasksRequest)(nil),        // 10: agenthub.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),       // 11: agenthub.v1.ListTasksResponse
-	(*WatchTasksRequest)(nil),       // 12: agenthub.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),      // 13: agenthub.v1.WatchTasksResponse
-	(*TaskEvent)(nil),               // 14: agenthub.v1.TaskEvent
-	(*ReadEventsRequest)(nil),       // 15: agenthub.v1.ReadEventsRequest
-	(*ReadEventsResponse)(nil),      // 16: agenthub.v1.ReadEventsResponse
-	(*SendInputRequest)(nil),        // 17: agenthub.v1.SendInputRequest
-	(*SendInputResponse)(nil),       // 18: agenthub.v1.SendInputResponse
-	(*SearchTasksRequest)(nil),      // 19: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),     // 20: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),              // 21: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),           // 22: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),          // 23: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),             // 24: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),  // 25: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 26: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),              // 27: agenthub.v1.BrokerView
-	nil,                             // 28: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                    // 29: agenthub.v1.Task
-	(Durability)(0),                 // 30: agenthub.v1.Durability
-	(*PublishAck)(nil),              // 31: agenthub.v1.PublishAck
-	(Priority)(0),                   // 32: agenthub.v1.Priority
-	(*Progress)(nil),                // 33: agenthub.v1.Progress
-	(*Repeat)(nil),                  // 34: agenthub.v1.Repeat
-	(*Question)(nil),                // 35: agenthub.v1.Question
-	(*Result)(nil),                  // 36: agenthub.v1.Result
-	(*TaskRecord)(nil),              // 37: agenthub.v1.TaskRecord
-	(CancelOutcome)(0),              // 38: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),             // 39: agenthub.v1.StreamEvent
-	(*Content)(nil),                 // 40: agenthub.v1.Content
-	(*ClientFrame)(nil),             // 41: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 42: agenthub.v1.ServerFrame
+	(*GetTaskTreeRequest)(nil),      // 7: agenthub.v1.GetTaskTreeRequest
+	(*GetTaskTreeResponse)(nil),     // 8: agenthub.v1.GetTaskTreeResponse
+	(*TreeTask)(nil),                // 9: agenthub.v1.TreeTask
+	(*TaskWait)(nil),                // 10: agenthub.v1.TaskWait
+	(*WaitStep)(nil),                // 11: agenthub.v1.WaitStep
+	(*CancelTaskRequest)(nil),       // 12: agenthub.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),      // 13: agenthub.v1.CancelTaskResponse
+	(*ListTasksRequest)(nil),        // 14: agenthub.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),       // 15: agenthub.v1.ListTasksResponse
+	(*WatchTasksRequest)(nil),       // 16: agenthub.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),      // 17: agenthub.v1.WatchTasksResponse
+	(*TaskEvent)(nil),               // 18: agenthub.v1.TaskEvent
+	(*ReadEventsRequest)(nil),       // 19: agenthub.v1.ReadEventsRequest
+	(*ReadEventsResponse)(nil),      // 20: agenthub.v1.ReadEventsResponse
+	(*SendInputRequest)(nil),        // 21: agenthub.v1.SendInputRequest
+	(*SendInputResponse)(nil),       // 22: agenthub.v1.SendInputResponse
+	(*SearchTasksRequest)(nil),      // 23: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),     // 24: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),              // 25: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),           // 26: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),          // 27: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),             // 28: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),  // 29: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil), // 30: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),              // 31: agenthub.v1.BrokerView
+	nil,                             // 32: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                    // 33: agenthub.v1.Task
+	(Durability)(0),                 // 34: agenthub.v1.Durability
+	(*PublishAck)(nil),              // 35: agenthub.v1.PublishAck
+	(Priority)(0),                   // 36: agenthub.v1.Priority
+	(*Progress)(nil),                // 37: agenthub.v1.Progress
+	(*Repeat)(nil),                  // 38: agenthub.v1.Repeat
+	(*Question)(nil),                // 39: agenthub.v1.Question
+	(*Result)(nil),                  // 40: agenthub.v1.Result
+	(*TaskRecord)(nil),              // 41: agenthub.v1.TaskRecord
+	(CancelOutcome)(0),              // 42: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),             // 43: agenthub.v1.StreamEvent
+	(*Content)(nil),                 // 44: agenthub.v1.Content
+	(*ClientFrame)(nil),             // 45: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 46: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	29, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	30, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	31, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	33, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	34, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	35, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	32, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	33, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	29, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	36, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	37, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	33, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	34, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	35, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	38, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	39, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
 	4,  // 10: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	7,  // 11: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	36, // 12: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	37, // 13: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	1,  // 14: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	38, // 15: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 16: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 17: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	14, // 18: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 19: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	29, // 20: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	39, // 21: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	40, // 22: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	0,  // 23: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	28, // 24: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	37, // 25: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	21, // 26: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	24, // 27: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	30, // 28: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	27, // 29: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	41, // 30: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 31: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	5,  // 32: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 33: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	10, // 34: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	12, // 35: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	15, // 36: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	17, // 37: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	19, // 38: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	22, // 39: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	25, // 40: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	42, // 41: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 42: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	6,  // 43: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 44: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	11, // 45: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	13, // 46: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	16, // 47: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	18, // 48: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	20, // 49: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	23, // 50: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	26, // 51: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	41, // [41:52] is the sub-list for method output_type
-	30, // [30:41] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	10, // 11: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	40, // 12: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	41, // 13: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	9,  // 14: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	0,  // 15: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
+	1,  // 16: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
+	1,  // 17: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	11, // 18: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	1,  // 19: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
+	42, // 20: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 21: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 22: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	18, // 23: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 24: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	33, // 25: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	43, // 26: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	44, // 27: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	0,  // 28: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	32, // 29: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	41, // 30: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	25, // 31: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	28, // 32: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	34, // 33: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	31, // 34: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	45, // 35: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 36: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	5,  // 37: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	7,  // 38: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	12, // 39: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	14, // 40: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	16, // 41: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	19, // 42: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	21, // 43: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	23, // 44: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	26, // 45: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	29, // 46: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	46, // 47: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 48: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	6,  // 49: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	8,  // 50: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	13, // 51: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	15, // 52: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	17, // 53: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	20, // 54: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	22, // 55: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	24, // 56: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	27, // 57: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	30, // 58: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	47, // [47:59] is the sub-list for method output_type
+	35, // [35:47] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -2779,7 +3158,7 @@ func file_agenthub_v1_broker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

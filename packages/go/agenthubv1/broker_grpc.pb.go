@@ -24,6 +24,7 @@ const (
 	Broker_Connect_FullMethodName         = "/agenthub.v1.Broker/Connect"
 	Broker_Publish_FullMethodName         = "/agenthub.v1.Broker/Publish"
 	Broker_GetTask_FullMethodName         = "/agenthub.v1.Broker/GetTask"
+	Broker_GetTaskTree_FullMethodName     = "/agenthub.v1.Broker/GetTaskTree"
 	Broker_CancelTask_FullMethodName      = "/agenthub.v1.Broker/CancelTask"
 	Broker_ListTasks_FullMethodName       = "/agenthub.v1.Broker/ListTasks"
 	Broker_WatchTasks_FullMethodName      = "/agenthub.v1.Broker/WatchTasks"
@@ -45,6 +46,8 @@ type BrokerClient interface {
 	Publish(ctx context.Context, in *PublishRequest, opts ...grpc.CallOption) (*PublishResponse, error)
 	// Returns what is known about a task, or NOT_FOUND. A task that has finished is only found if its mailbox is given.
 	GetTask(ctx context.Context, in *GetTaskRequest, opts ...grpc.CallOption) (*GetTaskResponse, error)
+	// Returns a task and its descendants, or NOT_FOUND. The caller must be allowed to see the task.
+	GetTaskTree(ctx context.Context, in *GetTaskTreeRequest, opts ...grpc.CallOption) (*GetTaskTreeResponse, error)
 	// Cancels a task. The call succeeds even if the task is finished or unknown; see the outcome. A finished task is only
 	// recognized if its mailbox is given.
 	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTaskResponse, error)
@@ -103,6 +106,16 @@ func (c *brokerClient) GetTask(ctx context.Context, in *GetTaskRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetTaskResponse)
 	err := c.cc.Invoke(ctx, Broker_GetTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *brokerClient) GetTaskTree(ctx context.Context, in *GetTaskTreeRequest, opts ...grpc.CallOption) (*GetTaskTreeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTaskTreeResponse)
+	err := c.cc.Invoke(ctx, Broker_GetTaskTree_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -209,6 +222,8 @@ type BrokerServer interface {
 	Publish(context.Context, *PublishRequest) (*PublishResponse, error)
 	// Returns what is known about a task, or NOT_FOUND. A task that has finished is only found if its mailbox is given.
 	GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error)
+	// Returns a task and its descendants, or NOT_FOUND. The caller must be allowed to see the task.
+	GetTaskTree(context.Context, *GetTaskTreeRequest) (*GetTaskTreeResponse, error)
 	// Cancels a task. The call succeeds even if the task is finished or unknown; see the outcome. A finished task is only
 	// recognized if its mailbox is given.
 	CancelTask(context.Context, *CancelTaskRequest) (*CancelTaskResponse, error)
@@ -248,6 +263,9 @@ func (UnimplementedBrokerServer) Publish(context.Context, *PublishRequest) (*Pub
 }
 func (UnimplementedBrokerServer) GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTask not implemented")
+}
+func (UnimplementedBrokerServer) GetTaskTree(context.Context, *GetTaskTreeRequest) (*GetTaskTreeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTaskTree not implemented")
 }
 func (UnimplementedBrokerServer) CancelTask(context.Context, *CancelTaskRequest) (*CancelTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelTask not implemented")
@@ -333,6 +351,24 @@ func _Broker_GetTask_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BrokerServer).GetTask(ctx, req.(*GetTaskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Broker_GetTaskTree_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTaskTreeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).GetTaskTree(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_GetTaskTree_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).GetTaskTree(ctx, req.(*GetTaskTreeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -488,6 +524,10 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetTask",
 			Handler:    _Broker_GetTask_Handler,
+		},
+		{
+			MethodName: "GetTaskTree",
+			Handler:    _Broker_GetTaskTree_Handler,
 		},
 		{
 			MethodName: "CancelTask",

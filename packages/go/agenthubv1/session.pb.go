@@ -86,6 +86,58 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{0}
 }
 
+// A lease has a slot in the window of its attachment, and in the throttles that limit the number of running tasks.
+type SlotChange int32
+
+const (
+	SlotChange_SLOT_CHANGE_UNSPECIFIED SlotChange = 0
+	// The handler waits for sub-tasks, and other tasks may use its slot. Its cost stays reserved.
+	SlotChange_SLOT_CHANGE_RELEASE SlotChange = 1
+	// The handler continues. While a throttle has no free slot, the write is refused with `retry_after_ms`.
+	SlotChange_SLOT_CHANGE_ACQUIRE SlotChange = 2
+)
+
+// Enum value maps for SlotChange.
+var (
+	SlotChange_name = map[int32]string{
+		0: "SLOT_CHANGE_UNSPECIFIED",
+		1: "SLOT_CHANGE_RELEASE",
+		2: "SLOT_CHANGE_ACQUIRE",
+	}
+	SlotChange_value = map[string]int32{
+		"SLOT_CHANGE_UNSPECIFIED": 0,
+		"SLOT_CHANGE_RELEASE":     1,
+		"SLOT_CHANGE_ACQUIRE":     2,
+	}
+)
+
+func (x SlotChange) Enum() *SlotChange {
+	p := new(SlotChange)
+	*p = x
+	return p
+}
+
+func (x SlotChange) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SlotChange) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_session_proto_enumTypes[1].Descriptor()
+}
+
+func (SlotChange) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_session_proto_enumTypes[1]
+}
+
+func (x SlotChange) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SlotChange.Descriptor instead.
+func (SlotChange) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{1}
+}
+
 type CancelOutcome int32
 
 const (
@@ -124,11 +176,11 @@ func (x CancelOutcome) String() string {
 }
 
 func (CancelOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_agenthub_v1_session_proto_enumTypes[1].Descriptor()
+	return file_agenthub_v1_session_proto_enumTypes[2].Descriptor()
 }
 
 func (CancelOutcome) Type() protoreflect.EnumType {
-	return &file_agenthub_v1_session_proto_enumTypes[1]
+	return &file_agenthub_v1_session_proto_enumTypes[2]
 }
 
 func (x CancelOutcome) Number() protoreflect.EnumNumber {
@@ -137,7 +189,7 @@ func (x CancelOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CancelOutcome.Descriptor instead.
 func (CancelOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
 // Why one item of a batch was refused.
@@ -1212,7 +1264,7 @@ func (x *Suspension) GetState() *Content {
 	return nil
 }
 
-// Appends output to a leased task, saves its state, or both. Needs `Welcome.level` 3.
+// Appends output to a leased task, saves its state, changes its slot, or several of these. Needs `Welcome.level` 3.
 //
 // A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
 // reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
@@ -1223,7 +1275,9 @@ type Write struct {
 	Number uint32     `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Chunks []*Content `protobuf:"bytes,3,rep,name=chunks,proto3" json:"chunks,omitempty"`
 	// Replaces the saved state, which later deliveries get in `Task.continuation`.
-	State         *Content `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	State *Content `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	// Gives up or takes the lease's slot.
+	Slot          SlotChange `protobuf:"varint,5,opt,name=slot,proto3,enum=agenthub.v1.SlotChange" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1284,6 +1338,13 @@ func (x *Write) GetState() *Content {
 		return x.State
 	}
 	return nil
+}
+
+func (x *Write) GetSlot() SlotChange {
+	if x != nil {
+		return x.Slot
+	}
+	return SlotChange_SLOT_CHANGE_UNSPECIFIED
 }
 
 // Writes to different leases. They are acknowledged when they are as durable as the log.
@@ -2686,12 +2747,13 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"\x8f\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"\xbc\x01\n" +
 	"\x05Write\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12,\n" +
 	"\x06chunks\x18\x03 \x03(\v2\x14.agenthub.v1.ContentR\x06chunks\x12*\n" +
-	"\x05state\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"N\n" +
+	"\x05state\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12+\n" +
+	"\x04slot\x18\x05 \x01(\x0e2\x17.agenthub.v1.SlotChangeR\x04slot\"N\n" +
 	"\n" +
 	"WriteBatch\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12*\n" +
@@ -2810,7 +2872,12 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x11DURABILITY_MEMORY\x10\x01\x12\x15\n" +
 	"\x11DURABILITY_STORED\x10\x02\x12\x19\n" +
 	"\x15DURABILITY_REPLICATED\x10\x03\x12\x15\n" +
-	"\x11DURABILITY_SYNCED\x10\x04*\x88\x01\n" +
+	"\x11DURABILITY_SYNCED\x10\x04*[\n" +
+	"\n" +
+	"SlotChange\x12\x1b\n" +
+	"\x17SLOT_CHANGE_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13SLOT_CHANGE_RELEASE\x10\x01\x12\x17\n" +
+	"\x13SLOT_CHANGE_ACQUIRE\x10\x02*\x88\x01\n" +
 	"\rCancelOutcome\x12\x1e\n" +
 	"\x1aCANCEL_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CANCEL_OUTCOME_CANCELLED\x10\x01\x12\x1b\n" +
@@ -2830,105 +2897,107 @@ func file_agenthub_v1_session_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_session_proto_rawDescData
 }
 
-var file_agenthub_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_agenthub_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_agenthub_v1_session_proto_goTypes = []any{
 	(Durability)(0),        // 0: agenthub.v1.Durability
-	(CancelOutcome)(0),     // 1: agenthub.v1.CancelOutcome
-	(*Refusal)(nil),        // 2: agenthub.v1.Refusal
-	(*Hello)(nil),          // 3: agenthub.v1.Hello
-	(*Attach)(nil),         // 4: agenthub.v1.Attach
-	(*Detach)(nil),         // 5: agenthub.v1.Detach
-	(*Publish)(nil),        // 6: agenthub.v1.Publish
-	(*PublishAck)(nil),     // 7: agenthub.v1.PublishAck
-	(*AssignedId)(nil),     // 8: agenthub.v1.AssignedId
-	(*Recipients)(nil),     // 9: agenthub.v1.Recipients
-	(*Delivery)(nil),       // 10: agenthub.v1.Delivery
-	(*Settlement)(nil),     // 11: agenthub.v1.Settlement
-	(*Completed)(nil),      // 12: agenthub.v1.Completed
-	(*Failed)(nil),         // 13: agenthub.v1.Failed
-	(*Released)(nil),       // 14: agenthub.v1.Released
-	(*Suspension)(nil),     // 15: agenthub.v1.Suspension
-	(*Write)(nil),          // 16: agenthub.v1.Write
-	(*WriteBatch)(nil),     // 17: agenthub.v1.WriteBatch
-	(*WriteAck)(nil),       // 18: agenthub.v1.WriteAck
-	(*Settle)(nil),         // 19: agenthub.v1.Settle
-	(*SettleAck)(nil),      // 20: agenthub.v1.SettleAck
-	(*Extend)(nil),         // 21: agenthub.v1.Extend
-	(*ProgressUpdate)(nil), // 22: agenthub.v1.ProgressUpdate
-	(*CancelCall)(nil),     // 23: agenthub.v1.CancelCall
-	(*CancelAnswer)(nil),   // 24: agenthub.v1.CancelAnswer
-	(*Window)(nil),         // 25: agenthub.v1.Window
-	(*Heartbeat)(nil),      // 26: agenthub.v1.Heartbeat
-	(*InFlight)(nil),       // 27: agenthub.v1.InFlight
-	(*ClientFrame)(nil),    // 28: agenthub.v1.ClientFrame
-	(*Welcome)(nil),        // 29: agenthub.v1.Welcome
-	(*Limits)(nil),         // 30: agenthub.v1.Limits
-	(*Attached)(nil),       // 31: agenthub.v1.Attached
-	(*Abort)(nil),          // 32: agenthub.v1.Abort
-	(*GoAway)(nil),         // 33: agenthub.v1.GoAway
-	(*ServerFrame)(nil),    // 34: agenthub.v1.ServerFrame
-	nil,                    // 35: agenthub.v1.Completed.HeadersEntry
-	(*Task)(nil),           // 36: agenthub.v1.Task
-	(*Result)(nil),         // 37: agenthub.v1.Result
-	(*Content)(nil),        // 38: agenthub.v1.Content
-	(*Progress)(nil),       // 39: agenthub.v1.Progress
+	(SlotChange)(0),        // 1: agenthub.v1.SlotChange
+	(CancelOutcome)(0),     // 2: agenthub.v1.CancelOutcome
+	(*Refusal)(nil),        // 3: agenthub.v1.Refusal
+	(*Hello)(nil),          // 4: agenthub.v1.Hello
+	(*Attach)(nil),         // 5: agenthub.v1.Attach
+	(*Detach)(nil),         // 6: agenthub.v1.Detach
+	(*Publish)(nil),        // 7: agenthub.v1.Publish
+	(*PublishAck)(nil),     // 8: agenthub.v1.PublishAck
+	(*AssignedId)(nil),     // 9: agenthub.v1.AssignedId
+	(*Recipients)(nil),     // 10: agenthub.v1.Recipients
+	(*Delivery)(nil),       // 11: agenthub.v1.Delivery
+	(*Settlement)(nil),     // 12: agenthub.v1.Settlement
+	(*Completed)(nil),      // 13: agenthub.v1.Completed
+	(*Failed)(nil),         // 14: agenthub.v1.Failed
+	(*Released)(nil),       // 15: agenthub.v1.Released
+	(*Suspension)(nil),     // 16: agenthub.v1.Suspension
+	(*Write)(nil),          // 17: agenthub.v1.Write
+	(*WriteBatch)(nil),     // 18: agenthub.v1.WriteBatch
+	(*WriteAck)(nil),       // 19: agenthub.v1.WriteAck
+	(*Settle)(nil),         // 20: agenthub.v1.Settle
+	(*SettleAck)(nil),      // 21: agenthub.v1.SettleAck
+	(*Extend)(nil),         // 22: agenthub.v1.Extend
+	(*ProgressUpdate)(nil), // 23: agenthub.v1.ProgressUpdate
+	(*CancelCall)(nil),     // 24: agenthub.v1.CancelCall
+	(*CancelAnswer)(nil),   // 25: agenthub.v1.CancelAnswer
+	(*Window)(nil),         // 26: agenthub.v1.Window
+	(*Heartbeat)(nil),      // 27: agenthub.v1.Heartbeat
+	(*InFlight)(nil),       // 28: agenthub.v1.InFlight
+	(*ClientFrame)(nil),    // 29: agenthub.v1.ClientFrame
+	(*Welcome)(nil),        // 30: agenthub.v1.Welcome
+	(*Limits)(nil),         // 31: agenthub.v1.Limits
+	(*Attached)(nil),       // 32: agenthub.v1.Attached
+	(*Abort)(nil),          // 33: agenthub.v1.Abort
+	(*GoAway)(nil),         // 34: agenthub.v1.GoAway
+	(*ServerFrame)(nil),    // 35: agenthub.v1.ServerFrame
+	nil,                    // 36: agenthub.v1.Completed.HeadersEntry
+	(*Task)(nil),           // 37: agenthub.v1.Task
+	(*Result)(nil),         // 38: agenthub.v1.Result
+	(*Content)(nil),        // 39: agenthub.v1.Content
+	(*Progress)(nil),       // 40: agenthub.v1.Progress
 }
 var file_agenthub_v1_session_proto_depIdxs = []int32{
-	36, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
+	37, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
 	0,  // 1: agenthub.v1.Publish.durability:type_name -> agenthub.v1.Durability
 	0,  // 2: agenthub.v1.PublishAck.durability:type_name -> agenthub.v1.Durability
-	2,  // 3: agenthub.v1.PublishAck.refused:type_name -> agenthub.v1.Refusal
-	8,  // 4: agenthub.v1.PublishAck.assigned:type_name -> agenthub.v1.AssignedId
-	9,  // 5: agenthub.v1.PublishAck.recipients:type_name -> agenthub.v1.Recipients
-	36, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
-	37, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
-	12, // 8: agenthub.v1.Settlement.completed:type_name -> agenthub.v1.Completed
-	13, // 9: agenthub.v1.Settlement.failed:type_name -> agenthub.v1.Failed
-	14, // 10: agenthub.v1.Settlement.released:type_name -> agenthub.v1.Released
-	35, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
-	15, // 12: agenthub.v1.Released.suspension:type_name -> agenthub.v1.Suspension
-	38, // 13: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
-	38, // 14: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
-	38, // 15: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
-	38, // 16: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
-	16, // 17: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
-	2,  // 18: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
-	11, // 19: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
-	2,  // 20: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
-	1,  // 21: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
-	2,  // 22: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
-	3,  // 23: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
-	4,  // 24: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
-	5,  // 25: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
-	6,  // 26: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
-	19, // 27: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
-	21, // 28: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
-	22, // 29: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
-	23, // 30: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
-	25, // 31: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
-	26, // 32: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	27, // 33: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
-	17, // 34: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
-	0,  // 35: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
-	30, // 36: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
-	2,  // 37: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
-	29, // 38: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
-	31, // 39: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
-	7,  // 40: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
-	20, // 41: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
-	32, // 42: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
-	10, // 43: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
-	39, // 44: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
-	24, // 45: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
-	26, // 46: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	33, // 47: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
-	18, // 48: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	3,  // 3: agenthub.v1.PublishAck.refused:type_name -> agenthub.v1.Refusal
+	9,  // 4: agenthub.v1.PublishAck.assigned:type_name -> agenthub.v1.AssignedId
+	10, // 5: agenthub.v1.PublishAck.recipients:type_name -> agenthub.v1.Recipients
+	37, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
+	38, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
+	13, // 8: agenthub.v1.Settlement.completed:type_name -> agenthub.v1.Completed
+	14, // 9: agenthub.v1.Settlement.failed:type_name -> agenthub.v1.Failed
+	15, // 10: agenthub.v1.Settlement.released:type_name -> agenthub.v1.Released
+	36, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
+	16, // 12: agenthub.v1.Released.suspension:type_name -> agenthub.v1.Suspension
+	39, // 13: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
+	39, // 14: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
+	39, // 15: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
+	39, // 16: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
+	1,  // 17: agenthub.v1.Write.slot:type_name -> agenthub.v1.SlotChange
+	17, // 18: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
+	3,  // 19: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
+	12, // 20: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
+	3,  // 21: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
+	2,  // 22: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
+	3,  // 23: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
+	4,  // 24: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
+	5,  // 25: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
+	6,  // 26: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
+	7,  // 27: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
+	20, // 28: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
+	22, // 29: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
+	23, // 30: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
+	24, // 31: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
+	26, // 32: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
+	27, // 33: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	28, // 34: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
+	18, // 35: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
+	0,  // 36: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
+	31, // 37: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
+	3,  // 38: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
+	30, // 39: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
+	32, // 40: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
+	8,  // 41: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
+	21, // 42: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
+	33, // 43: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
+	11, // 44: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
+	40, // 45: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
+	25, // 46: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
+	27, // 47: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	34, // 48: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
+	19, // 49: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_session_proto_init() }
@@ -2947,7 +3016,7 @@ func file_agenthub_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_session_proto_rawDesc), len(file_agenthub_v1_session_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,

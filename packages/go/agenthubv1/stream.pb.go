@@ -346,7 +346,9 @@ type TaskRecord struct {
 	PayloadBytes uint32 `protobuf:"varint,6,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
 	ResultBytes  uint32 `protobuf:"varint,7,opt,name=result_bytes,json=resultBytes,proto3" json:"result_bytes,omitempty"`
 	// The number of events before the end.
-	EventCount    uint32 `protobuf:"varint,8,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
+	EventCount uint32 `protobuf:"varint,8,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
+	// Set if the task has sub-tasks or a reported cost. Unset in the search index and in API responses.
+	Ledger        *TreeLedger `protobuf:"bytes,9,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,216 @@ func (x *TaskRecord) GetEventCount() uint32 {
 	return 0
 }
 
+func (x *TaskRecord) GetLedger() *TreeLedger {
+	if x != nil {
+		return x.Ledger
+	}
+	return nil
+}
+
+// The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
+type TreeLedger struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sum of the task's own `Settlement.cost`.
+	ReportedCost *uint64 `protobuf:"varint,1,opt,name=reported_cost,json=reportedCost,proto3,oneof" json:"reported_cost,omitempty"`
+	// In order of creation.
+	Nodes         []*TreeNode `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeLedger) Reset() {
+	*x = TreeLedger{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeLedger) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeLedger) ProtoMessage() {}
+
+func (x *TreeLedger) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeLedger.ProtoReflect.Descriptor instead.
+func (*TreeLedger) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TreeLedger) GetReportedCost() uint64 {
+	if x != nil && x.ReportedCost != nil {
+		return *x.ReportedCost
+	}
+	return 0
+}
+
+func (x *TreeLedger) GetNodes() []*TreeNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// A descendant of the root of a tree.
+type TreeNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes of a tree are numbered from 1. The root has the number 0.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Parent uint32 `protobuf:"varint,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The mailbox that the publisher named, without the namespace.
+	Mailbox  string `protobuf:"bytes,3,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Id       string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Type     string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
+	Detached bool   `protobuf:"varint,6,opt,name=detached,proto3" json:"detached,omitempty"`
+	// The shard that the task was sent to.
+	Shard uint32 `protobuf:"varint,7,opt,name=shard,proto3" json:"shard,omitempty"`
+	// What the task counts against the budget: `Task.cost` until it has ended, and then what it has cost.
+	Cost uint64 `protobuf:"varint,8,opt,name=cost,proto3" json:"cost,omitempty"`
+	// Whether `cost` was reported by a worker.
+	CostReported bool `protobuf:"varint,9,opt,name=cost_reported,json=costReported,proto3" json:"cost_reported,omitempty"`
+	// Unset until the task has ended.
+	Outcome Outcome `protobuf:"varint,10,opt,name=outcome,proto3,enum=agenthub.v1.Outcome" json:"outcome,omitempty"`
+	// Unix milliseconds, or 0.
+	AcceptedAtMs  int64 `protobuf:"varint,11,opt,name=accepted_at_ms,json=acceptedAtMs,proto3" json:"accepted_at_ms,omitempty"`
+	StartedAtMs   int64 `protobuf:"varint,12,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
+	FinishedAtMs  int64 `protobuf:"varint,13,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeNode) Reset() {
+	*x = TreeNode{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeNode) ProtoMessage() {}
+
+func (x *TreeNode) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
+func (*TreeNode) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TreeNode) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TreeNode) GetParent() uint32 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *TreeNode) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *TreeNode) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TreeNode) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *TreeNode) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
+}
+
+func (x *TreeNode) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *TreeNode) GetCost() uint64 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+func (x *TreeNode) GetCostReported() bool {
+	if x != nil {
+		return x.CostReported
+	}
+	return false
+}
+
+func (x *TreeNode) GetOutcome() Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return Outcome_OUTCOME_UNSPECIFIED
+}
+
+func (x *TreeNode) GetAcceptedAtMs() int64 {
+	if x != nil {
+		return x.AcceptedAtMs
+	}
+	return 0
+}
+
+func (x *TreeNode) GetStartedAtMs() int64 {
+	if x != nil {
+		return x.StartedAtMs
+	}
+	return 0
+}
+
+func (x *TreeNode) GetFinishedAtMs() int64 {
+	if x != nil {
+		return x.FinishedAtMs
+	}
+	return 0
+}
+
 // A batch of records for the search index.
 type TaskRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -447,7 +659,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -459,7 +671,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -472,7 +684,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -505,7 +717,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\xc5\x02\n" +
+	"incomplete\"\xf6\x02\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -516,7 +728,28 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rpayload_bytes\x18\x06 \x01(\rR\fpayloadBytes\x12!\n" +
 	"\fresult_bytes\x18\a \x01(\rR\vresultBytes\x12\x1f\n" +
 	"\vevent_count\x18\b \x01(\rR\n" +
-	"eventCount\"@\n" +
+	"eventCount\x12/\n" +
+	"\x06ledger\x18\t \x01(\v2\x17.agenthub.v1.TreeLedgerR\x06ledger\"u\n" +
+	"\n" +
+	"TreeLedger\x12(\n" +
+	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x15.agenthub.v1.TreeNodeR\x05nodesB\x10\n" +
+	"\x0e_reported_cost\"\x83\x03\n" +
+	"\bTreeNode\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
+	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
+	"\amailbox\x18\x03 \x01(\tR\amailbox\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12\x12\n" +
+	"\x04type\x18\x05 \x01(\tR\x04type\x12\x1a\n" +
+	"\bdetached\x18\x06 \x01(\bR\bdetached\x12\x14\n" +
+	"\x05shard\x18\a \x01(\rR\x05shard\x12\x12\n" +
+	"\x04cost\x18\b \x01(\x04R\x04cost\x12#\n" +
+	"\rcost_reported\x18\t \x01(\bR\fcostReported\x12.\n" +
+	"\aoutcome\x18\n" +
+	" \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\x12$\n" +
+	"\x0eaccepted_at_ms\x18\v \x01(\x03R\facceptedAtMs\x12\"\n" +
+	"\rstarted_at_ms\x18\f \x01(\x03R\vstartedAtMs\x12$\n" +
+	"\x0efinished_at_ms\x18\r \x01(\x03R\ffinishedAtMs\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecordsB\x80\x01\n" +
 	"\x0fcom.agenthub.v1B\vStreamProtoP\x01Z\x13agenthub/agenthubv1\xa2\x02\x03AXX\xaa\x02\vAgenthub.V1\xca\x02\vAgenthub\\V1\xe2\x02\x17Agenthub\\V1\\GPBMetadata\xea\x02\fAgenthub::V1b\x06proto3"
@@ -533,36 +766,42 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_stream_proto_rawDescData
 }
 
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*StreamEvent)(nil),    // 0: agenthub.v1.StreamEvent
 	(*AttemptStarted)(nil), // 1: agenthub.v1.AttemptStarted
 	(*Question)(nil),       // 2: agenthub.v1.Question
 	(*Ended)(nil),          // 3: agenthub.v1.Ended
 	(*TaskRecord)(nil),     // 4: agenthub.v1.TaskRecord
-	(*TaskRecords)(nil),    // 5: agenthub.v1.TaskRecords
-	(*Content)(nil),        // 6: agenthub.v1.Content
-	(*Input)(nil),          // 7: agenthub.v1.Input
-	(*Result)(nil),         // 8: agenthub.v1.Result
-	(*Task)(nil),           // 9: agenthub.v1.Task
+	(*TreeLedger)(nil),     // 5: agenthub.v1.TreeLedger
+	(*TreeNode)(nil),       // 6: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),    // 7: agenthub.v1.TaskRecords
+	(*Content)(nil),        // 8: agenthub.v1.Content
+	(*Input)(nil),          // 9: agenthub.v1.Input
+	(*Result)(nil),         // 10: agenthub.v1.Result
+	(*Task)(nil),           // 11: agenthub.v1.Task
+	(Outcome)(0),           // 12: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	6,  // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	8,  // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	1,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	2,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	7,  // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	9,  // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	3,  // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
-	6,  // 5: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
-	8,  // 6: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	8,  // 5: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	10, // 6: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	0,  // 7: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	9,  // 8: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	8,  // 9: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
-	4,  // 10: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	11, // 8: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	10, // 9: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	5,  // 10: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
+	6,  // 11: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	12, // 12: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	4,  // 13: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -578,13 +817,14 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_Input)(nil),
 		(*StreamEvent_End)(nil),
 	}
+	file_agenthub_v1_stream_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

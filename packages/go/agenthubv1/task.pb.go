@@ -285,7 +285,15 @@ type Task struct {
 	AffinityKey string `protobuf:"bytes,27,opt,name=affinity_key,json=affinityKey,proto3" json:"affinity_key,omitempty"`
 	// An estimate of what one attempt costs, in a unit of your choice, such as tokens. Throttles that count cost reserve
 	// it at each delivery, until `Settlement.cost` corrects it.
-	Cost          uint32 `protobuf:"varint,28,opt,name=cost,proto3" json:"cost,omitempty"`
+	Cost uint32 `protobuf:"varint,28,opt,name=cost,proto3" json:"cost,omitempty"`
+	// Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
+	// it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
+	// Needs `Welcome.level` 3, and the permission to work on the parent's mailbox.
+	Parent *TaskParent `protobuf:"bytes,29,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The most that this task and all its sub-tasks may cost. A sub-task whose `cost` exceeds what remains is refused with
+	// RESOURCE_EXHAUSTED and the limit `task.budget`. 0 means no budget. Only for a task without a parent, or a detached
+	// one. Needs `Welcome.level` 3.
+	Budget        uint64 `protobuf:"varint,30,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +524,108 @@ func (x *Task) GetCost() uint32 {
 	return 0
 }
 
+func (x *Task) GetParent() *TaskParent {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *Task) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
+}
+
+// The place of a sub-task in its tree.
+type TaskParent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The parent's mailbox, as its publisher named it, and its id.
+	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The sub-task is not cancelled when its parent ends, does not get its deadline, and is the root of its own sub-tasks.
+	Detached bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
+	// Set by the broker: the root of the parent's tree, and the number of the sub-task's ancestors.
+	RootMailbox   string `protobuf:"bytes,4,opt,name=root_mailbox,json=rootMailbox,proto3" json:"root_mailbox,omitempty"`
+	RootId        string `protobuf:"bytes,5,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
+	Depth         uint32 `protobuf:"varint,6,opt,name=depth,proto3" json:"depth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskParent) Reset() {
+	*x = TaskParent{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskParent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskParent) ProtoMessage() {}
+
+func (x *TaskParent) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskParent.ProtoReflect.Descriptor instead.
+func (*TaskParent) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TaskParent) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *TaskParent) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TaskParent) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
+}
+
+func (x *TaskParent) GetRootMailbox() string {
+	if x != nil {
+		return x.RootMailbox
+	}
+	return ""
+}
+
+func (x *TaskParent) GetRootId() string {
+	if x != nil {
+		return x.RootId
+	}
+	return ""
+}
+
+func (x *TaskParent) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
 // A chunk of output, a question, an input or a saved state.
 type Content struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -533,7 +643,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	mi := &file_agenthub_v1_task_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +655,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[1]
+	mi := &file_agenthub_v1_task_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +668,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Content) GetValue() isContent_Value {
@@ -639,7 +749,7 @@ type Input struct {
 
 func (x *Input) Reset() {
 	*x = Input{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	mi := &file_agenthub_v1_task_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +761,7 @@ func (x *Input) String() string {
 func (*Input) ProtoMessage() {}
 
 func (x *Input) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[2]
+	mi := &file_agenthub_v1_task_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +774,7 @@ func (x *Input) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Input.ProtoReflect.Descriptor instead.
 func (*Input) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{2}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Input) GetId() string {
@@ -701,7 +811,7 @@ type Continuation struct {
 
 func (x *Continuation) Reset() {
 	*x = Continuation{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	mi := &file_agenthub_v1_task_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +823,7 @@ func (x *Continuation) String() string {
 func (*Continuation) ProtoMessage() {}
 
 func (x *Continuation) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[3]
+	mi := &file_agenthub_v1_task_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +836,7 @@ func (x *Continuation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Continuation.ProtoReflect.Descriptor instead.
 func (*Continuation) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Continuation) GetState() *Content {
@@ -757,7 +867,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[4]
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +879,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[4]
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +892,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{4}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Repeat) GetCron() string {
@@ -829,7 +939,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +951,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +964,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Result) GetTaskId() string {
@@ -969,7 +1079,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1091,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1104,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Progress) GetTaskId() string {
@@ -1064,7 +1174,7 @@ var File_agenthub_v1_task_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xe5\a\n" +
+	"\x16agenthub/v1/task.proto\x12\vagenthub.v1\"\xae\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -1100,10 +1210,20 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\ffairness_key\x18\x19 \x01(\tR\vfairnessKey\x12'\n" +
 	"\x0ffairness_weight\x18\x1a \x01(\rR\x0efairnessWeight\x12!\n" +
 	"\faffinity_key\x18\x1b \x01(\tR\vaffinityKey\x12\x12\n" +
-	"\x04cost\x18\x1c \x01(\rR\x04cost\x1a:\n" +
+	"\x04cost\x18\x1c \x01(\rR\x04cost\x12/\n" +
+	"\x06parent\x18\x1d \x01(\v2\x17.agenthub.v1.TaskParentR\x06parent\x12\x16\n" +
+	"\x06budget\x18\x1e \x01(\x04R\x06budget\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\n" +
+	"TaskParent\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
+	"\bdetached\x18\x03 \x01(\bR\bdetached\x12!\n" +
+	"\froot_mailbox\x18\x04 \x01(\tR\vrootMailbox\x12\x17\n" +
+	"\aroot_id\x18\x05 \x01(\tR\x06rootId\x12\x14\n" +
+	"\x05depth\x18\x06 \x01(\rR\x05depth\"w\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
@@ -1185,37 +1305,39 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_agenthub_v1_task_proto_goTypes = []any{
 	(Priority)(0),        // 0: agenthub.v1.Priority
 	(BusyPolicy)(0),      // 1: agenthub.v1.BusyPolicy
 	(Outcome)(0),         // 2: agenthub.v1.Outcome
 	(*Task)(nil),         // 3: agenthub.v1.Task
-	(*Content)(nil),      // 4: agenthub.v1.Content
-	(*Input)(nil),        // 5: agenthub.v1.Input
-	(*Continuation)(nil), // 6: agenthub.v1.Continuation
-	(*Repeat)(nil),       // 7: agenthub.v1.Repeat
-	(*Result)(nil),       // 8: agenthub.v1.Result
-	(*Progress)(nil),     // 9: agenthub.v1.Progress
-	nil,                  // 10: agenthub.v1.Task.HeadersEntry
-	nil,                  // 11: agenthub.v1.Result.HeadersEntry
+	(*TaskParent)(nil),   // 4: agenthub.v1.TaskParent
+	(*Content)(nil),      // 5: agenthub.v1.Content
+	(*Input)(nil),        // 6: agenthub.v1.Input
+	(*Continuation)(nil), // 7: agenthub.v1.Continuation
+	(*Repeat)(nil),       // 8: agenthub.v1.Repeat
+	(*Result)(nil),       // 9: agenthub.v1.Result
+	(*Progress)(nil),     // 10: agenthub.v1.Progress
+	nil,                  // 11: agenthub.v1.Task.HeadersEntry
+	nil,                  // 12: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	10, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	7,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
-	6,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
+	11, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	8,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	7,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
 	1,  // 4: agenthub.v1.Task.if_busy:type_name -> agenthub.v1.BusyPolicy
-	4,  // 5: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
-	4,  // 6: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
-	5,  // 7: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
-	2,  // 8: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	11, // 9: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	4,  // 5: agenthub.v1.Task.parent:type_name -> agenthub.v1.TaskParent
+	5,  // 6: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
+	5,  // 7: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
+	6,  // 8: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
+	2,  // 9: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
+	12, // 10: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_task_proto_init() }
@@ -1223,7 +1345,7 @@ func file_agenthub_v1_task_proto_init() {
 	if File_agenthub_v1_task_proto != nil {
 		return
 	}
-	file_agenthub_v1_task_proto_msgTypes[1].OneofWrappers = []any{
+	file_agenthub_v1_task_proto_msgTypes[2].OneofWrappers = []any{
 		(*Content_Text)(nil),
 		(*Content_Json)(nil),
 		(*Content_Data)(nil),
@@ -1234,7 +1356,7 @@ func file_agenthub_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -29,6 +29,9 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.ResumeMailboxRequest': { mailbox: 'name' },
   'agenthub.v1.TaskView': { mailbox: 'name', requester: 'name', executor: 'name', dead_error: 'words' },
   'agenthub.v1.GetTaskRequest': { mailbox: 'name' },
+  'agenthub.v1.GetTaskTreeRequest': { mailbox: 'name' },
+  'agenthub.v1.TreeTask': { mailbox: 'name' },
+  'agenthub.v1.WaitStep': { mailbox: 'name' },
   'agenthub.v1.CancelTaskRequest': { mailbox: 'name' },
   'agenthub.v1.ListTasksRequest': { mailbox: 'name', requester: 'name' },
   'agenthub.v1.WatchTasksRequest': { mailbox: 'name' },
@@ -69,6 +72,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
   SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch
   ListThrottlesRequest ListThrottlesResponse PauseMailboxResponse RemoveThrottleRequest RemoveThrottleResponse
+  GetTaskTreeResponse TaskParent TreeLedger TreeNode
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle
   Card DeleteCardResponse GetCardResponse ListCardsRequest ListCardsResponse PutCardResponse`.split(/\s+/),
 );

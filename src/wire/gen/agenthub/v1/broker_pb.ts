@@ -18,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/broker.proto.
  */
 export const file_agenthub_v1_broker: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIr4FCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJIooBCg5HZXRUYXNrUmVxdWVzdBIPCgd0YXNrX2lkGAEgASgJEg8KB21haWxib3gYAiABKAkSFAoMaW5jbHVkZV90YXNrGAMgASgIEg8KB2V4cGxhaW4YBCABKAgSFgoOaW5jbHVkZV9yZXN1bHQYBSABKAgSFwoPaW5jbHVkZV9oaXN0b3J5GAYgASgIIqkBCg9HZXRUYXNrUmVzcG9uc2USIwoEdGFzaxgBIAEoCzIVLmFnZW50aHViLnYxLlRhc2tWaWV3EiMKBHdhaXQYAiABKAsyFS5hZ2VudGh1Yi52MS5UYXNrV2FpdBIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSJwoGcmVjb3JkGAQgASgLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCL0AQoIVGFza1dhaXQSJQoFY2F1c2UYASABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USDgoGYnJva2VyGAIgASgJEg0KBWFoZWFkGAMgASgNEg8KB3dvcmtlcnMYBCABKA0SDwoHd2lsbGluZxgFIAEoDRIOCgZjcmVkaXQYBiABKA0SEAoIdW50aWxfbXMYByABKAMSFQoNaGVsZF9zaW5jZV9tcxgIIAEoAxITCgtob2xkZXJfZ29uZRgJIAEoCBIPCgdtYWlsYm94GAogASgJEg0KBWVycm9yGAsgASgJEhIKCmJsb2NrZWRfYnkYDCABKAkiRQoRQ2FuY2VsVGFza1JlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEg4KBnJlYXNvbhgDIAEoCSJBChJDYW5jZWxUYXNrUmVzcG9uc2USKwoHb3V0Y29tZRgBIAEoDjIaLmFnZW50aHViLnYxLkNhbmNlbE91dGNvbWUivQEKEExpc3RUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRImCgZzdGF0ZXMYAiADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSEQoJcGFnZV9zaXplGAUgASgNEhIKCnBhZ2VfdG9rZW4YBiABKAkSFAoMaW5jbHVkZV90YXNrGAcgASgIEhIKCmNvbnRleHRfaWQYCCABKAkiaQoRTGlzdFRhc2tzUmVzcG9uc2USJAoFdGFza3MYASADKAsyFS5hZ2VudGh1Yi52MS5UYXNrVmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFQoNbWlzc2luZ19wb29scxgDIAMoCSJCChFXYXRjaFRhc2tzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg0KBXR5cGVzGAIgAygJEg0KBWFmdGVyGAMgASgJIl4KEldhdGNoVGFza3NSZXNwb25zZRImCgZldmVudHMYASADKAsyFi5hZ2VudGh1Yi52MS5UYXNrRXZlbnQSDAoEbmV4dBgCIAEoCRISCgppbmNvbXBsZXRlGAMgASgIItIBCglUYXNrRXZlbnQSDQoFYXRfbXMYASABKAMSJQoFc3RhdGUYAiABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSCgoCaWQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIMCgR0eXBlGAUgASgJEhEKCXJlcXVlc3RlchgGIAEoCRIQCghleGVjdXRvchgHIAEoCRIPCgdhdHRlbXB0GAggASgNEg0KBWVycm9yGAkgASgJEh8KBHRhc2sYCiABKAsyES5hZ2VudGh1Yi52MS5UYXNrIkQKEVJlYWRFdmVudHNSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRINCgVhZnRlchgDIAEoDSJUChJSZWFkRXZlbnRzUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNIoYBChBTZW5kSW5wdXRSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRIQCghpbnB1dF9pZBgDIAEoCRIlCgdjb250ZW50GAQgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIXCg9xdWVzdGlvbl9udW1iZXIYBSABKA0iNgoRU2VuZElucHV0UmVzcG9uc2USDgoGbnVtYmVyGAEgASgNEhEKCWR1cGxpY2F0ZRgCIAEoCCLvAgoSU2VhcmNoVGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDAoEdHlwZRgCIAEoCRImCgZzdGF0ZXMYAyADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSEAoIc2luY2VfbXMYBCABKAMSEAoIdW50aWxfbXMYBSABKAMSEQoJcmVxdWVzdGVyGAYgASgJEhAKCGV4ZWN1dG9yGAcgASgJEhIKCmNvbnRleHRfaWQYCCABKAkSPQoHaGVhZGVycxgJIAMoCzIsLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdC5IZWFkZXJzRW50cnkSEQoJaWRfcHJlZml4GAogASgJEgwKBHRleHQYCyABKAkSEQoJcGFnZV9zaXplGAwgASgNEhIKCnBhZ2VfdG9rZW4YDSABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEifwoTU2VhcmNoVGFza3NSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSJQoEZ2FwcxgDIAMoCzIXLmFnZW50aHViLnYxLkhpc3RvcnlHYXAiMAoKSGlzdG9yeUdhcBIQCghzaW5jZV9tcxgBIAEoAxIQCgh1bnRpbF9tcxgCIAEoAyIgCg1Mb2NhdGVSZXF1ZXN0Eg8KB21haWxib3gYASABKAkidwoOTG9jYXRlUmVzcG9uc2USDAoEcG9vbBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCRInCgVwYXJ0cxgFIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hQYXJ0Ik4KC01haWxib3hQYXJ0Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGYnJva2VyGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCKdAQoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USCwoDbG9nGAEgASgJEisKCmR1cmFiaWxpdHkYAiABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5Eg4KBnNoYXJkcxgDIAEoDRIoCgdicm9rZXJzGAQgAygLMhcuYWdlbnRodWIudjEuQnJva2VyVmlldxIOCgZicm9rZXIYBSABKAkigwIKCkJyb2tlclZpZXcSCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWxldmVsGAQgASgNEg4KBnNoYXJkcxgFIAEoDRIQCghzZXNzaW9ucxgGIAEoDRIOCgZhZ2VudHMYByABKA0SGAoQdGFza3NfcGVyX3NlY29uZBgIIAEoARIMCgRsb2FkGAkgASgBEhAKCGRyYWluaW5nGAogASgIEhUKDXN0YXJ0ZWRfYXRfbXMYCyABKAMSDAoEcG9vbBgMIAEoCRIPCgdjdXRfb2ZmGA0gASgIEhYKDnN0YWxsZWRfc2hhcmRzGA4gASgNKrMCCglUYXNrU3RhdGUSGgoWVEFTS19TVEFURV9VTlNQRUNJRklFRBAAEhUKEVRBU0tfU1RBVEVfUVVFVUVEEAESFgoSVEFTS19TVEFURV9ERUxBWUVEEAISFgoSVEFTS19TVEFURV9SVU5OSU5HEAMSGAoUVEFTS19TVEFURV9TVUNDRUVERUQQBBIVChFUQVNLX1NUQVRFX0ZBSUxFRBAFEhgKFFRBU0tfU1RBVEVfQ0FOQ0VMTEVEEAYSFgoSVEFTS19TVEFURV9FWFBJUkVEEAcSEwoPVEFTS19TVEFURV9ERUFEEAgSGAoUVEFTS19TVEFURV9ERUxJVkVSRUQQCRIXChNUQVNLX1NUQVRFX0ZJTklTSEVEEAoSGAoUVEFTS19TVEFURV9TVVNQRU5ERUQQCyr/AgoJV2FpdENhdXNlEhoKFldBSVRfQ0FVU0VfVU5TUEVDSUZJRUQQABITCg9XQUlUX0NBVVNFX1RVUk4QARIUChBXQUlUX0NBVVNFX0RFTEFZEAISFgoSV0FJVF9DQVVTRV9CQUNLT0ZGEAMSGAoUV0FJVF9DQVVTRV9OT19XT1JLRVIQBBITCg9XQUlUX0NBVVNFX1RZUEUQBRIVChFXQUlUX0NBVVNFX0NSRURJVBAGEhMKD1dBSVRfQ0FVU0VfV09SSxAHEhIKDldBSVRfQ0FVU0VfTE9HEAgSFAoQV0FJVF9DQVVTRV9PV05FUhAJEhUKEVdBSVRfQ0FVU0VfRU5ESU5HEAoSFwoTV0FJVF9DQVVTRV9USFJPVFRMRRALEhYKEldBSVRfQ0FVU0VfU1VTUEVDVBAMEhQKEFdBSVRfQ0FVU0VfSU5QVVQQDRIZChVXQUlUX0NBVVNFX1NFUklBTF9LRVkQDhIVChFXQUlUX0NBVVNFX1BBVVNFRBAPMtEGCgZCcm9rZXISQQoHQ29ubmVjdBIYLmFnZW50aHViLnYxLkNsaWVudEZyYW1lGhguYWdlbnRodWIudjEuU2VydmVyRnJhbWUoATABEkQKB1B1Ymxpc2gSGy5hZ2VudGh1Yi52MS5QdWJsaXNoUmVxdWVzdBocLmFnZW50aHViLnYxLlB1Ymxpc2hSZXNwb25zZRJECgdHZXRUYXNrEhsuYWdlbnRodWIudjEuR2V0VGFza1JlcXVlc3QaHC5hZ2VudGh1Yi52MS5HZXRUYXNrUmVzcG9uc2USTQoKQ2FuY2VsVGFzaxIeLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXF1ZXN0Gh8uYWdlbnRodWIudjEuQ2FuY2VsVGFza1Jlc3BvbnNlEkoKCUxpc3RUYXNrcxIdLmFnZW50aHViLnYxLkxpc3RUYXNrc1JlcXVlc3QaHi5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXNwb25zZRJNCgpXYXRjaFRhc2tzEh4uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5XYXRjaFRhc2tzUmVzcG9uc2USTwoKUmVhZEV2ZW50cxIeLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuUmVhZEV2ZW50c1Jlc3BvbnNlMAESSgoJU2VuZElucHV0Eh0uYWdlbnRodWIudjEuU2VuZElucHV0UmVxdWVzdBoeLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlc3BvbnNlElAKC1NlYXJjaFRhc2tzEh8uYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXNwb25zZRJBCgZMb2NhdGUSGi5hZ2VudGh1Yi52MS5Mb2NhdGVSZXF1ZXN0GhsuYWdlbnRodWIudjEuTG9jYXRlUmVzcG9uc2USXAoPRGVzY3JpYmVDbHVzdGVyEiMuYWdlbnRodWIudjEuRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBokLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlc3BvbnNlYgZwcm90bzM", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIr4FCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJIooBCg5HZXRUYXNrUmVxdWVzdBIPCgd0YXNrX2lkGAEgASgJEg8KB21haWxib3gYAiABKAkSFAoMaW5jbHVkZV90YXNrGAMgASgIEg8KB2V4cGxhaW4YBCABKAgSFgoOaW5jbHVkZV9yZXN1bHQYBSABKAgSFwoPaW5jbHVkZV9oaXN0b3J5GAYgASgIIqkBCg9HZXRUYXNrUmVzcG9uc2USIwoEdGFzaxgBIAEoCzIVLmFnZW50aHViLnYxLlRhc2tWaWV3EiMKBHdhaXQYAiABKAsyFS5hZ2VudGh1Yi52MS5UYXNrV2FpdBIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSJwoGcmVjb3JkGAQgASgLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCI2ChJHZXRUYXNrVHJlZVJlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJIksKE0dldFRhc2tUcmVlUmVzcG9uc2USJAoFdGFza3MYASADKAsyFS5hZ2VudGh1Yi52MS5UcmVlVGFzaxIOCgZidWRnZXQYAiABKAQiqAIKCFRyZWVUYXNrEg0KBWRlcHRoGAEgASgNEg8KB21haWxib3gYAiABKAkSCgoCaWQYAyABKAkSDAoEdHlwZRgEIAEoCRIlCgVzdGF0ZRgFIAEoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIpCgl3YWl0c19mb3IYBiABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USEAoIZGV0YWNoZWQYByABKAgSFgoOYWNjZXB0ZWRfYXRfbXMYCCABKAMSFQoNc3RhcnRlZF9hdF9tcxgJIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgKIAEoAxIMCgRjb3N0GAsgASgEEhUKDWNvc3RfcmVwb3J0ZWQYDCABKAgSEgoKdG90YWxfY29zdBgNIAEoBCKpAgoIVGFza1dhaXQSJQoFY2F1c2UYASABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USDgoGYnJva2VyGAIgASgJEg0KBWFoZWFkGAMgASgNEg8KB3dvcmtlcnMYBCABKA0SDwoHd2lsbGluZxgFIAEoDRIOCgZjcmVkaXQYBiABKA0SEAoIdW50aWxfbXMYByABKAMSFQoNaGVsZF9zaW5jZV9tcxgIIAEoAxITCgtob2xkZXJfZ29uZRgJIAEoCBIPCgdtYWlsYm94GAogASgJEg0KBWVycm9yGAsgASgJEhIKCmJsb2NrZWRfYnkYDCABKAkSJAoFY2hhaW4YDSADKAsyFS5hZ2VudGh1Yi52MS5XYWl0U3RlcBINCgVjeWNsZRgOIAEoCCJTCghXYWl0U3RlcBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJQoFY2F1c2UYAyABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2UiRQoRQ2FuY2VsVGFza1JlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEg4KBnJlYXNvbhgDIAEoCSJBChJDYW5jZWxUYXNrUmVzcG9uc2USKwoHb3V0Y29tZRgBIAEoDjIaLmFnZW50aHViLnYxLkNhbmNlbE91dGNvbWUivQEKEExpc3RUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRImCgZzdGF0ZXMYAiADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSEQoJcGFnZV9zaXplGAUgASgNEhIKCnBhZ2VfdG9rZW4YBiABKAkSFAoMaW5jbHVkZV90YXNrGAcgASgIEhIKCmNvbnRleHRfaWQYCCABKAkiaQoRTGlzdFRhc2tzUmVzcG9uc2USJAoFdGFza3MYASADKAsyFS5hZ2VudGh1Yi52MS5UYXNrVmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFQoNbWlzc2luZ19wb29scxgDIAMoCSJCChFXYXRjaFRhc2tzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg0KBXR5cGVzGAIgAygJEg0KBWFmdGVyGAMgASgJIl4KEldhdGNoVGFza3NSZXNwb25zZRImCgZldmVudHMYASADKAsyFi5hZ2VudGh1Yi52MS5UYXNrRXZlbnQSDAoEbmV4dBgCIAEoCRISCgppbmNvbXBsZXRlGAMgASgIItIBCglUYXNrRXZlbnQSDQoFYXRfbXMYASABKAMSJQoFc3RhdGUYAiABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSCgoCaWQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIMCgR0eXBlGAUgASgJEhEKCXJlcXVlc3RlchgGIAEoCRIQCghleGVjdXRvchgHIAEoCRIPCgdhdHRlbXB0GAggASgNEg0KBWVycm9yGAkgASgJEh8KBHRhc2sYCiABKAsyES5hZ2VudGh1Yi52MS5UYXNrIkQKEVJlYWRFdmVudHNSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRINCgVhZnRlchgDIAEoDSJUChJSZWFkRXZlbnRzUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNIoYBChBTZW5kSW5wdXRSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRIQCghpbnB1dF9pZBgDIAEoCRIlCgdjb250ZW50GAQgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIXCg9xdWVzdGlvbl9udW1iZXIYBSABKA0iNgoRU2VuZElucHV0UmVzcG9uc2USDgoGbnVtYmVyGAEgASgNEhEKCWR1cGxpY2F0ZRgCIAEoCCLvAgoSU2VhcmNoVGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDAoEdHlwZRgCIAEoCRImCgZzdGF0ZXMYAyADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSEAoIc2luY2VfbXMYBCABKAMSEAoIdW50aWxfbXMYBSABKAMSEQoJcmVxdWVzdGVyGAYgASgJEhAKCGV4ZWN1dG9yGAcgASgJEhIKCmNvbnRleHRfaWQYCCABKAkSPQoHaGVhZGVycxgJIAMoCzIsLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdC5IZWFkZXJzRW50cnkSEQoJaWRfcHJlZml4GAogASgJEgwKBHRleHQYCyABKAkSEQoJcGFnZV9zaXplGAwgASgNEhIKCnBhZ2VfdG9rZW4YDSABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEifwoTU2VhcmNoVGFza3NSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSJQoEZ2FwcxgDIAMoCzIXLmFnZW50aHViLnYxLkhpc3RvcnlHYXAiMAoKSGlzdG9yeUdhcBIQCghzaW5jZV9tcxgBIAEoAxIQCgh1bnRpbF9tcxgCIAEoAyIgCg1Mb2NhdGVSZXF1ZXN0Eg8KB21haWxib3gYASABKAkidwoOTG9jYXRlUmVzcG9uc2USDAoEcG9vbBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCRInCgVwYXJ0cxgFIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hQYXJ0Ik4KC01haWxib3hQYXJ0Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGYnJva2VyGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCKdAQoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USCwoDbG9nGAEgASgJEisKCmR1cmFiaWxpdHkYAiABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5Eg4KBnNoYXJkcxgDIAEoDRIoCgdicm9rZXJzGAQgAygLMhcuYWdlbnRodWIudjEuQnJva2VyVmlldxIOCgZicm9rZXIYBSABKAkigwIKCkJyb2tlclZpZXcSCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWxldmVsGAQgASgNEg4KBnNoYXJkcxgFIAEoDRIQCghzZXNzaW9ucxgGIAEoDRIOCgZhZ2VudHMYByABKA0SGAoQdGFza3NfcGVyX3NlY29uZBgIIAEoARIMCgRsb2FkGAkgASgBEhAKCGRyYWluaW5nGAogASgIEhUKDXN0YXJ0ZWRfYXRfbXMYCyABKAMSDAoEcG9vbBgMIAEoCRIPCgdjdXRfb2ZmGA0gASgIEhYKDnN0YWxsZWRfc2hhcmRzGA4gASgNKrMCCglUYXNrU3RhdGUSGgoWVEFTS19TVEFURV9VTlNQRUNJRklFRBAAEhUKEVRBU0tfU1RBVEVfUVVFVUVEEAESFgoSVEFTS19TVEFURV9ERUxBWUVEEAISFgoSVEFTS19TVEFURV9SVU5OSU5HEAMSGAoUVEFTS19TVEFURV9TVUNDRUVERUQQBBIVChFUQVNLX1NUQVRFX0ZBSUxFRBAFEhgKFFRBU0tfU1RBVEVfQ0FOQ0VMTEVEEAYSFgoSVEFTS19TVEFURV9FWFBJUkVEEAcSEwoPVEFTS19TVEFURV9ERUFEEAgSGAoUVEFTS19TVEFURV9ERUxJVkVSRUQQCRIXChNUQVNLX1NUQVRFX0ZJTklTSEVEEAoSGAoUVEFTS19TVEFURV9TVVNQRU5ERUQQCyqYAwoJV2FpdENhdXNlEhoKFldBSVRfQ0FVU0VfVU5TUEVDSUZJRUQQABITCg9XQUlUX0NBVVNFX1RVUk4QARIUChBXQUlUX0NBVVNFX0RFTEFZEAISFgoSV0FJVF9DQVVTRV9CQUNLT0ZGEAMSGAoUV0FJVF9DQVVTRV9OT19XT1JLRVIQBBITCg9XQUlUX0NBVVNFX1RZUEUQBRIVChFXQUlUX0NBVVNFX0NSRURJVBAGEhMKD1dBSVRfQ0FVU0VfV09SSxAHEhIKDldBSVRfQ0FVU0VfTE9HEAgSFAoQV0FJVF9DQVVTRV9PV05FUhAJEhUKEVdBSVRfQ0FVU0VfRU5ESU5HEAoSFwoTV0FJVF9DQVVTRV9USFJPVFRMRRALEhYKEldBSVRfQ0FVU0VfU1VTUEVDVBAMEhQKEFdBSVRfQ0FVU0VfSU5QVVQQDRIZChVXQUlUX0NBVVNFX1NFUklBTF9LRVkQDhIVChFXQUlUX0NBVVNFX1BBVVNFRBAPEhcKE1dBSVRfQ0FVU0VfU1VCVEFTS1MQEDKjBwoGQnJva2VyEkEKB0Nvbm5lY3QSGC5hZ2VudGh1Yi52MS5DbGllbnRGcmFtZRoYLmFnZW50aHViLnYxLlNlcnZlckZyYW1lKAEwARJECgdQdWJsaXNoEhsuYWdlbnRodWIudjEuUHVibGlzaFJlcXVlc3QaHC5hZ2VudGh1Yi52MS5QdWJsaXNoUmVzcG9uc2USRAoHR2V0VGFzaxIbLmFnZW50aHViLnYxLkdldFRhc2tSZXF1ZXN0GhwuYWdlbnRodWIudjEuR2V0VGFza1Jlc3BvbnNlElAKC0dldFRhc2tUcmVlEh8uYWdlbnRodWIudjEuR2V0VGFza1RyZWVSZXF1ZXN0GiAuYWdlbnRodWIudjEuR2V0VGFza1RyZWVSZXNwb25zZRJNCgpDYW5jZWxUYXNrEh4uYWdlbnRodWIudjEuQ2FuY2VsVGFza1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5DYW5jZWxUYXNrUmVzcG9uc2USSgoJTGlzdFRhc2tzEh0uYWdlbnRodWIudjEuTGlzdFRhc2tzUmVxdWVzdBoeLmFnZW50aHViLnYxLkxpc3RUYXNrc1Jlc3BvbnNlEk0KCldhdGNoVGFza3MSHi5hZ2VudGh1Yi52MS5XYXRjaFRhc2tzUmVxdWVzdBofLmFnZW50aHViLnYxLldhdGNoVGFza3NSZXNwb25zZRJPCgpSZWFkRXZlbnRzEh4uYWdlbnRodWIudjEuUmVhZEV2ZW50c1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5SZWFkRXZlbnRzUmVzcG9uc2UwARJKCglTZW5kSW5wdXQSHS5hZ2VudGh1Yi52MS5TZW5kSW5wdXRSZXF1ZXN0Gh4uYWdlbnRodWIudjEuU2VuZElucHV0UmVzcG9uc2USUAoLU2VhcmNoVGFza3MSHy5hZ2VudGh1Yi52MS5TZWFyY2hUYXNrc1JlcXVlc3QaIC5hZ2VudGh1Yi52MS5TZWFyY2hUYXNrc1Jlc3BvbnNlEkEKBkxvY2F0ZRIaLmFnZW50aHViLnYxLkxvY2F0ZVJlcXVlc3QaGy5hZ2VudGh1Yi52MS5Mb2NhdGVSZXNwb25zZRJcCg9EZXNjcmliZUNsdXN0ZXISIy5hZ2VudGh1Yi52MS5EZXNjcmliZUNsdXN0ZXJSZXF1ZXN0GiQuYWdlbnRodWIudjEuRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2ViBnByb3RvMw", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.PublishRequest
@@ -340,6 +340,147 @@ export const GetTaskResponseSchema: GenMessage<GetTaskResponse> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_broker, 4);
 
 /**
+ * @generated from message agenthub.v1.GetTaskTreeRequest
+ */
+export type GetTaskTreeRequest = Message<"agenthub.v1.GetTaskTreeRequest"> & {
+  /**
+   * @generated from field: string task_id = 1;
+   */
+  taskId: string;
+
+  /**
+   * Its mailbox. If empty, all unfinished tasks are searched.
+   *
+   * @generated from field: string mailbox = 2;
+   */
+  mailbox: string;
+};
+
+/**
+ * Describes the message agenthub.v1.GetTaskTreeRequest.
+ * Use `create(GetTaskTreeRequestSchema)` to create a new message.
+ */
+export const GetTaskTreeRequestSchema: GenMessage<GetTaskTreeRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 5);
+
+/**
+ * @generated from message agenthub.v1.GetTaskTreeResponse
+ */
+export type GetTaskTreeResponse = Message<"agenthub.v1.GetTaskTreeResponse"> & {
+  /**
+   * In depth-first order, starting with the requested task. Siblings are in order of creation.
+   *
+   * @generated from field: repeated agenthub.v1.TreeTask tasks = 1;
+   */
+  tasks: TreeTask[];
+
+  /**
+   * The `Task.budget` of the requested task.
+   *
+   * @generated from field: uint64 budget = 2;
+   */
+  budget: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.GetTaskTreeResponse.
+ * Use `create(GetTaskTreeResponseSchema)` to create a new message.
+ */
+export const GetTaskTreeResponseSchema: GenMessage<GetTaskTreeResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 6);
+
+/**
+ * A task in a tree.
+ *
+ * @generated from message agenthub.v1.TreeTask
+ */
+export type TreeTask = Message<"agenthub.v1.TreeTask"> & {
+  /**
+   * 0 for the requested task, 1 for its children, and so on.
+   *
+   * @generated from field: uint32 depth = 1;
+   */
+  depth: number;
+
+  /**
+   * @generated from field: string mailbox = 2;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string id = 3;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string type = 4;
+   */
+  type: string;
+
+  /**
+   * @generated from field: agenthub.v1.TaskState state = 5;
+   */
+  state: TaskState;
+
+  /**
+   * Why it has not ended.
+   *
+   * @generated from field: agenthub.v1.WaitCause waits_for = 6;
+   */
+  waitsFor: WaitCause;
+
+  /**
+   * It is the root of its own sub-tasks, which are not listed unless it is the requested task.
+   *
+   * @generated from field: bool detached = 7;
+   */
+  detached: boolean;
+
+  /**
+   * Unix milliseconds, or 0. `started_at_ms` is that of its last delivery.
+   *
+   * @generated from field: int64 accepted_at_ms = 8;
+   */
+  acceptedAtMs: bigint;
+
+  /**
+   * @generated from field: int64 started_at_ms = 9;
+   */
+  startedAtMs: bigint;
+
+  /**
+   * @generated from field: int64 finished_at_ms = 10;
+   */
+  finishedAtMs: bigint;
+
+  /**
+   * Its own cost, and whether a worker has reported it. Otherwise it is the estimate.
+   *
+   * @generated from field: uint64 cost = 11;
+   */
+  cost: bigint;
+
+  /**
+   * @generated from field: bool cost_reported = 12;
+   */
+  costReported: boolean;
+
+  /**
+   * The cost of the task and its descendants.
+   *
+   * @generated from field: uint64 total_cost = 13;
+   */
+  totalCost: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.TreeTask.
+ * Use `create(TreeTaskSchema)` to create a new message.
+ */
+export const TreeTaskSchema: GenMessage<TreeTask> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 7);
+
+/**
  * @generated from message agenthub.v1.TaskWait
  */
 export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
@@ -422,6 +563,21 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
    * @generated from field: string blocked_by = 12;
    */
   blockedBy: string;
+
+  /**
+   * If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. The
+   * last one is the task that really waits.
+   *
+   * @generated from field: repeated agenthub.v1.WaitStep chain = 13;
+   */
+  chain: WaitStep[];
+
+  /**
+   * The last task of `chain` is this task or an earlier one of `chain`, so none of them can ever end.
+   *
+   * @generated from field: bool cycle = 14;
+   */
+  cycle: boolean;
 };
 
 /**
@@ -429,7 +585,36 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
  * Use `create(TaskWaitSchema)` to create a new message.
  */
 export const TaskWaitSchema: GenMessage<TaskWait> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 5);
+  messageDesc(file_agenthub_v1_broker, 8);
+
+/**
+ * A task that another one waits for.
+ *
+ * @generated from message agenthub.v1.WaitStep
+ */
+export type WaitStep = Message<"agenthub.v1.WaitStep"> & {
+  /**
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+
+  /**
+   * @generated from field: agenthub.v1.WaitCause cause = 3;
+   */
+  cause: WaitCause;
+};
+
+/**
+ * Describes the message agenthub.v1.WaitStep.
+ * Use `create(WaitStepSchema)` to create a new message.
+ */
+export const WaitStepSchema: GenMessage<WaitStep> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 9);
 
 /**
  * @generated from message agenthub.v1.CancelTaskRequest
@@ -458,7 +643,7 @@ export type CancelTaskRequest = Message<"agenthub.v1.CancelTaskRequest"> & {
  * Use `create(CancelTaskRequestSchema)` to create a new message.
  */
 export const CancelTaskRequestSchema: GenMessage<CancelTaskRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 6);
+  messageDesc(file_agenthub_v1_broker, 10);
 
 /**
  * @generated from message agenthub.v1.CancelTaskResponse
@@ -475,7 +660,7 @@ export type CancelTaskResponse = Message<"agenthub.v1.CancelTaskResponse"> & {
  * Use `create(CancelTaskResponseSchema)` to create a new message.
  */
 export const CancelTaskResponseSchema: GenMessage<CancelTaskResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 7);
+  messageDesc(file_agenthub_v1_broker, 11);
 
 /**
  * @generated from message agenthub.v1.ListTasksRequest
@@ -538,7 +723,7 @@ export type ListTasksRequest = Message<"agenthub.v1.ListTasksRequest"> & {
  * Use `create(ListTasksRequestSchema)` to create a new message.
  */
 export const ListTasksRequestSchema: GenMessage<ListTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 8);
+  messageDesc(file_agenthub_v1_broker, 12);
 
 /**
  * @generated from message agenthub.v1.ListTasksResponse
@@ -569,7 +754,7 @@ export type ListTasksResponse = Message<"agenthub.v1.ListTasksResponse"> & {
  * Use `create(ListTasksResponseSchema)` to create a new message.
  */
 export const ListTasksResponseSchema: GenMessage<ListTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 9);
+  messageDesc(file_agenthub_v1_broker, 13);
 
 /**
  * @generated from message agenthub.v1.WatchTasksRequest
@@ -602,7 +787,7 @@ export type WatchTasksRequest = Message<"agenthub.v1.WatchTasksRequest"> & {
  * Use `create(WatchTasksRequestSchema)` to create a new message.
  */
 export const WatchTasksRequestSchema: GenMessage<WatchTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 10);
+  messageDesc(file_agenthub_v1_broker, 14);
 
 /**
  * @generated from message agenthub.v1.WatchTasksResponse
@@ -634,7 +819,7 @@ export type WatchTasksResponse = Message<"agenthub.v1.WatchTasksResponse"> & {
  * Use `create(WatchTasksResponseSchema)` to create a new message.
  */
 export const WatchTasksResponseSchema: GenMessage<WatchTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 11);
+  messageDesc(file_agenthub_v1_broker, 15);
 
 /**
  * A state change of a task.
@@ -711,7 +896,7 @@ export type TaskEvent = Message<"agenthub.v1.TaskEvent"> & {
  * Use `create(TaskEventSchema)` to create a new message.
  */
 export const TaskEventSchema: GenMessage<TaskEvent> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 12);
+  messageDesc(file_agenthub_v1_broker, 16);
 
 /**
  * @generated from message agenthub.v1.ReadEventsRequest
@@ -740,7 +925,7 @@ export type ReadEventsRequest = Message<"agenthub.v1.ReadEventsRequest"> & {
  * Use `create(ReadEventsRequestSchema)` to create a new message.
  */
 export const ReadEventsRequestSchema: GenMessage<ReadEventsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 13);
+  messageDesc(file_agenthub_v1_broker, 17);
 
 /**
  * @generated from message agenthub.v1.ReadEventsResponse
@@ -766,7 +951,7 @@ export type ReadEventsResponse = Message<"agenthub.v1.ReadEventsResponse"> & {
  * Use `create(ReadEventsResponseSchema)` to create a new message.
  */
 export const ReadEventsResponseSchema: GenMessage<ReadEventsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 14);
+  messageDesc(file_agenthub_v1_broker, 18);
 
 /**
  * @generated from message agenthub.v1.SendInputRequest
@@ -811,7 +996,7 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
  * Use `create(SendInputRequestSchema)` to create a new message.
  */
 export const SendInputRequestSchema: GenMessage<SendInputRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 15);
+  messageDesc(file_agenthub_v1_broker, 19);
 
 /**
  * @generated from message agenthub.v1.SendInputResponse
@@ -837,7 +1022,7 @@ export type SendInputResponse = Message<"agenthub.v1.SendInputResponse"> & {
  * Use `create(SendInputResponseSchema)` to create a new message.
  */
 export const SendInputResponseSchema: GenMessage<SendInputResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 16);
+  messageDesc(file_agenthub_v1_broker, 20);
 
 /**
  * A task must match all filters that are set.
@@ -930,7 +1115,7 @@ export type SearchTasksRequest = Message<"agenthub.v1.SearchTasksRequest"> & {
  * Use `create(SearchTasksRequestSchema)` to create a new message.
  */
 export const SearchTasksRequestSchema: GenMessage<SearchTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 17);
+  messageDesc(file_agenthub_v1_broker, 21);
 
 /**
  * @generated from message agenthub.v1.SearchTasksResponse
@@ -963,7 +1148,7 @@ export type SearchTasksResponse = Message<"agenthub.v1.SearchTasksResponse"> & {
  * Use `create(SearchTasksResponseSchema)` to create a new message.
  */
 export const SearchTasksResponseSchema: GenMessage<SearchTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 18);
+  messageDesc(file_agenthub_v1_broker, 22);
 
 /**
  * @generated from message agenthub.v1.HistoryGap
@@ -987,7 +1172,7 @@ export type HistoryGap = Message<"agenthub.v1.HistoryGap"> & {
  * Use `create(HistoryGapSchema)` to create a new message.
  */
 export const HistoryGapSchema: GenMessage<HistoryGap> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 19);
+  messageDesc(file_agenthub_v1_broker, 23);
 
 /**
  * @generated from message agenthub.v1.LocateRequest
@@ -1004,7 +1189,7 @@ export type LocateRequest = Message<"agenthub.v1.LocateRequest"> & {
  * Use `create(LocateRequestSchema)` to create a new message.
  */
 export const LocateRequestSchema: GenMessage<LocateRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 20);
+  messageDesc(file_agenthub_v1_broker, 24);
 
 /**
  * @generated from message agenthub.v1.LocateResponse
@@ -1045,7 +1230,7 @@ export type LocateResponse = Message<"agenthub.v1.LocateResponse"> & {
  * Use `create(LocateResponseSchema)` to create a new message.
  */
 export const LocateResponseSchema: GenMessage<LocateResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 21);
+  messageDesc(file_agenthub_v1_broker, 25);
 
 /**
  * @generated from message agenthub.v1.MailboxPart
@@ -1077,7 +1262,7 @@ export type MailboxPart = Message<"agenthub.v1.MailboxPart"> & {
  * Use `create(MailboxPartSchema)` to create a new message.
  */
 export const MailboxPartSchema: GenMessage<MailboxPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 22);
+  messageDesc(file_agenthub_v1_broker, 26);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterRequest
@@ -1090,7 +1275,7 @@ export type DescribeClusterRequest = Message<"agenthub.v1.DescribeClusterRequest
  * Use `create(DescribeClusterRequestSchema)` to create a new message.
  */
 export const DescribeClusterRequestSchema: GenMessage<DescribeClusterRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 23);
+  messageDesc(file_agenthub_v1_broker, 27);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterResponse
@@ -1131,7 +1316,7 @@ export type DescribeClusterResponse = Message<"agenthub.v1.DescribeClusterRespon
  * Use `create(DescribeClusterResponseSchema)` to create a new message.
  */
 export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 24);
+  messageDesc(file_agenthub_v1_broker, 28);
 
 /**
  * A broker and its load.
@@ -1225,7 +1410,7 @@ export type BrokerView = Message<"agenthub.v1.BrokerView"> & {
  * Use `create(BrokerViewSchema)` to create a new message.
  */
 export const BrokerViewSchema: GenMessage<BrokerView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 25);
+  messageDesc(file_agenthub_v1_broker, 29);
 
 /**
  * @generated from enum agenthub.v1.TaskState
@@ -1434,6 +1619,13 @@ export const WaitCause = {
    * @generated from enum value: WAIT_CAUSE_PAUSED = 15;
    */
   PAUSED: 15,
+
+  /**
+   * A worker holds it, and its handler has given up its slot to wait for sub-tasks.
+   *
+   * @generated from enum value: WAIT_CAUSE_SUBTASKS = 16;
+   */
+  SUBTASKS: 16,
 } as const;
 
 /**
@@ -1483,6 +1675,16 @@ export const Broker: GenService<{
     methodKind: "unary";
     input: typeof GetTaskRequestSchema;
     output: typeof GetTaskResponseSchema;
+  },
+  /**
+   * Returns a task and its descendants, or NOT_FOUND. The caller must be allowed to see the task.
+   *
+   * @generated from rpc agenthub.v1.Broker.GetTaskTree
+   */
+  getTaskTree: {
+    methodKind: "unary";
+    input: typeof GetTaskTreeRequestSchema;
+    output: typeof GetTaskTreeResponseSchema;
   },
   /**
    * Cancels a task. The call succeeds even if the task is finished or unknown; see the outcome. A finished task is only

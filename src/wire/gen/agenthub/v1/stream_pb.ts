@@ -6,7 +6,7 @@
 
 import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Content, Input, Result, Task } from "./task_pb.ts";
+import type { Content, Input, Outcome, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuEBCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAQgcKBWV2ZW50IkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMiQAoIUXVlc3Rpb24SJQoHY29udGVudBgBIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi7QEKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0iNwoLVGFza1JlY29yZHMSKAoHcmVjb3JkcxgBIAMoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmRiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuEBCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAQgcKBWV2ZW50IkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMiQAoIUXVlc3Rpb24SJQoHY29udGVudBgBIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgilgIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlciJgCgpUcmVlTGVkZ2VyEhoKDXJlcG9ydGVkX2Nvc3QYASABKARIAIgBARIkCgVub2RlcxgCIAMoCzIVLmFnZW50aHViLnYxLlRyZWVOb2RlQhAKDl9yZXBvcnRlZF9jb3N0IokCCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAyI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZGIGcHJvdG8z", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -215,6 +215,13 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
    * @generated from field: uint32 event_count = 8;
    */
   eventCount: number;
+
+  /**
+   * Set if the task has sub-tasks or a reported cost. Unset in the search index and in API responses.
+   *
+   * @generated from field: agenthub.v1.TreeLedger ledger = 9;
+   */
+  ledger?: TreeLedger | undefined;
 };
 
 /**
@@ -223,6 +230,127 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
  */
 export const TaskRecordSchema: GenMessage<TaskRecord> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 4);
+
+/**
+ * The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
+ *
+ * @generated from message agenthub.v1.TreeLedger
+ */
+export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
+  /**
+   * The sum of the task's own `Settlement.cost`.
+   *
+   * @generated from field: optional uint64 reported_cost = 1;
+   */
+  reportedCost?: bigint | undefined;
+
+  /**
+   * In order of creation.
+   *
+   * @generated from field: repeated agenthub.v1.TreeNode nodes = 2;
+   */
+  nodes: TreeNode[];
+};
+
+/**
+ * Describes the message agenthub.v1.TreeLedger.
+ * Use `create(TreeLedgerSchema)` to create a new message.
+ */
+export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 5);
+
+/**
+ * A descendant of the root of a tree.
+ *
+ * @generated from message agenthub.v1.TreeNode
+ */
+export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
+  /**
+   * The nodes of a tree are numbered from 1. The root has the number 0.
+   *
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * @generated from field: uint32 parent = 2;
+   */
+  parent: number;
+
+  /**
+   * The mailbox that the publisher named, without the namespace.
+   *
+   * @generated from field: string mailbox = 3;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string id = 4;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string type = 5;
+   */
+  type: string;
+
+  /**
+   * @generated from field: bool detached = 6;
+   */
+  detached: boolean;
+
+  /**
+   * The shard that the task was sent to.
+   *
+   * @generated from field: uint32 shard = 7;
+   */
+  shard: number;
+
+  /**
+   * What the task counts against the budget: `Task.cost` until it has ended, and then what it has cost.
+   *
+   * @generated from field: uint64 cost = 8;
+   */
+  cost: bigint;
+
+  /**
+   * Whether `cost` was reported by a worker.
+   *
+   * @generated from field: bool cost_reported = 9;
+   */
+  costReported: boolean;
+
+  /**
+   * Unset until the task has ended.
+   *
+   * @generated from field: agenthub.v1.Outcome outcome = 10;
+   */
+  outcome: Outcome;
+
+  /**
+   * Unix milliseconds, or 0.
+   *
+   * @generated from field: int64 accepted_at_ms = 11;
+   */
+  acceptedAtMs: bigint;
+
+  /**
+   * @generated from field: int64 started_at_ms = 12;
+   */
+  startedAtMs: bigint;
+
+  /**
+   * @generated from field: int64 finished_at_ms = 13;
+   */
+  finishedAtMs: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.TreeNode.
+ * Use `create(TreeNodeSchema)` to create a new message.
+ */
+export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 6);
 
 /**
  * A batch of records for the search index.
@@ -241,5 +369,5 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 5);
+  messageDesc(file_agenthub_v1_stream, 7);
 

@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLBBQoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJYCgdDb250ZW50Eg4KBHRleHQYASABKAlIABIOCgRqc29uGAIgASgJSAASDgoEZGF0YRgDIAEoDEgAEhQKDGNvbnRlbnRfdHlwZRgEIAEoCUIHCgV2YWx1ZSJJCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAyJXCgxDb250aW51YXRpb24SIwoFc3RhdGUYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiIKBmlucHV0cxgCIAMoCzISLmFnZW50aHViLnYxLklucHV0IikKBlJlcGVhdBIMCgRjcm9uGAEgASgJEhEKCXRpbWVfem9uZRgCIAEoCSLcAgoGUmVzdWx0Eg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSJQoHb3V0Y29tZRgFIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSEAoIZXhlY3V0b3IYBiABKAkSDwoHcGF5bG9hZBgHIAEoDBIUCgxjb250ZW50X3R5cGUYCCABKAkSDQoFZXJyb3IYCSABKAkSEAoIYXR0ZW1wdHMYCiABKA0SFgoOZmluaXNoZWRfYXRfbXMYCyABKAMSMQoHaGVhZGVycxgMIAMoCzIgLmFnZW50aHViLnYxLlJlc3VsdC5IZWFkZXJzRW50cnkSEgoKY29udGV4dF9pZBgNIAEoCRouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUoECBcQGCKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqjAEKCkJ1c3lQb2xpY3kSGwoXQlVTWV9QT0xJQ1lfVU5TUEVDSUZJRUQQABIVChFCVVNZX1BPTElDWV9RVUVVRRABEhcKE0JVU1lfUE9MSUNZX1JFUExBQ0UQAhIZChVCVVNZX1BPTElDWV9JTlRFUlJVUFQQAxIWChJCVVNZX1BPTElDWV9SRUpFQ1QQBCqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSL6BQoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJxCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0iWAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAlCBwoFdmFsdWUiSQoFSW5wdXQSCgoCaWQYASABKAkSJQoHY29udGVudBgCIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAyABKAMiVwoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dCIpCgZSZXBlYXQSDAoEY3JvbhgBIAEoCRIRCgl0aW1lX3pvbmUYAiABKAki3AIKBlJlc3VsdBIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEiUKB291dGNvbWUYBSABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhAKCGV4ZWN1dG9yGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEg0KBWVycm9yGAkgASgJEhAKCGF0dGVtcHRzGAogASgNEhYKDmZpbmlzaGVkX2F0X21zGAsgASgDEjEKB2hlYWRlcnMYDCADKAsyIC5hZ2VudGh1Yi52MS5SZXN1bHQuSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFKBAgXEBgirAEKCFByb2dyZXNzEg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSEQoJcmVxdWVzdGVyGAMgASgJEhAKCGV4ZWN1dG9yGAQgASgJEg8KB3BlcmNlbnQYBSABKA0SDwoHbWVzc2FnZRgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRIVCg11cGRhdGVkX2F0X21zGAkgASgDKooBCghQcmlvcml0eRIYChRQUklPUklUWV9VTlNQRUNJRklFRBAAEhAKDFBSSU9SSVRZX0xPVxABEhMKD1BSSU9SSVRZX01FRElVTRACEhEKDVBSSU9SSVRZX0hJR0gQAxIVChFQUklPUklUWV9DUklUSUNBTBAEEhMKD1BSSU9SSVRZX1VSR0VOVBAFKowBCgpCdXN5UG9saWN5EhsKF0JVU1lfUE9MSUNZX1VOU1BFQ0lGSUVEEAASFQoRQlVTWV9QT0xJQ1lfUVVFVUUQARIXChNCVVNZX1BPTElDWV9SRVBMQUNFEAISGQoVQlVTWV9QT0xJQ1lfSU5URVJSVVBUEAMSFgoSQlVTWV9QT0xJQ1lfUkVKRUNUEAQqkAEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhUKEU9VVENPTUVfU1VDQ0VFREVEEAESEgoOT1VUQ09NRV9GQUlMRUQQAhIVChFPVVRDT01FX0NBTkNFTExFRBADEhMKD09VVENPTUVfRVhQSVJFRBAEEhUKEU9VVENPTUVfREVMSVZFUkVEEAViBnByb3RvMw");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -232,6 +232,24 @@ export type Task = Message<"agenthub.v1.Task"> & {
    * @generated from field: uint32 cost = 28;
    */
   cost: number;
+
+  /**
+   * Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
+   * it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
+   * Needs `Welcome.level` 3, and the permission to work on the parent's mailbox.
+   *
+   * @generated from field: agenthub.v1.TaskParent parent = 29;
+   */
+  parent?: TaskParent | undefined;
+
+  /**
+   * The most that this task and all its sub-tasks may cost. A sub-task whose `cost` exceeds what remains is refused with
+   * RESOURCE_EXHAUSTED and the limit `task.budget`. 0 means no budget. Only for a task without a parent, or a detached
+   * one. Needs `Welcome.level` 3.
+   *
+   * @generated from field: uint64 budget = 30;
+   */
+  budget: bigint;
 };
 
 /**
@@ -240,6 +258,56 @@ export type Task = Message<"agenthub.v1.Task"> & {
  */
 export const TaskSchema: GenMessage<Task> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 0);
+
+/**
+ * The place of a sub-task in its tree.
+ *
+ * @generated from message agenthub.v1.TaskParent
+ */
+export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
+  /**
+   * The parent's mailbox, as its publisher named it, and its id.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string id = 2;
+   */
+  id: string;
+
+  /**
+   * The sub-task is not cancelled when its parent ends, does not get its deadline, and is the root of its own sub-tasks.
+   *
+   * @generated from field: bool detached = 3;
+   */
+  detached: boolean;
+
+  /**
+   * Set by the broker: the root of the parent's tree, and the number of the sub-task's ancestors.
+   *
+   * @generated from field: string root_mailbox = 4;
+   */
+  rootMailbox: string;
+
+  /**
+   * @generated from field: string root_id = 5;
+   */
+  rootId: string;
+
+  /**
+   * @generated from field: uint32 depth = 6;
+   */
+  depth: number;
+};
+
+/**
+ * Describes the message agenthub.v1.TaskParent.
+ * Use `create(TaskParentSchema)` to create a new message.
+ */
+export const TaskParentSchema: GenMessage<TaskParent> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 1);
 
 /**
  * A chunk of output, a question, an input or a saved state.
@@ -285,7 +353,7 @@ export type Content = Message<"agenthub.v1.Content"> & {
  * Use `create(ContentSchema)` to create a new message.
  */
 export const ContentSchema: GenMessage<Content> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 1);
+  messageDesc(file_agenthub_v1_task, 2);
 
 /**
  * The answer to a question of a suspended task.
@@ -318,7 +386,7 @@ export type Input = Message<"agenthub.v1.Input"> & {
  * Use `create(InputSchema)` to create a new message.
  */
 export const InputSchema: GenMessage<Input> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 2);
+  messageDesc(file_agenthub_v1_task, 3);
 
 /**
  * What earlier deliveries of a task left for the next one.
@@ -346,7 +414,7 @@ export type Continuation = Message<"agenthub.v1.Continuation"> & {
  * Use `create(ContinuationSchema)` to create a new message.
  */
 export const ContinuationSchema: GenMessage<Continuation> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 3);
+  messageDesc(file_agenthub_v1_task, 4);
 
 /**
  * When a schedule runs.
@@ -375,7 +443,7 @@ export type Repeat = Message<"agenthub.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 4);
+  messageDesc(file_agenthub_v1_task, 5);
 
 /**
  * The outcome of a task. It stays in the mailbox `reply:<requester>` until a session of the requester has acknowledged
@@ -469,7 +537,7 @@ export type Result = Message<"agenthub.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 5);
+  messageDesc(file_agenthub_v1_task, 6);
 
 /**
  * The interim state of a task. Best effort: only the latest one is kept, and none survives a restart.
@@ -534,7 +602,7 @@ export type Progress = Message<"agenthub.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 6);
+  messageDesc(file_agenthub_v1_task, 7);
 
 /**
  * Five levels. A mailbox delivers higher ones first, and tasks of the same level in the order of their acceptance.
