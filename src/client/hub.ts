@@ -51,6 +51,8 @@ import type { SearchFilters } from './task-search.ts';
 import { TaskSearch } from './task-search.ts';
 import type { EventsOptions, StreamOptions } from './task-stream.ts';
 import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './task-stream.ts';
+import type { TaskTree } from './task-tree.ts';
+import { taskTreeOf } from './task-tree.ts';
 import type { ClientTraces } from './traces.ts';
 import type { TypedHandler } from './typed-handler.ts';
 import { withValidation } from './typed-handler.ts';
@@ -298,13 +300,37 @@ export class Hub implements AsyncDisposable {
     readonly includeResult?: boolean | undefined;
     /** Whether to include the record of an ended task, if the broker's history has one. Needs `mailbox`. */
     readonly includeHistory?: boolean | undefined;
+    /** Whether to include why the task has not ended, as `wait`. */
+    readonly explain?: boolean | undefined;
   }): Promise<TaskInfo | undefined> {
     const { mailbox = '', includeTask = false, includeResult = false, includeHistory = false } = task;
     const id = name(task.id, 'id');
     try {
-      const request = { taskId: id, mailbox, includeTask, includeResult, includeHistory };
-      const { task: view, result, record } = await this.call(Broker.method.getTask, request);
-      return view && new TaskInfo(view, result, record);
+      const request = {
+        taskId: id,
+        mailbox,
+        includeTask,
+        includeResult,
+        includeHistory,
+        explain: task.explain === true,
+      };
+      const { task: view, result, record, wait } = await this.call(Broker.method.getTask, request);
+      return view && new TaskInfo(view, result, record, wait);
+    } catch (error) {
+      if (error instanceof HubError && error.code === 'not_found') return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * A task and its sub-tasks, with their states and costs; undefined if the task is unknown. A task that has ended is
+   * only found with its mailbox.
+   */
+  async taskTree(id: string, mailbox?: Mailbox): Promise<TaskTree | undefined> {
+    checkStreamsLevel(this.featureLevel, 'sub-tasks');
+    const request = { taskId: name(id, 'id'), mailbox: nameOf(mailbox ?? '') };
+    try {
+      return taskTreeOf(await this.call(Broker.method.getTaskTree, request));
     } catch (error) {
       if (error instanceof HubError && error.code === 'not_found') return undefined;
       throw error;
@@ -583,6 +609,8 @@ export class Hub implements AsyncDisposable {
     if (outgoing.retain) checkStreamsLevel(this.featureLevel, 'retained tasks', 'task.retain');
     if (outgoing.serialKey) checkStreamsLevel(this.featureLevel, 'serial keys', 'task.serialKey');
     if (outgoing.fairnessKey) checkStreamsLevel(this.featureLevel, 'fairness keys', 'task.fairnessKey');
+    if (outgoing.parent) checkStreamsLevel(this.featureLevel, 'sub-tasks', 'task.parent');
+    if (outgoing.budget) checkStreamsLevel(this.featureLevel, 'budgets', 'task.budget');
     return outgoing;
   }
 

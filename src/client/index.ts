@@ -20,7 +20,17 @@ export type {
 } from './messages.ts';
 export type { BusyPolicy, TaskKeys } from './task-keys.ts';
 export type { BatchOutcome, PublishOutcome, TaskHandle } from './publisher.ts';
-export type { OpenQuestion, TaskCause, TaskInfo, TaskQuery, TaskRecord, TaskState } from './task-query.ts';
+export type {
+  OpenQuestion,
+  TaskCause,
+  TaskInfo,
+  TaskQuery,
+  TaskRecord,
+  TaskState,
+  TaskWait,
+} from './task-query.ts';
+export type { ParentInput, TaskParent } from './task-parent.ts';
+export type { TaskTree, TreeTask } from './task-tree.ts';
 export type { HistoryGap, SearchFilters, TaskSearch } from './task-search.ts';
 export type { EventsOptions, StreamOptions, TaskStream } from './task-stream.ts';
 export type {

@@ -19,6 +19,8 @@ import { parseJson } from './json.ts';
 import { decodeText, encodePayload } from './payload.ts';
 import type { BusyPolicy, TaskKeys } from './task-keys.ts';
 import { BUSY_POLICIES, keyFieldsOf } from './task-keys.ts';
+import type { ParentInput, TaskParent } from './task-parent.ts';
+import { budgetOf, parentFieldsOf, parentOf } from './task-parent.ts';
 
 export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
 /** A mailbox hands out higher priorities first; `urgent` is the highest. */
@@ -73,6 +75,13 @@ export interface TaskInput extends TaskKeys {
    * reserve it at each delivery, until the handler's `reportCost` corrects it. Default 0.
    */
   readonly cost?: number | undefined;
+  /**
+   * The most that this task and all its sub-tasks may cost, in the unit of `cost`. A sub-task whose estimate exceeds
+   * what remains is refused. Only for a task without a parent, or a detached one. Default, or 0: no budget.
+   */
+  readonly budget?: number | undefined;
+  /** Makes the task a sub-task of an unfinished task. In a handler, `context.request` and `context.publish` set it. */
+  readonly parent?: ParentInput | undefined;
   /** Media type of the payload. Default: derived from the payload. */
   readonly contentType?: string | undefined;
   /** Headers, delivered with the payload. */
@@ -125,6 +134,8 @@ const TASK = optionNames<TaskInput>({
   backoffMs: true,
   maxRunMs: true,
   cost: true,
+  budget: true,
+  parent: true,
   contentType: true,
   headers: true,
   contextId: true,
@@ -188,6 +199,10 @@ export class ReceivedTask extends Body {
   readonly affinityKey: string | undefined;
   /** The publisher's estimate; undefined if it gave none, or 0. */
   readonly cost: number | undefined;
+  /** The most that the task and its sub-tasks may cost; undefined if it has no budget of its own. */
+  readonly budget: number | undefined;
+  /** Set if it is a sub-task. */
+  readonly parent: TaskParent | undefined;
 
   constructor(fields: ReadTaskFields, acceptedAtMs: number) {
     super(fields.payload, fields.contentType);
@@ -207,6 +222,8 @@ export class ReceivedTask extends Body {
     this.fairnessWeight = fields.fairnessWeight || undefined;
     this.affinityKey = fields.affinityKey || undefined;
     this.cost = fields.cost || undefined;
+    this.budget = fields.budget || undefined;
+    this.parent = fields.parent && parentOf(fields.parent);
   }
 
   /**
@@ -372,6 +389,8 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     fairnessWeight,
     affinityKey,
     cost: count(task.cost, 'task.cost'),
+    budget: budgetOf(task.budget),
+    parent: task.parent && parentFieldsOf(task.parent),
     hasChosenId: Boolean(task.id),
   };
 }

@@ -4,6 +4,7 @@ import type {
   ListTasksRequestSchema,
   ListTasksResponse,
   TaskView,
+  TaskWait as WireWait,
 } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState as WireState, WaitCause } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord as WireRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
@@ -56,7 +57,7 @@ export function stateOf(state: WireState): TaskState {
  * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
  * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
  * (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; or the broker (`log`, `owner`). A running task waits
- * for the `work`, and then for its `ending` to be stored. A suspended task waits for `input`.
+ * for the `work` or its `subtasks`, and then for its `ending` to be stored. A suspended task waits for `input`.
  */
 export type TaskCause =
   | 'turn'
@@ -74,6 +75,7 @@ export type TaskCause =
   | 'suspect'
   | 'input'
   | 'serial-key'
+  | 'subtasks'
   | 'unknown';
 
 /** The names of causes. */
@@ -94,7 +96,20 @@ export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
   [WaitCause.SUSPECT]: 'suspect',
   [WaitCause.INPUT]: 'input',
   [WaitCause.SERIAL_KEY]: 'serial-key',
+  [WaitCause.SUBTASKS]: 'subtasks',
 };
+
+/** Why a task has not ended. */
+export interface TaskWait {
+  readonly cause: TaskCause;
+  /**
+   * If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. The
+   * last one is the task that really waits.
+   */
+  readonly chain: readonly { readonly mailbox: string; readonly id: string; readonly cause: TaskCause }[];
+  /** The last task of `chain` is this task or an earlier one of `chain`, so none of them can ever end. */
+  readonly cycle: boolean;
+}
 
 /** Which tasks to list. */
 export interface TaskQuery {
@@ -174,8 +189,10 @@ export class TaskInfo {
   readonly question: OpenQuestion | undefined;
   /** Set if `includeHistory` was set, the task has ended, and the history has it. */
   readonly record: TaskRecord | undefined;
+  /** Set if `explain` was set and the task has not ended. */
+  readonly wait: TaskWait | undefined;
 
-  constructor(view: TaskView, result?: Result, record?: WireRecord) {
+  constructor(view: TaskView, result?: Result, record?: WireRecord, wait?: WireWait) {
     this.id = view.id;
     this.mailbox = view.mailbox;
     this.state = stateOf(view.state);
@@ -209,7 +226,13 @@ export class TaskInfo {
       atMs: Number(view.question.atMs),
     };
     this.record = record && new TaskRecord(record);
+    this.wait = wait && waitOf(wait);
   }
+}
+
+function waitOf({ cause, chain, cycle }: WireWait): TaskWait {
+  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: CAUSES[step.cause] }));
+  return { cause: CAUSES[cause], chain: steps, cycle };
 }
 
 /** An ended task, as the history stores it. */
@@ -288,5 +311,5 @@ export function receivedTask(task: Task, acceptedAtMs: number): ReceivedTask {
     delayMs: Number(delayMs),
     ttlMs: Number(ttlMs),
   };
-  return new ReceivedTask({ ...task, ...times }, acceptedAtMs);
+  return new ReceivedTask({ ...task, ...times, budget: Number(task.budget) }, acceptedAtMs);
 }

@@ -5,7 +5,7 @@ import { decode } from '../codec/decode.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { TextCache } from '../codec/text-cache.ts';
 import type { Continuation } from '../gen/agenthub/v1/task_pb.ts';
-import { ContinuationSchema } from '../gen/agenthub/v1/task_pb.ts';
+import { ContinuationSchema, TaskParentSchema } from '../gen/agenthub/v1/task_pb.ts';
 
 /** The scheduling keys of an `agenthub.v1.Task`, and their options. */
 export interface KeyFields {
@@ -15,6 +15,16 @@ export interface KeyFields {
   readonly fairnessKey: string;
   readonly fairnessWeight: number;
   readonly affinityKey: string;
+}
+
+/** The fields of an `agenthub.v1.TaskParent`. The broker sets the root and the depth. */
+export interface ParentFields {
+  readonly mailbox: string;
+  readonly id: string;
+  readonly detached: boolean;
+  readonly rootMailbox: string;
+  readonly rootId: string;
+  readonly depth: number;
 }
 
 /** The fields of an `agenthub.v1.Task`. Those that are 0 or empty are not written. */
@@ -47,6 +57,9 @@ export interface TaskFields extends Partial<KeyFields> {
   readonly noReply?: boolean | undefined;
   /** The estimated cost of one attempt. */
   readonly cost?: number | undefined;
+  readonly parent?: ParentFields | undefined;
+  /** The most that the task and its sub-tasks may cost. */
+  readonly budget?: number | undefined;
 }
 
 /** The fields of a delivered task that concern its worker. The payload is a view of the original bytes. */
@@ -91,6 +104,20 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
   number(writer, 0xd0, task.fairnessWeight ?? 0);
   text(writer, 0xda, task.affinityKey ?? '');
   number(writer, 0xe0, task.cost ?? 0);
+  if (task.parent !== undefined) writeParent(writer, task.parent);
+  number(writer, 0xf0, task.budget ?? 0);
+}
+
+function writeParent(writer: ByteWriter, parent: ParentFields): void {
+  writer.varint(0xea);
+  const length = writer.reserveLength();
+  text(writer, 0x0a, parent.mailbox);
+  text(writer, 0x12, parent.id);
+  number(writer, 0x18, parent.detached ? 1 : 0);
+  text(writer, 0x22, parent.rootMailbox);
+  text(writer, 0x2a, parent.rootId);
+  number(writer, 0x30, parent.depth);
+  writer.setLength(length);
 }
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
@@ -161,6 +188,8 @@ export class TaskReader {
     let fairnessWeight = 0;
     let affinityKey = '';
     let cost = 0;
+    let parent: ParentFields | undefined;
+    let budget = 0;
     task.open(bytes, start, end);
     while (task.next()) {
       const { field } = task;
@@ -248,6 +277,14 @@ export class TaskReader {
           task.expectVarint('task');
           cost = task.value;
           break;
+        case 29:
+          task.expectBytes('task');
+          parent = decode(TaskParentSchema, bytes.subarray(task.start, task.stop));
+          break;
+        case 30:
+          task.expectVarint('task');
+          budget = task.value;
+          break;
         default:
       }
     }
@@ -276,6 +313,8 @@ export class TaskReader {
       fairnessWeight,
       affinityKey,
       cost,
+      parent,
+      budget,
     };
   }
 

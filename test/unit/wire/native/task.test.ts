@@ -3,11 +3,21 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import type { Task } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { BusyPolicy, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy, TaskParentSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { TaskReader, writeTask } from '../../../../src/wire/native/task.ts';
 import { bytes, longText, task as taskWithoutKeys, text } from '../arbitrary.ts';
 
+const parent = fc
+  .record({
+    mailbox: text,
+    id: text,
+    detached: fc.boolean(),
+    rootMailbox: text,
+    rootId: text,
+    depth: fc.nat(),
+  })
+  .map((fields) => create(TaskParentSchema, fields));
 const scheduling = fc.record({
   serialKey: text,
   ifBusy: fc.constantFrom(...Object.values(BusyPolicy)),
@@ -15,6 +25,8 @@ const scheduling = fc.record({
   fairnessWeight: fc.integer({ min: 0, max: 1000 }),
   affinityKey: text,
   cost: fc.integer({ min: 0, max: 0xffff_ffff }),
+  parent: fc.option(parent, { nil: undefined }),
+  budget: fc.maxSafeNat().map(BigInt),
 });
 const task = fc
   .tuple(taskWithoutKeys, scheduling)
@@ -28,7 +40,7 @@ function fieldsOf(message: Task): TaskFields {
     delayMs: Number(delayMs),
     ttlMs: Number(ttlMs),
   };
-  return { ...rest, ...times };
+  return { ...rest, ...times, budget: Number(message.budget) };
 }
 
 function written(fields: TaskFields): Buffer {
