@@ -5,6 +5,7 @@ import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
+import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 
 /** Options of {@link KeyScheduler}. */
 export interface KeySchedulerOptions {
@@ -12,6 +13,7 @@ export interface KeySchedulerOptions {
   readonly serialKeys: SerialKeys;
   readonly ready: ReadyQueues;
   readonly leaseTable: LeaseTable;
+  readonly uncommitted: Uncommitted;
   readonly abortedLeases: AbortedLeases;
   readonly clock: Clock;
   /** Marks the mailbox for the next dispatch. */
@@ -39,7 +41,7 @@ export class KeyScheduler {
     // A task that has started keeps its key, although a replayed dead letter may be earlier.
     const rank = (slot: number): number => {
       if (tasks.state[slot] === State.leased) return 0;
-      return tasks.deliveries[slot]! > 0 && !(tasks.flags[slot]! & Flag.replayed) ? 1 : 2;
+      return this.hasReturned(slot) ? 1 : 2;
     };
     slots.sort((a, b) => rank(a) - rank(b) || tasks.order[a]! - tasks.order[b]!);
     for (const slot of slots) this.options.serialKeys.add(slot);
@@ -76,17 +78,25 @@ export class KeyScheduler {
     });
   }
 
-  /** Whether a session may reclaim a queued task: no worker holds another task with its key. */
+  /** Whether a session may reclaim a queued task: no other task with its key has started and not ended. */
   allowsReclaim(slot: number): boolean {
-    const { serialKeys, leaseTable } = this.options;
+    const { serialKeys, leaseTable, uncommitted } = this.options;
     const holder = serialKeys.queueOf(slot)?.holder ?? slot;
-    return holder === slot || !leaseTable.isHeld(holder);
+    if (holder === slot || leaseTable.hasEnded(holder)) return true;
+    const isIdle = uncommitted.transition[holder] === PendingTransition.none && !leaseTable.isHeld(holder);
+    return isIdle && !this.hasReturned(holder);
   }
 
-  /** Call when a session has reclaimed a task. The task is running, so it takes the key from any other. */
+  /** Call when a session has reclaimed a task. The task is running, so it takes the key from one that waits. */
   reclaimed(slot: number): void {
     const { serialKeys } = this.options;
     if (serialKeys.queueOf(slot)) this.reconsider(serialKeys.transfer(slot));
+  }
+
+  /** Whether the log shows that a task without a lease is between two deliveries. A replayed dead letter starts anew. */
+  private hasReturned(slot: number): boolean {
+    const { deliveries, flags } = this.options.state.tasks;
+    return deliveries[slot]! > 0 && !(flags[slot]! & Flag.replayed);
   }
 
   private needsKey(slot: number): boolean {

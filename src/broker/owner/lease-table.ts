@@ -93,7 +93,7 @@ export class LeaseTable {
     this.windows.count(slot, worker);
     const lease = this.leaseOf(slot);
     this.options.journal.lease(slot, lease.order, lease.delivery, worker.session, now);
-    this.dequeue(slot);
+    this.dequeue(slot, true);
     return lease;
   }
 
@@ -193,7 +193,8 @@ export class LeaseTable {
       journal.record.lease(sink.session, lease.order, lease.tag, slot, true);
       journal.touch();
     } else journal.lease(slot, lease.order, lease.delivery, sink.session, now);
-    this.dequeue(slot);
+    // The delivery has already used a turn. Another one, out of order, would move the virtual time past waiting keys.
+    this.dequeue(slot, false);
     if (this.state.tasks.flags[slot]! & Flag.suspect) this.startProbe(slot);
     this.options.reclaimed(slot);
   }
@@ -210,9 +211,9 @@ export class LeaseTable {
   }
 
   /** Removes the task from the ready queues, cancels its deadline timer and starts its run-time limit. */
-  private dequeue(slot: number): void {
+  private dequeue(slot: number, usesTurn: boolean): void {
     const { ready, timers } = this.options;
-    ready.remove(slot, true);
+    ready.remove(slot, usesTurn);
     timers.clear(slot);
     this.limitRun(slot);
   }
@@ -388,6 +389,11 @@ export class LeaseTable {
     return (
       this.state.tasks.deliveries[slot]! + (this.isLeasePending(slot) && !this.resumed.has(slot) ? 1 : 0)
     );
+  }
+
+  /** Like {@link delivery}, but also counts a delivery of a former owner of which only events have reached the log. */
+  lastKnownDelivery(slot: number): number {
+    return Math.max(this.delivery(slot), this.state.streams.get(slot)?.writer?.delivery ?? 0);
   }
 
   /** The highest number that any delivery of the task has had. */

@@ -371,7 +371,7 @@ export class Transitions {
       tasks.order[slot]!,
       tasks.tag[slot]!,
       slot,
-      leaseTable.delivery(slot),
+      leaseTable.lastKnownDelivery(slot),
       reason,
       failureText(error, by, by.executor || (leaseTable.isHeld(slot) ? leaseTable.executor(slot) : '')),
       counts,

@@ -41,9 +41,4 @@ export class FairnessChecker {
     }
     this.waits.set(queue, waits);
   }
-
-  /** Call when a worker reclaims a task, which uses up a turn like a delivery. */
-  reclaimed({ task, mailbox, priority }: LiveTask): void {
-    this.waits.get(`${mailbox} ${priority}`)?.delete(task.fairnessKey);
-  }
 }

@@ -49,13 +49,6 @@ class KeyWatcher {
     });
   }
 
-  reclaiming(leaseTable: LeaseTable, slot: number): void {
-    this.check(leaseTable, ({ view, fairness }) => {
-      const task = view.at(slot);
-      if (task) fairness.reclaimed(task);
-    });
-  }
-
   aborting(leaseTable: LeaseTable, slot: number): void {
     this.check(leaseTable, ({ view, serialKeys }) => {
       const task = view.at(slot);
@@ -93,11 +86,6 @@ replace<LeaseTable, [number]>(LeaseTable, 'grant', (self, original, args) => {
   const lease = original(...args);
   watcher?.granted(self, args[0]);
   return lease;
-});
-
-replace<LeaseTable, [number]>(LeaseTable, 'reclaim', (self, original, args) => {
-  watcher?.reclaiming(self, args[0]);
-  return original(...args);
 });
 
 replace<LeaseTable, [number]>(LeaseTable, 'abort', (self, original, args) => {
