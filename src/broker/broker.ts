@@ -539,6 +539,7 @@ export class Broker {
     this.links?.stop();
     this.router.stop();
     this.shards.stop();
+    this.relayServer.close();
   }
 
   /** The shard that a mailbox lives in. */

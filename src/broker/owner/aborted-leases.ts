@@ -50,6 +50,12 @@ export class AbortedLeases {
     if ((this.leases.get(key)?.epoch ?? lease.epoch) === lease.epoch) this.stop(key);
   }
 
+  /** Cancels the grace periods, without calling their callbacks. */
+  close(): void {
+    for (const { grace } of this.leases.values()) grace.cancel();
+    this.leases.clear();
+  }
+
   private stop(key: string): void {
     const lease = this.leases.get(key);
     if (!lease) return;

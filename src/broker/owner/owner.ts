@@ -366,6 +366,7 @@ export class Owner implements StateListener {
     this.timers.close();
     this.dispatcher.close();
     this.throttling.close();
+    this.abortedLeases.close();
     if (!error) return;
     this.options.lost(error);
     this.journal.closeFenced();

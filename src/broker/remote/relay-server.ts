@@ -1,4 +1,5 @@
 import type { Link, LinkListener } from '../../cluster/link.ts';
+import type { Timer } from '../../std/clock.ts';
 import type { RemoteGatewayOptions } from './remote-gateway.ts';
 import { RemoteGateway } from './remote-gateway.ts';
 import { SettlementDedup } from './settlement-dedup.ts';
@@ -17,6 +18,8 @@ export class RelayServer implements LinkListener {
   private readonly options: RemoteGatewayOptions;
   private readonly gateways = new Map<string, RemoteGateway>();
   private readonly settlements = new Map<string, SettlementDedup>();
+  /** The timers that discard the settlements of gateways without a link. */
+  private readonly expiries = new Map<string, Timer>();
 
   constructor(options: RemoteGatewayOptions) {
     this.options = options;
@@ -28,7 +31,17 @@ export class RelayServer implements LinkListener {
     for (const gateway of this.gateways.values()) gateway.unbindShard(shard);
   }
 
+  /** Forgets all gateways, and cancels their timers. */
+  close(): void {
+    for (const timer of this.expiries.values()) timer.cancel();
+    this.expiries.clear();
+    this.gateways.clear();
+    this.settlements.clear();
+  }
+
   opened(link: Link): void {
+    this.expiries.get(link.peer)?.cancel();
+    this.expiries.delete(link.peer);
     const settlements = this.settlements.get(link.peer) ?? new SettlementDedup();
     this.settlements.set(link.peer, settlements);
     this.gateways.set(link.peer, new RemoteGateway(link, settlements, this.options));
@@ -47,9 +60,11 @@ export class RelayServer implements LinkListener {
     if (!gateway) return;
     const { peer } = link;
     this.gateways.delete(peer);
-    this.options.clock.after(GATEWAY_TTL_MS, () => {
-      if (!this.gateways.has(peer)) this.settlements.delete(peer);
+    const expiry = this.options.clock.after(GATEWAY_TTL_MS, () => {
+      this.expiries.delete(peer);
+      this.settlements.delete(peer);
     });
+    this.expiries.set(peer, expiry);
     gateway.lost();
   }
 

@@ -35,6 +35,7 @@ class FakeOwner {
     executor: () => '',
   };
   readonly transitions = { succeed: (slot: number) => this.done.add(slot) };
+  readonly state = { tasks: {} };
   readonly events = { count: () => 0 };
   readonly abortedLeases = { settled: () => {} };
 
@@ -46,8 +47,9 @@ class FakeOwner {
 /** A relay server, and a gateway with one session. */
 class RelayFixture {
   owner = new FakeOwner();
-  private readonly server = new RelayServer({
-    clock: new VirtualClock(),
+  readonly clock = new VirtualClock();
+  readonly server = new RelayServer({
+    clock: this.clock,
     shards: { owner: () => this.owner as unknown as Owner } as unknown as ShardManager,
     sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as SessionRegistry,
     progress: {} as ProgressFanout,
@@ -90,6 +92,23 @@ test('a settlement that is resent on a new link gets the same acknowledgement', 
   const fixture = new RelayFixture();
   expect(fixture.complete(8)).toBe('settled 8 to 8');
   expect(fixture.complete(8)).toBe('settled 8 to 8');
+});
+
+test('the settlements of a gateway are kept for a minute after its last link has closed', () => {
+  const fixture = new RelayFixture();
+  for (let link = 0; link < 3; link++) {
+    expect(fixture.complete(8)).toBe('settled 8 to 8');
+    fixture.clock.advance(59_000);
+  }
+  fixture.clock.advance(2000);
+  expect(fixture.complete(8)).toBe('precondition 8');
+});
+
+test('a closed relay server leaves no timer', () => {
+  const fixture = new RelayFixture();
+  fixture.complete(8);
+  fixture.server.close();
+  expect(fixture.clock.pending).toBe(0);
 });
 
 test('uncommitted settlements are deduplicated however many there are', () => {
