@@ -91,6 +91,17 @@ export function testPartitions(fixture: KeysFixture): void {
     }
   });
 
+  test('a schedule that is cancelled and published with another key exists once', async () => {
+    const box = await partitioned();
+    const schedule = { id: 'digest', repeat: { cron: '0 0 1 1 *' } };
+    for (const serialKey of IDS) {
+      await box.publish({ ...schedule, serialKey });
+      await box.listed((task) => task.serialKey === serialKey);
+      expect(await Array.fromAsync(box.requester.listTasks({ mailbox: box.name }))).toHaveLength(1);
+      expect(await box.requester.cancel({ mailbox: box.name, id: schedule.id })).toBe('cancelled');
+    }
+  });
+
   test('reject and replace see the earlier tasks of their key, whatever their ids', async () => {
     const box = await partitioned();
     await box.publish({ ...KEY, id: 'first' });
