@@ -14,7 +14,10 @@ import { sampled } from '../watch.ts';
 const MAILBOX = 'chat';
 const FLAGS = { 'data-sync': 'always', 'limits-mailbox-depth': '2000000' };
 /** The number of the first task of a backlog, above those of all other tasks. */
-const FIRST_OF_BACKLOG = 1e10;
+const FIRST_OF_BACKLOG = 2e10;
+const FIRST_OF_RESERVE = 1e10;
+/** The share of a backlog that must outlast the run. Otherwise the run has measured the backlog's own tasks. */
+const MIN_STILL_QUEUED = 0.95;
 
 /** The result of one run. */
 export interface KeysRun {
@@ -30,6 +33,8 @@ export interface Variant {
   readonly keys?: KeySet;
   /** Tasks that are queued first, all with one more key of the same kind. */
   readonly backlog?: number;
+  /** Tasks with the ordinary keys that are queued first. The closed loop keeps about that many waiting. */
+  readonly reserve?: number;
   readonly load?: 'nativeLoad' | 'sdkLoad';
   /** The broker script of another source tree. */
   readonly script?: string;
@@ -37,26 +42,25 @@ export interface Variant {
 
 /** Saturates one mailbox of a new broker. */
 export function runBroker(rig: Rig, span: Span, variant: Variant): Promise<KeysRun> {
-  const { keys, backlog = 0, load = 'nativeLoad', script } = variant;
+  const { keys, backlog = 0, reserve = 0, load = 'nativeLoad', script } = variant;
   const shape = standardShape([MAILBOX]);
   return rig.broker(
     FLAGS,
     ({ child, port }) =>
       rig.load(async (generator) => {
-        if (keys && backlog > 0) {
-          const one = { ...keys, prefix: 'backlog-', count: 1 };
-          await generator.call('fillLoad', {
-            ...shape,
-            keys: one,
-            port,
-            tasks: backlog,
-            first: FIRST_OF_BACKLOG,
-          });
-        }
+        const fill = (keySet: KeySet, tasks: number, first: number): Promise<unknown> =>
+          generator.call('fillLoad', { ...shape, keys: keySet, port, tasks, first });
+        if (keys && backlog > 0)
+          await fill({ ...keys, prefix: 'backlog-', count: 1 }, backlog, FIRST_OF_BACKLOG);
+        if (keys && reserve > 0) await fill(keys, reserve, FIRST_OF_RESERVE);
         const { run } = await measured(child, () =>
           generator.call(load, { ...shape, ...span, keys, port, outstanding: 128 }),
         );
         const waiting = backlog > 0 ? await stillQueued(port, backlog) : 0;
+        if (waiting < MIN_STILL_QUEUED * backlog)
+          throw new Error(
+            `the backlog has drained during the measurement: ${waiting} of ${backlog} tasks are left`,
+          );
         return { perSecond: run.perSecond, cpuUs: run.peerCpuUs, waiting };
       }),
     script,

@@ -10,6 +10,8 @@ import type { Rig } from '../rig.ts';
 const KEYS = 10_000;
 const SERIAL: KeySet = { field: 'serialKey', prefix: 'key-', count: KEYS };
 const FAIRNESS: KeySet = { ...SERIAL, field: 'fairnessKey' };
+/** More than the closed loop and the worker have in flight, so that every fairness key always has a task ready. */
+const RESERVE = 3 * KEYS;
 
 const NAMES = {
   before: `no keys, commit ${BASELINE}`,
@@ -38,8 +40,10 @@ a file log that syncs every commit. Tasks get one of ${short(KEYS)} keys, round-
 processes, in reverse order in every other turn. A ratio is the median of the ratios within each turn.
 
 - **Commit ${BASELINE}** is the broker before it had keys, with the dependencies and the load generator of this checkout.
-- **Backlog**: ${short(backlog)} tasks with one more key are queued in the same mailbox first. That key gets its turns like any other, and
-  its completed tasks are counted too. _Still waiting_ is the rest of the backlog after the run, in the turn with the least.
+- **Backlog**: ${short(backlog)} tasks with one more key are queued in the same mailbox first. That key gets its turns like any other.
+  _Still waiting_ is the rest of the backlog after the run, in the turn with the least.
+- **Fairness keys** have ${short(RESERVE)} tasks waiting throughout, with or without a backlog. Otherwise the backlog would get every
+  delivery that they leave unused, and would drain.
 - **The SDK and BullMQ** both get payloads of about 100 bytes from their Node clients, in batches of 100. The SDK uses \`publishBatch\`
   and \`workBatch\`; the other rows use prepared frames. BullMQ has a concurrency of 200 and 1,000 unfinished jobs, and its Redis
   syncs only once a second.
@@ -56,8 +60,8 @@ export async function keys(rig: Rig): Promise<Report> {
     ['plain', () => runBroker(rig, span, {})],
     ['serial', () => runBroker(rig, span, { keys: SERIAL })],
     ['serialBacklog', () => runBroker(rig, span, { keys: SERIAL, backlog })],
-    ['fair', () => runBroker(rig, span, { keys: FAIRNESS })],
-    ['fairBacklog', () => runBroker(rig, span, { keys: FAIRNESS, backlog })],
+    ['fair', () => runBroker(rig, span, { keys: FAIRNESS, reserve: RESERVE })],
+    ['fairBacklog', () => runBroker(rig, span, { keys: FAIRNESS, reserve: RESERVE, backlog })],
     ['sdk', () => runBroker(rig, span, { keys: SERIAL, load: 'sdkLoad' })],
     ['bullMq', () => runBullMq(rig, span)],
   ];
