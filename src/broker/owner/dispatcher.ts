@@ -270,20 +270,20 @@ export class Dispatcher {
         continue;
       }
       if (state.tasks.kind[slot] === Kind.task && this.isDeliveryBlocked()) break;
-      // Credit of a shared limit must not be requested for a task that no worker can take.
-      if (gate !== undefined && hasWorkers && !subscriptions.hasFreeWorker(receivers)) break;
-      const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
-      if (gate !== undefined && !gate.allowsStart(cost, ready.count(mailbox))) break;
       if (ready.isParked(slot)) {
         ready.park(slot);
         left--;
         continue;
       }
       const type = filtered ? state.types.text(state.tasks.type[slot]!) : '';
+      const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
       if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
         const eligible = isSuspect ? this.acceptsSuspects : undefined;
-        const worker = this.chooseWorker(slot, receivers, type, eligible);
+        // A task that no worker can take must neither block the mailbox at the gate nor request shared credit.
+        const mayStart = gate === undefined || subscriptions.hasFreeWorkerFor(receivers, type, eligible);
+        if (mayStart && gate?.allowsStart(cost, ready.count(mailbox)) === false) break;
+        const worker = mayStart ? this.chooseWorker(slot, receivers, type, eligible) : undefined;
         if (worker) {
           if (listeners.length > 0) this.copyTo(listeners, slot, type);
           this.deliverTo(slot, worker);
@@ -296,6 +296,12 @@ export class Dispatcher {
         ready.park(slot);
       } else if (this.workersMayReturn(listeners)) {
         this.pollLater(mailbox);
+        break;
+      } else if (
+        gate !== undefined &&
+        this.interested(listeners, slot, type).length > 0 &&
+        !gate.allowsStart(cost, ready.count(mailbox))
+      ) {
         break;
       } else if (this.copyToAll(listeners, slot, type)) {
         gate?.start(cost);

@@ -144,6 +144,17 @@ export class Subscriptions<A extends Attachment> {
     return receivers?.front !== undefined;
   }
 
+  /** Whether some worker that has free credit accepts the type and is `eligible`. Does not advance the rotation. */
+  hasFreeWorkerFor(mailbox: number, type: string, eligible?: (worker: A) => boolean): boolean {
+    if (!this.hasFreeWorker(mailbox)) return false;
+    const front = this.byMailbox[mailbox]!.front!;
+    for (let worker = front; ; worker = worker.next!) {
+      if (worker.inFlight < worker.window && acceptsType(worker, type) && eligible?.(worker) !== false)
+        return true;
+      if (worker.next === front) return false;
+    }
+  }
+
   /**
    * Chooses the worker for the next task of that type, among those that have free credit, accept the type, and are
    * `eligible` and `ready`: round-robin, or the one with the largest free share of its window. Workers that are full or
