@@ -239,7 +239,10 @@ export class Broker {
           abortGraceMs: options.abortGraceMs,
           traces: options.traces,
           throttles: this.throttles,
-          reportUsage: (name, report, done) => this.sharedLimits.report(name, report, done),
+          reportUsage: (name, report, done) => {
+            // The last reports of the owners must not restart the timer of the router.
+            if (this.current !== 'stopped') this.sharedLimits.report(name, report, done);
+          },
           streamLimits,
           history,
           level: () => cluster.level,

@@ -1,8 +1,12 @@
 /** How long a member may use a grant, counted from when it sent its report, in milliseconds. */
 export const GRANT_MS = 3000;
-/** The reporting interval of the first waiting member, in milliseconds. Each later one waits that much longer. */
+/** The shortest interval between periodic reports, in milliseconds. */
 export const MIN_REPORT_MS = 20;
+/** The longest one, in milliseconds. It is well below {@link GRANT_MS}, after which a member loses its place in the line. */
+export const MAX_REPORT_MS = 1000;
 
+/** The share of a wait that is added to the reporting interval. It bounds the capacity that backing off leaves unused. */
+const BACKOFF_SHARE = 0.05;
 /** How long the running tasks of a silent member still count. Its shard has a new owner by then. */
 const TAKEOVER_MS = 15_000;
 /** Only this many waiting members are considered for a grant. */
@@ -40,6 +44,12 @@ interface Member {
   readonly at: number;
 }
 
+interface Waiter {
+  readonly needs: number;
+  readonly max: number;
+  readonly since: number;
+}
+
 /**
  * Divides one limit among mailboxes on any shards. A member starts tasks only with credit, and credit is granted only
  * while all that the members hold is within the limit. Members that need credit get it in the order in which they asked.
@@ -47,9 +57,10 @@ interface Member {
  */
 export class SharedLimit {
   private readonly members = new Map<string, Member>();
-  /** What each waiting member needs, longest-waiting first. */
-  private readonly waiting = new Map<string, number>();
+  /** Longest-waiting first. */
+  private readonly waiting = new Map<string, Waiter>();
   private total = 0;
+  private grantedAt = -Infinity;
   private sweptAt = -Infinity;
 
   /** Whether no member holds or needs anything. */
@@ -66,27 +77,31 @@ export class SharedLimit {
     // A repeated report must not replace the credit that was granted for it.
     if (last && !isNewer(report, last.report)) return { credit: 0, retryMs: MIN_REPORT_MS };
     this.total += held - (last?.held ?? 0);
+    const since = this.waiting.get(member)?.since ?? now;
     // A task that costs more than the limit needs all of it.
-    if (needs > 0) this.waiting.set(member, Math.min(needs, max));
-    const { position, reserved } = needs > 0 ? this.aheadOf(member) : { position: 0, reserved: 0 };
-    const free = max - this.total - reserved;
+    if (needs > 0) this.waiting.set(member, { needs: Math.min(needs, max), max, since });
+    const { position, free } = needs > 0 ? this.placeOf(member, max) : { position: 0, free: 0 };
     const fits = mayGrant && needs > 0 && position < MAX_POSITION && free > 0 && free >= Math.min(needs, max);
     const credit = fits ? Math.max(needs, Math.min(wants, Math.floor(free / this.waiting.size))) : 0;
     if (fits || needs === 0) this.waiting.delete(member);
+    if (fits) this.grantedAt = now;
     this.total += credit;
     // An idle member is kept too, so that a late report of its former owner is recognized.
     this.members.set(member, { report, held: held + credit, at: now });
-    return { credit, retryMs: MIN_REPORT_MS * (position + 1) };
+    return { credit, retryMs: reportDelay(position, now - Math.max(since, this.grantedAt)) };
   }
 
-  private aheadOf(member: string): { position: number; reserved: number } {
-    let [position, reserved] = [0, 0];
-    for (const [other, needs] of this.waiting) {
+  /** A member's position in the line, and what the members ahead leave for it. */
+  private placeOf(member: string, max: number): { position: number; free: number } {
+    let [position, reserved, lowest] = [0, 0, max];
+    for (const [other, waiter] of this.waiting) {
       if (other === member || position === MAX_POSITION) break;
       position++;
-      reserved += needs;
+      reserved += waiter.needs;
+      // Otherwise the usage would never fall to the number of a member that has a lower one.
+      lowest = Math.min(lowest, waiter.max);
     }
-    return { position, reserved };
+    return { position, free: lowest - this.total - reserved };
   }
 
   /** Forgets silent members: their place in the line soon, and their usage when it can no longer count. */
@@ -100,6 +115,11 @@ export class SharedLimit {
       this.total -= held;
     }
   }
+}
+
+/** Milliseconds until the next report of a member at this position of a line that has not moved for `stalledMs`. */
+export function reportDelay(position: number, stalledMs: number): number {
+  return Math.min(MAX_REPORT_MS, MIN_REPORT_MS * (position + 1) + BACKOFF_SHARE * stalledMs);
 }
 
 function isNewer(a: UsageReport, b: UsageReport): boolean {

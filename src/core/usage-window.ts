@@ -1,8 +1,4 @@
 /** Usage that expires together. */
-export interface UsageBucket {
-  readonly amount: number;
-}
-
 interface Bucket {
   amount: number;
   /** The times of the first and the last addition. */
@@ -26,13 +22,14 @@ export class UsageWindow {
   constructor(perMs: number, resolutionMs: number, former?: UsageWindow) {
     this.perMs = perMs;
     this.resolutionMs = resolutionMs;
-    for (const { amount, last } of former?.buckets.slice(former.from) ?? []) this.add(amount, last);
+    for (const { amount, first, last } of former?.buckets.slice(former.from) ?? [])
+      this.append(amount, first, last);
   }
 
   /** The usage in the last `perMs` milliseconds. */
   used(now: number): number {
     for (let bucket; (bucket = this.buckets[this.from]) && bucket.last + this.perMs <= now; this.from++)
-      this.refund(bucket, bucket.amount);
+      this.total -= bucket.amount;
     return this.total;
   }
 
@@ -45,25 +42,30 @@ export class UsageWindow {
     return this.buckets[at]!.last + this.perMs - now;
   }
 
-  /** Adds usage, and returns its bucket for a {@link refund}. */
-  add(amount: number, now: number): UsageBucket {
+  add(amount: number, now: number): void {
+    this.append(amount, now, now);
+  }
+
+  /** Subtracts usage that was added at that time, here or in a former window, unless it has expired. */
+  refund(amount: number, addedAt: number): void {
+    const index = this.buckets.findLastIndex(({ first }) => first <= addedAt);
+    const bucket = this.buckets[index];
+    if (!bucket || index < this.from || bucket.last < addedAt) return;
+    const refunded = Math.min(amount, bucket.amount);
+    bucket.amount -= refunded;
+    this.total -= refunded;
+  }
+
+  private append(amount: number, first: number, last: number): void {
     if (this.from * 2 > this.buckets.length) {
       this.buckets = this.buckets.slice(this.from);
       this.from = 0;
     }
     let bucket = this.from < this.buckets.length ? this.buckets.at(-1) : undefined;
-    if (!bucket || now - bucket.first > this.resolutionMs)
-      this.buckets.push((bucket = { amount: 0, first: now, last: now }));
+    if (!bucket || last - bucket.first > this.resolutionMs)
+      this.buckets.push((bucket = { amount: 0, first, last }));
     bucket.amount += amount;
-    bucket.last = now;
+    bucket.last = last;
     this.total += amount;
-    return bucket;
-  }
-
-  /** Subtracts usage that was added to the bucket, unless it has expired. */
-  refund(bucket: UsageBucket, amount: number): void {
-    const refunded = Math.min(amount, bucket.amount);
-    (bucket as Bucket).amount -= refunded;
-    this.total -= refunded;
   }
 }

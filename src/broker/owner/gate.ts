@@ -1,7 +1,6 @@
 import type { Grant } from '../../core/shared-limit.ts';
 import type { Limit, MailboxLimits } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
-import type { UsageBucket } from '../../core/usage-window.ts';
 import { UsageWindow } from '../../core/usage-window.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
@@ -32,15 +31,15 @@ interface Meter {
 /** A running task, or an aborted handler that may still be running. */
 interface Run {
   readonly cost: number;
-  /** Where its estimate is reserved. */
-  readonly buckets?: ReadonlyMap<UsageWindow, UsageBucket>;
+  /** When its estimate was reserved in the rate limits, on the monotonic clock. */
+  readonly reservedAt?: number;
   readonly isCorrected?: boolean;
 }
 
 /** Limits the tasks of one mailbox. */
 export class Gate {
   private readonly options: GateOptions;
-  /** By {@link meterName}. The shared ones come last, sorted, so that mailboxes can't wait for each other's credit. */
+  /** By {@link meterName}, and sorted by it. */
   private meters = new Map<string, Meter>();
   /** By slot, or by the key of an aborted lease. */
   private readonly running = new Map<number | string, Run>();
@@ -64,7 +63,9 @@ export class Gate {
       if (!meters.has(name) || limit.max < meter.limit.max) meter.limit = limit;
       meters.set(name, meter);
     }
-    for (const [name, { credit }] of this.meters) if (!meters.has(name)) credit?.close();
+    for (const [name, { window, credit }] of this.meters)
+      // Running tasks leave a shared limit with their mailbox. Past starts have used it up.
+      if (!meters.has(name)) credit?.close(window?.used(this.options.clock.elapsed()) ?? 0);
     this.meters = meters;
     this.isPaused = paused;
   }
@@ -81,9 +82,11 @@ export class Gate {
     );
   }
 
-  /** Lets no task start for this long. */
-  hold(ms: number): void {
-    this.heldUntil = Math.max(this.heldUntil, this.options.clock.elapsed() + ms);
+  /** Lets no task start for at least this long, and returns the milliseconds until all holds have ended. */
+  hold(ms: number): number {
+    const now = this.options.clock.elapsed();
+    this.heldUntil = Math.max(this.heldUntil, now + ms);
+    return this.heldUntil - now;
   }
 
   /** Milliseconds until a task with this cost may start; `Infinity` if that depends on other tasks or on a pause. */
@@ -107,15 +110,15 @@ export class Gate {
   /** Counts a delivery. With a slot, the task runs until {@link ended}. */
   start(cost: number, slot?: number): void {
     const now = this.options.clock.elapsed();
-    let buckets: Map<UsageWindow, UsageBucket> | undefined;
+    let isReserved = false;
     for (const { limit, window, credit } of this.meters.values()) {
       const amount = limit.countsCost ? cost : 1;
-      const bucket = window?.add(amount, now);
-      if (bucket && limit.countsCost) (buckets ??= new Map()).set(window!, bucket);
+      window?.add(amount, now);
+      if (window && limit.countsCost) isReserved = true;
       credit?.spend(amount);
     }
     if (slot === undefined) return;
-    this.running.set(slot, buckets ? { cost, buckets } : { cost });
+    this.running.set(slot, isReserved ? { cost, reservedAt: now } : { cost });
     this.runningCost += cost;
   }
 
@@ -135,9 +138,8 @@ export class Gate {
     this.running.set(slot, { ...run, isCorrected: true });
     for (const { limit, window, credit } of this.meters.values()) {
       if (!window || !limit.countsCost) continue;
-      const bucket = run.buckets?.get(window);
       if (cost > run.cost) window.add(cost - run.cost, this.options.clock.elapsed());
-      else if (bucket) window.refund(bucket, run.cost - cost);
+      else if (run.reservedAt !== undefined) window.refund(run.cost - cost, run.reservedAt);
       credit?.changed();
     }
   }
@@ -150,10 +152,10 @@ export class Gate {
     this.runningChanged();
   }
 
-  /** Stops all timers and reports. */
+  /** Stops all timers, and returns the credit of shared limits. */
   close(): void {
     this.timer?.cancel();
-    for (const { credit } of this.meters.values()) credit?.close();
+    for (const meter of this.meters.values()) meter.credit?.close(this.used(meter));
   }
 
   /** Like {@link wait}, without regard to other mailboxes. */
@@ -222,9 +224,11 @@ function needOf({ countsCost }: Limit, cost: number): number {
   return countsCost ? Math.max(cost, 1) : 1;
 }
 
-/** Limits with the same name count the same, so only the lowest matters. */
+/**
+ * Limits with the same name count the same, so only the lowest matters. All mailboxes request credit in the order of
+ * these names, so they can't wait for each other's. Rate limits come first, so that no slot is idle for a whole period.
+ */
 function meterName(limit: Limit): string {
-  return limit.shared === undefined
-    ? `own ${limit.countsCost}/${limit.perMs}`
-    : `shared ${sharedName(limit)}`;
+  if (limit.shared === undefined) return `own ${limit.countsCost}/${limit.perMs}`;
+  return `shared ${limit.perMs > 0 ? 1 : 2} ${sharedName(limit)}`;
 }

@@ -1,10 +1,8 @@
 import type { Grant, UsageReport } from '../../core/shared-limit.ts';
-import { GRANT_MS, MIN_REPORT_MS } from '../../core/shared-limit.ts';
+import { GRANT_MS, MAX_REPORT_MS, MIN_REPORT_MS, reportDelay } from '../../core/shared-limit.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 
-/** The longest interval between the reports of a member that holds anything, in milliseconds. */
-const MAX_REPORT_MS = 1000;
 const ERROR_RETRY_MS = 250;
 
 /** The amounts in a {@link UsageReport}. */
@@ -31,9 +29,12 @@ export class SharedCredit {
   isWaiting = false;
   private readonly options: SharedCreditOptions;
   private credit = 0;
+  private grantedAt = 0;
   private validUntil = 0;
   private needs = 0;
   private wants = 0;
+  /** The last report. */
+  private reported: Amounts = { held: 0, needs: 0, wants: 0 };
   private isReporting = false;
   private isClosed = false;
   /** When the next report is due, on the monotonic clock. */
@@ -64,10 +65,13 @@ export class SharedCredit {
     this.reportIn(0);
   }
 
-  /** Stops reporting. */
-  close(): void {
+  /** Stops reporting. A last report, which may get lost, returns all but `held` and leaves the line. */
+  close(held: number): void {
+    if (this.isClosed) return;
     this.isClosed = true;
     this.timer?.cancel();
+    if (this.reported.held > held || this.reported.needs > 0)
+      this.options.send({ held, needs: 0, wants: 0 }, () => {});
   }
 
   private covers(amount: number): boolean {
@@ -95,18 +99,22 @@ export class SharedCredit {
     this.isReporting = true;
     // The next task keeps its credit while it waits for another limit.
     this.credit = this.covers(this.needs) ? this.needs : 0;
-    const amounts = { held: used() + this.credit, needs: this.needs - this.credit, wants: this.wants };
+    const usage = used();
+    const amounts = { held: usage + this.credit, needs: this.needs - this.credit, wants: this.wants };
+    this.reported = amounts;
     send(amounts, (error, grant) => {
       if (this.isClosed) return;
       if (!error) {
         this.credit += grant.credit;
+        if (grant.credit > 0) this.grantedAt = clock.elapsed();
         this.validUntil = sentAt + GRANT_MS;
       }
       this.isWaiting = amounts.needs > 0 && !grant?.credit;
       if (error) this.reportIn(ERROR_RETRY_MS);
       else if (this.isWaiting) this.reportIn(grant.retryMs);
-      else if (this.credit > 0) this.reportIn(MIN_REPORT_MS);
-      if (amounts.held > 0) this.reportIn(Math.min(MAX_REPORT_MS, Math.max(MIN_REPORT_MS, expiresIn())));
+      else if (this.credit > 0) this.reportIn(reportDelay(0, clock.elapsed() - this.grantedAt));
+      if (usage + used() > 0) this.reportIn(Math.min(MAX_REPORT_MS, Math.max(MIN_REPORT_MS, expiresIn())));
+      else if (amounts.held > 0) this.reportIn(MAX_REPORT_MS);
       this.needs = 0;
       this.isReporting = false;
       this.schedule();

@@ -2,7 +2,7 @@ import type { ShardState } from '../../core/shard/state.ts';
 import type { Grant, UsageReport } from '../../core/shared-limit.ts';
 import type { Limit, MailboxLimits } from '../../core/throttles.ts';
 import { sharedName, Throttles } from '../../core/throttles.ts';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import { leaseKey } from './aborted-leases.ts';
@@ -48,6 +48,8 @@ export class Throttling {
   private readonly gates = new Map<string, Gate>();
   /** The aborted leases that count as running, by {@link leaseKey}. */
   private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly cost: number }>();
+  /** The timers that remove the gates of held mailboxes, by name. */
+  private readonly holdTimers = new Map<string, Timer>();
   private pruneAt = MIN_PRUNE_SIZE;
   private reports = 0;
   private isClosed = false;
@@ -87,10 +89,14 @@ export class Throttling {
   hold(mailbox: number, ms: number): void {
     const { state, clock } = this.options;
     const name = state.mailboxes.name(mailbox);
-    const heldMs = Math.min(ms, MAX_HOLD_MS);
-    (this.gate(mailbox) ?? this.createGate(name, NO_LIMITS)).hold(heldMs);
+    const heldMs = (this.gate(mailbox) ?? this.createGate(name, NO_LIMITS)).hold(Math.min(ms, MAX_HOLD_MS));
+    this.holdTimers.get(name)?.cancel();
     // Later than the hold, because timers may fire a little early.
-    clock.after(heldMs + 100, () => this.deleteIfUnlimited(name));
+    const timer = clock.after(heldMs + 100, () => {
+      this.holdTimers.delete(name);
+      this.deleteIfUnlimited(name);
+    });
+    this.holdTimers.set(name, timer);
   }
 
   /** Call when a task runs that this owner has not delivered. */
@@ -130,10 +136,11 @@ export class Throttling {
     });
   }
 
-  /** Stops all timers and reports. */
+  /** Stops all timers, and sends the last reports. No task may start afterwards. */
   close(): void {
-    this.isClosed = true;
+    for (const timer of this.holdTimers.values()) timer.cancel();
     for (const gate of this.gates.values()) gate.close();
+    this.isClosed = true;
   }
 
   private gateOf(name: string): Gate | undefined {

@@ -28,6 +28,14 @@ test('a member that needs much of a shared limit is not overtaken by members tha
   expect(report('large', { needs: 80 })).toBe(80);
 });
 
+test('a member with a lower number for a shared limit is not starved by members with a higher one', () => {
+  const report = limitOf100();
+  report('high', { held: 70 });
+  expect(report('low', { max: 50, needs: 10 })).toBe(0);
+  expect(report('high', { held: 40, needs: 10 })).toBe(0);
+  expect([report('low', { max: 50, needs: 10 }), report('high', { held: 40, needs: 10 })]).toEqual([10, 10]);
+});
+
 test('a task that costs more than a shared limit gets credit when nothing else counts', () => {
   const report = limitOf100();
   report('a', { held: 1 });

@@ -18,13 +18,26 @@ test.each([
 
 test('a refund frees usage at once, and has no effect after the usage has expired', () => {
   const window = new UsageWindow(100, 0);
-  const bucket = window.add(50, 0);
+  window.add(50, 0);
   window.add(30, 60);
-  window.refund(bucket, 20);
+  window.refund(20, 0);
   expect([window.used(70), window.used(100)]).toEqual([60, 30]);
-  window.refund(bucket, 20);
+  window.refund(20, 0);
   expect(window.used(100)).toBe(30);
 });
+
+test.each([0, 10, 50])(
+  'a refund reaches the usage of a former window, at a resolution of %i ms',
+  (resolutionMs) => {
+    const former = new UsageWindow(100, 10);
+    for (const now of [0, 80, 85, 110]) former.add(10, now);
+    expect(former.used(110)).toBe(30);
+    const window = new UsageWindow(1000, resolutionMs, former);
+    window.refund(7, 0);
+    window.refund(4, 80);
+    expect(window.used(110)).toBe(26);
+  },
+);
 
 test('usage counts for its period, and at most for the resolution longer', () => {
   const additions = fc.array(fc.tuple(fc.nat(40), fc.nat(9)), { maxLength: 200 });

@@ -40,16 +40,19 @@ test('a higher real cost counts for a period from its report, and stops tasks wi
   expect(gate.wait(0)).toBe(1000);
 });
 
-test.each(['100 cost', '100 cost/1s'])('a task that costs more than the limit %s runs alone', (limit) => {
-  const { clock, gate } = gateWith(limit);
-  gate.start(1, 0);
-  expect(gate.allowsStart(500, 1)).toBe(false);
-  gate.ended(0);
-  clock.advance(1000);
-  expect(gate.allowsStart(500, 1)).toBe(true);
-  gate.start(500, 1);
-  expect(gate.allowsStart(0, 1)).toBe(false);
-});
+test.each(['100 cost', '100 cost/1s'])(
+  'a task that costs more than the limit %s starts when nothing else counts, and uses the limit up',
+  (limit) => {
+    const { clock, gate } = gateWith(limit);
+    gate.start(1, 0);
+    expect(gate.allowsStart(500, 1)).toBe(false);
+    gate.ended(0);
+    clock.advance(1000);
+    expect(gate.allowsStart(500, 1)).toBe(true);
+    gate.start(500, 1);
+    expect(gate.allowsStart(0, 1)).toBe(false);
+  },
+);
 
 test('the lowest of several limits that count the same applies, and a change keeps the usage', () => {
   const { gate, configure } = gateWith('500 cost/1s', '100 cost/1s');
@@ -57,6 +60,15 @@ test('the lowest of several limits that count the same applies, and a change kee
   expect(gate.wait(1)).toBe(1000);
   configure('150 cost/1m');
   expect([gate.wait(50), gate.wait(51)]).toEqual([0, 60_000]);
+});
+
+test('a lower real cost frees the difference after a change of the period', () => {
+  const { clock, gate, configure } = gateWith('100 cost/1s');
+  gate.start(100, 0);
+  clock.advance(500);
+  configure('100 cost/1m');
+  gate.correct(0, 20);
+  expect([gate.wait(80), gate.wait(81)]).toEqual([0, 59_500]);
 });
 
 test('a shorter hold does not end a longer one', () => {

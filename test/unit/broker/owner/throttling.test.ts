@@ -6,11 +6,13 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Throttling } from '../../../../src/broker/owner/throttling.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
+import type { Limit } from '../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Delivery } from '../../../../src/wire/native/delivery.ts';
 import type { LeaseId } from '../../../../src/wire/native/lease.ts';
+import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
@@ -25,7 +27,7 @@ class Shard {
   owner: Owner;
   private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
 
-  constructor(...written: { max: number; perMs: number }[]) {
+  constructor(...written: Limit[]) {
     this.throttle(...written);
     const tasks = Array.from({ length: 20 }, (_, index) => taskBytes({ id: `${index}`, to: 'type:ask' }));
     const bytes = taskRecord(this.clock.now(), ...tasks);
@@ -33,8 +35,17 @@ class Shard {
     this.owner = this.begin();
   }
 
-  throttle(...written: { max: number; perMs: number }[]): void {
+  throttle(...written: Limit[]): void {
     this.throttles = new Throttles(written.map((one) => ({ mailboxes: 'type:ask', ...one })));
+  }
+
+  publish(...tasks: Partial<TaskFields>[]): void {
+    const bytes = taskRecord(
+      this.clock.now(),
+      ...tasks.map((task) => taskBytes({ to: 'type:ask', ...task })),
+    );
+    this.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
+    this.clock.advance(10);
   }
 
   /** Starts a new owner. The worker reports its leases and attaches again. */
@@ -205,6 +216,41 @@ test('a raised rate limit counts the earlier starts, and a shorter period applie
   expect(shard.running).toHaveLength(3);
   shard.clock.advance(1000);
   expect(shard.running).toHaveLength(6);
+});
+
+test.each(['worker', 'listener'])(
+  'a costly task that no %s accepts does not block a throttled mailbox',
+  (kind) => {
+    const shard = new Shard({ max: 0, perMs: 0 });
+    shard.owner.stop();
+    shard.throttle({ max: 100, perMs: 60_000, countsCost: true });
+    const owner = shard.begin({
+      ...shard.worker(),
+      listener: kind === 'listener',
+      types: new Set(['wanted']),
+    });
+    shard.publish(
+      { id: 'first', type: 'wanted', cost: 60 },
+      { id: 'costly', type: 'other', cost: 90 },
+      { id: 'fits', type: 'wanted', cost: 40 },
+      { id: 'over', type: 'wanted', cost: 1 },
+    );
+    owner.dispatcher.pollAll();
+    expect(shard.running).toHaveLength(2);
+  },
+);
+
+test('a hold lasts for its longest delay, and leaves no timer when its owner stops', () => {
+  const shard = new Shard({ max: 1, perMs: 0 });
+  const { owner, clock } = shard;
+  const mailbox = owner.state.mailboxes.find('type:ask');
+  for (const ms of [3_600_000, 100]) owner.throttling.hold(mailbox, ms);
+  shard.complete();
+  clock.advance(1000);
+  expect(shard.running).toHaveLength(0);
+  owner.stop();
+  clock.advance(60_000);
+  expect(clock.pending).toBe(0);
 });
 
 test('a paused mailbox resumes when its throttle is removed at run time', () => {
