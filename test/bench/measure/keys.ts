@@ -10,8 +10,8 @@ import type { Rig } from '../rig.ts';
 const KEYS = 10_000;
 const SERIAL: KeySet = { field: 'serialKey', prefix: 'key-', count: KEYS };
 const FAIRNESS: KeySet = { ...SERIAL, field: 'fairnessKey' };
-/** More than the closed loop and the worker have in flight, so that every fairness key always has a task ready. */
-const RESERVE = 3 * KEYS;
+/** Waiting tasks of the other fairness keys. They must outlast a slow commit, which stops publishing but not deliveries. */
+const RESERVE = 10 * KEYS;
 
 const NAMES = {
   before: `no keys, commit ${BASELINE}`,
