@@ -33,6 +33,12 @@ export function checkOptionNames(options: object, known: ReadonlySet<string>, ow
   }
 }
 
+/** Checks that a task is an object, and not the name of its mailbox. @throws HubError `invalid`. */
+export function checkIsTask(task: unknown): void {
+  if (typeof task !== 'object' || task === null)
+    throw invalidField('task', "must be an object, such as { capability: 'summarize' }");
+}
+
 /** Checks that a value is a string. @throws HubError `invalid`, naming the field. */
 export function text(value: unknown, field: string): string {
   if (typeof value !== 'string') throw invalidField(field, 'must be text');

@@ -34,3 +34,12 @@ export function guarded<Args extends unknown[]>(
 export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof value === 'object' && value !== null && 'then' in value && typeof value.then === 'function';
 }
+
+/** A copy of `promise` whose rejection does not count as unhandled if it is expected. */
+export function ignorableIf<T>(promise: Promise<T>, isExpected: (error: unknown) => boolean): Promise<T> {
+  const copy: Promise<T> = promise.catch((error: unknown) => {
+    if (isExpected(error)) copy.catch(() => {});
+    throw error;
+  });
+  return copy;
+}

@@ -13,6 +13,7 @@ import type { AnswerOptions, AnswerOutcome } from './answer.ts';
 import { sendInput } from './answer.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
+import { BlockedWorkers } from './blocked-workers.ts';
 import type { AgentCard } from './card.ts';
 import { cardOf } from './card.ts';
 import type { TaskQuery } from './task-query.ts';
@@ -20,6 +21,7 @@ import { listAllTasks, QUERY, TaskInfo } from './task-query.ts';
 import {
   invalidField,
   checkHandler,
+  checkIsTask,
   checkOptionNames,
   checkSignal,
   checkTimeout,
@@ -32,7 +34,7 @@ import { listThrottles, setThrottle } from './controls.ts';
 import type { StreamDependencies, TaskRef } from './event-reader.ts';
 import { isCancelledByCaller } from './failures.ts';
 import { checkStreamsLevel } from './feature-level.ts';
-import { guarded } from './guarded.ts';
+import { guarded, ignorableIf } from './guarded.ts';
 import { Inbox } from './inbox.ts';
 import { Listener } from './listener.ts';
 import type { Transport, UnaryMethod } from './link.ts';
@@ -45,8 +47,9 @@ import type { JsonSchema, Schema } from './schema.ts';
 import type { SessionOptions, SessionState } from './session.ts';
 import { Session } from './session.ts';
 import type { PublishOptions, RequestOptions } from './request.ts';
-import { abortError, GENERATED_NAME_PREFIX } from './request.ts';
+import { abortError, GENERATED_NAME_PREFIX, PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from './request.ts';
 import { Requests } from './requests.ts';
+import type { IdDerivation, SubtaskSender } from './subtasks.ts';
 import type { SearchFilters } from './task-search.ts';
 import { TaskSearch } from './task-search.ts';
 import type { EventsOptions, StreamOptions } from './task-stream.ts';
@@ -72,15 +75,7 @@ export type Mailbox = string | { readonly capability: string };
 
 type BatchOptions = Pick<WorkOptions, 'window' | 'types' | 'agent'>;
 
-const PUBLISH = new Set(['durability', 'retry']);
 const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
-const REQUEST = optionNames<RequestOptions>({
-  durability: true,
-  timeoutMs: true,
-  signal: true,
-  onProgress: true,
-  onQuestion: true,
-});
 const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true });
 const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
@@ -124,6 +119,13 @@ export class Hub implements AsyncDisposable {
   /** The most recent caller-chosen task ids. */
   private readonly chosenIds = new BoundedCache<true>(MAX_CHOSEN_IDS);
   private readonly requests: Requests;
+  private readonly blockedWorkers: BlockedWorkers;
+  private readonly subtaskSender: SubtaskSender = {
+    prepare: (task, idOf) => this.prepareTask(task, idOf),
+    prepareRequest: (task, options, idOf) => this.prepareRequest(task, options, idOf),
+    publish: (task, durability, retry, trace) => this.send(task, durability, retry, trace),
+    request: (task, options, trace, onPublish) => this.runRequest(task, options, trace, onPublish),
+  };
   private closing: Promise<void> | undefined;
 
   constructor(transport: Transport, options: HubOptions) {
@@ -151,6 +153,7 @@ export class Hub implements AsyncDisposable {
       publish: (task, durability, retry, parent) => this.send(task, durability, retry, parent),
       lookUp: ({ to, id }, includeResult) => this.getTask({ mailbox: to, id, includeResult }),
     });
+    this.blockedWorkers = new BlockedWorkers(options.clock, options.logger);
     this.registry = new RegistryClient(this.session, options);
   }
 
@@ -185,7 +188,7 @@ export class Hub implements AsyncDisposable {
     task: TaskInput,
     options: PublishOptions & { readonly retry?: boolean | undefined } = {},
   ): Promise<TaskHandle> {
-    checkOptionNames(options, PUBLISH);
+    checkOptionNames(options, PUBLISH_OPTION_NAMES);
     const { durability, retry = true } = options;
     return this.send(this.prepareTask(task), durabilityNumber(durability), () => retry);
   }
@@ -207,25 +210,25 @@ export class Hub implements AsyncDisposable {
 
   /**
    * Publishes a task and waits for its result, even if the broker or the worker restarts meanwhile. With an `id` and
-   * `keepResult`, a program that has crashed can ask again, and gets the same result.
+   * `keepResult`, a program that has crashed can ask again, and gets the same result. In a handler, use
+   * `context.request` instead.
    *
    * @throws TaskFailedError with the result, if the task failed, expired or was cancelled; HubError as `publish`
    *   does, `deadline` after the timeout, `cancelled` after an abort, `conflict` if the result of a task with that
    *   id has already been delivered and is not kept, `aborted` if the broker has lost the task.
    */
   request(task: TaskInput, options: RequestOptions = {}): Promise<TaskResult> {
-    const result: Promise<TaskResult> = this.startRequest(task, options).catch((error: unknown) => {
-      // A cancelled handler with two pending requests awaits only the first. Avoid an unhandled rejection of the
-      // second.
-      if (isCancelledByCaller(error)) result.catch(() => {});
-      throw error;
-    });
-    return result;
+    // A cancelled handler with two pending requests awaits only the first.
+    return ignorableIf(this.startRequest(task, options), isCancelledByCaller);
   }
 
   private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
-    checkOptionNames(options, REQUEST);
-    checkIsObject(task);
+    checkOptionNames(options, REQUEST_OPTION_NAMES);
+    return this.blockedWorkers.observe(this.runRequest(this.prepareRequest(task, options), options));
+  }
+
+  private prepareRequest(task: TaskInput, options: RequestOptions, idOf?: IdDerivation): OutgoingTask {
+    checkIsTask(task);
     const { signal } = options;
     checkSignal(signal, 'signal');
     checkTimeout(options.timeoutMs, 'timeoutMs');
@@ -234,7 +237,7 @@ export class Hub implements AsyncDisposable {
       checkStreamsLevel(this.featureLevel, 'questions', 'onQuestion');
     }
     if (signal?.aborted) throw abortError(signal, false);
-    if (task.keepResult && !task.id) {
+    if (task.keepResult && !task.id && idOf === undefined) {
       const message = 'task.id: a kept result needs an explicit id, to request it again';
       throw new HubError('invalid', message, { field: 'task.id' });
     }
@@ -242,10 +245,19 @@ export class Hub implements AsyncDisposable {
       const message = 'task.repeat: a task that repeats has many results; publish it and read results()';
       throw new HubError('invalid', message, { field: 'task.repeat' });
     }
-    const outgoing = this.prepareTask({ ...task, requester: this.requester(task.requester) });
+    return this.prepareTask({ ...task, requester: this.requester(task.requester) }, idOf);
+  }
+
+  private runRequest(
+    task: OutgoingTask,
+    options: RequestOptions,
+    trace?: Context,
+    onPublish?: (published: Promise<unknown>) => void,
+  ): Promise<TaskResult> {
     const { traces } = this.options;
-    if (traces === undefined) return this.requests.run(outgoing, options);
-    return traces.request(outgoing, (parent) => this.requests.run(outgoing, options, parent));
+    const run = (parent?: Context): Promise<TaskResult> =>
+      this.requests.run(task, options, parent, onPublish);
+    return traces === undefined ? run() : traces.request(task, run, trace);
   }
 
   /**
@@ -362,7 +374,7 @@ export class Hub implements AsyncDisposable {
   stream(task: TaskInput, options: StreamOptions = {}): TaskStream {
     checkOptionNames(options, STREAM_OPTION_NAMES);
     checkStreamsLevel(this.featureLevel, 'task events');
-    checkIsObject(task);
+    checkIsTask(task);
     if (task.repeat)
       throw invalidField('task.repeat', "can't be streamed, because each run has its own events");
     const durability = durabilityNumber(options.durability);
@@ -423,6 +435,8 @@ export class Hub implements AsyncDisposable {
       clock,
       logger,
       traces: this.options.traces,
+      subtaskSender: this.subtaskSender,
+      blockedWorkers: this.blockedWorkers,
     });
     if (card !== undefined) await this.registry.register(worker.mailbox, card);
     await worker.attach(window, types, agent);
@@ -596,7 +610,7 @@ export class Hub implements AsyncDisposable {
     return traces === undefined ? send(outgoing) : traces.publish(outgoing, send, parent);
   }
 
-  private prepareTask(task: TaskInput): OutgoingTask {
+  private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {
     const { agent } = this.options;
     const id = task.id || this.prefix + (this.published++).toString(36);
     if (task.id) this.chosenIds.set(id, true);
@@ -611,7 +625,10 @@ export class Hub implements AsyncDisposable {
     if (outgoing.fairnessKey) checkStreamsLevel(this.featureLevel, 'fairness keys', 'task.fairnessKey');
     if (outgoing.parent) checkStreamsLevel(this.featureLevel, 'sub-tasks', 'task.parent');
     if (outgoing.budget) checkStreamsLevel(this.featureLevel, 'budgets', 'task.budget');
-    return outgoing;
+    if (idOf === undefined) return outgoing;
+    const derivedId = idOf(outgoing);
+    this.chosenIds.set(derivedId, true);
+    return { ...outgoing, id: derivedId, hasChosenId: true };
   }
 
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */
@@ -642,11 +659,6 @@ export class Hub implements AsyncDisposable {
   private progressed(progress: Progress): void {
     this.inboxes.get(progress.requester)?.progressed(new TaskProgress(progress));
   }
-}
-
-function checkIsObject(task: TaskInput): void {
-  if (typeof task !== 'object')
-    throw invalidField('task', "must be an object, such as { capability: 'summarize' }");
 }
 
 function nameOf(mailbox: Mailbox): string {

@@ -46,6 +46,12 @@ export type { TaskRef } from './event-reader.ts';
 export type { AnswerOptions, AnswerOutcome } from './answer.ts';
 export type { QuestionHandler } from './question-responder.ts';
 export type { TaskContext } from './job.ts';
+export type {
+  SubtaskInput,
+  SubtaskOptions,
+  SubtaskPublishOptions,
+  SubtaskRequestOptions,
+} from './subtasks.ts';
 export type { Handler, Worker, WorkOptions } from './worker.ts';
 export type { TypedHandler, TypedTask } from './typed-handler.ts';
 export type { JsonSchema, Schema, StandardSchema } from './schema.ts';

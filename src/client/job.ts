@@ -7,8 +7,18 @@ import { addCost } from './cost.ts';
 import type { Delivery } from './delivery.ts';
 import { TaskSuspended } from './failures.ts';
 import type { LeaseWriter } from './lease-writer.ts';
+import type { ReceivedTask, TaskResult } from './messages.ts';
+import type { TaskHandle } from './publisher.ts';
 import type { Session } from './session.ts';
+import type {
+  SubtaskInput,
+  SubtaskPublishOptions,
+  SubtaskRequestOptions,
+  SubtaskSender,
+} from './subtasks.ts';
+import { Subtasks } from './subtasks.ts';
 import type { Processing } from './traces.ts';
+import type { WaitingHandlers } from './waiting-handlers.ts';
 
 /** What a handler can do while it works on a task. */
 export interface TaskContext {
@@ -63,6 +73,33 @@ export interface TaskContext {
    * @param state replaces the saved state. Default: the saved state stays.
    */
   readonly suspend: (question: unknown, state?: unknown) => never;
+  /**
+   * Starts a sub-task and waits for its result, like `Hub.request`. The sub-task inherits the conversation, priority,
+   * deadline and trace of this task, and is cancelled when this task ends. A later attempt that makes the same call
+   * gets the same sub-task.
+   *
+   * While a request is pending, the handler does not count against `concurrency` or the limits of throttles on running
+   * tasks. If the handler is aborted or ends, its pending requests reject.
+   *
+   * @throws what `Hub.request` throws; HubError `exhausted` with the limit if the tree is too deep, too large or over its
+   * budget; `precondition` if the handler has ended or the broker is too old.
+   */
+  readonly request: (
+    task: Omit<SubtaskInput, 'keepResult'>,
+    options?: SubtaskRequestOptions,
+  ) => Promise<TaskResult>;
+  /**
+   * Starts a sub-task like {@link request}, but keeps the slot and does not wait for a result. Unless it is `detached`,
+   * the sub-task is cancelled when this task ends. It has no requester by default.
+   */
+  readonly publish: (task: SubtaskInput, options?: SubtaskPublishOptions) => Promise<TaskHandle>;
+}
+
+/** What the jobs of one worker share. */
+export interface JobDependencies {
+  readonly session: Session;
+  readonly subtaskSender: SubtaskSender;
+  readonly waitingHandlers: WaitingHandlers;
 }
 
 /** A running task. */
@@ -72,25 +109,33 @@ export class Job implements TaskContext {
   readonly delivery: Delivery;
   state: Content | undefined;
   inputs: readonly Input[] = NO_INPUTS;
-  /** Id of the task, once it has been decoded. */
-  task: string | undefined;
+  /** `BlockedWorkers.requestCount` when the handler started. */
+  readonly requestCount: number;
+  /** The task, once it has been decoded. */
+  task: ReceivedTask | undefined;
   /** The span, if the task is traced. */
   processing: Processing | undefined;
   /** Frees the slot if the handler does not return after an abort. */
   abortTimer: Timer | undefined;
   /** Set once the handler has suspended the task. */
   suspension: Suspension | undefined;
-  private readonly session: Session;
+  private readonly deps: JobDependencies;
   private reason: HubError | undefined;
   private controller: AbortController | undefined;
   private writer: LeaseWriter | undefined;
+  private subtasks: Subtasks | undefined;
   private hasEnded = false;
 
-  constructor(session: Session, delivery: Delivery) {
-    this.session = session;
+  constructor(deps: JobDependencies, delivery: Delivery, requestCount: number) {
+    this.deps = deps;
+    this.requestCount = requestCount;
     this.delivery = delivery;
     this.attempt = delivery.attempt;
     this.acceptedAtMs = delivery.acceptedAtMs;
+  }
+
+  private get session(): Session {
+    return this.deps.session;
   }
 
   // These are created on demand: most handlers don't use them, and an AbortController costs more than everything else
@@ -148,6 +193,14 @@ export class Job implements TaskContext {
     };
   }
 
+  get request(): TaskContext['request'] {
+    return (task, options = {}) => this.openSubtasks().request(task, options);
+  }
+
+  get publish(): TaskContext['publish'] {
+    return (task, options = {}) => this.openSubtasks().publish(task, options);
+  }
+
   /**
    * Whether the task was aborted and the handler has read the signal. A handler that never read it ran to completion.
    */
@@ -164,22 +217,48 @@ export class Job implements TaskContext {
   abort(reason: HubError): void {
     this.reason ??= reason;
     this.writer?.stop(reason);
+    this.subtasks?.abort(reason);
     this.controller?.abort(reason);
   }
 
   /**
-   * Called when the handler has ended. Returns undefined if it has neither written nor suspended. Otherwise the promise
-   * resolves when all writes are acknowledged, and rejects if some may be missing.
+   * Called when the handler has ended. Returns undefined if it has not written, suspended or started a sub-task.
+   * Otherwise the promise resolves when the broker has answered all writes and publishes, and rejects if some writes may
+   * be missing.
    */
   end(): Promise<void> | undefined {
     this.hasEnded = true;
-    return this.writer?.whenAcknowledged();
+    if (this.subtasks === undefined) return this.writer?.whenAcknowledged();
+    return this.subtasks.end().then(() => this.writer?.whenAcknowledged());
+  }
+
+  private openSubtasks(): Subtasks {
+    if (this.subtasks === undefined) {
+      const parent = {
+        task: this.task!,
+        delivery: this.delivery,
+        trace: this.processing?.context,
+        checkRunning: (method: string): void => this.checkRunning(method),
+        writer: (): LeaseWriter => this.openWriter(),
+      };
+      this.subtasks = new Subtasks(parent, this.deps.subtaskSender, this.deps.waitingHandlers);
+      if (this.reason !== undefined) this.subtasks.abort(this.reason);
+    }
+    return this.subtasks;
   }
 
   private writerFor(method: string): LeaseWriter {
+    this.checkRunning(method);
+    return this.openWriter();
+  }
+
+  private checkRunning(method: string): void {
     // After an abort, callbacks of the handler may still run. They get a rejection, which they may ignore.
     if (this.hasEnded && this.reason === undefined && this.writer?.hasStopped !== true)
       throw new HubError('precondition', `${method}() was called after the handler had ended`);
+  }
+
+  private openWriter(): LeaseWriter {
     if (this.writer === undefined) {
       this.writer = this.session.writes.open(this.delivery);
       if (this.reason !== undefined) this.writer.stop(this.reason);

@@ -1,3 +1,4 @@
+import type { SlotChange } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { ContentValue, Write } from '../wire/native/client-batch.ts';
 import type { Delivery } from './delivery.ts';
 
@@ -13,14 +14,17 @@ export interface SizedContent {
   readonly bytes: number;
 }
 
-/** A chunk, or a state if `saved` is set. */
-interface Item extends SizedContent {
+/** A change of the slot if `slot` is set; otherwise a chunk, or a state if `saved` is set. */
+interface Item {
+  readonly content?: ContentValue;
+  readonly slot?: SlotChange;
+  readonly bytes: number;
   readonly saved?: PromiseWithResolvers<void>;
 }
 
 /**
- * The output and saved states of one lease, until the broker has acknowledged them. One write is in flight at a time;
- * whatever is added meanwhile forms the next write.
+ * The output, saved states and slot changes of one lease, until the broker has acknowledged them. One write is in
+ * flight at a time; whatever is added meanwhile forms the next write.
  *
  * Handlers need not await the promises of this class, so their rejections never count as unhandled.
  */
@@ -57,10 +61,12 @@ export class LeaseWriter {
 
   /** Adds a state. Resolves when the state and all earlier chunks are durable. */
   save(state: SizedContent): Promise<void> {
-    if (this.stopped !== undefined) return this.stopped;
-    const saved = ignorable();
-    this.add({ ...state, saved });
-    return saved.promise;
+    return this.store(state);
+  }
+
+  /** Gives up or takes the lease's slot. Resolves when the broker has stored this change, or a later one instead. */
+  changeSlot(slot: SlotChange): Promise<void> {
+    return this.store({ slot, bytes: 0 });
   }
 
   /** Resolves when everything is acknowledged. Rejects if writing has stopped. */
@@ -86,14 +92,16 @@ export class LeaseWriter {
     this.inFlight ||= this.countWithin(maxBytes);
     const chunks: ContentValue[] = [];
     let state: ContentValue | undefined;
+    let slot: SlotChange | undefined;
     let bytes = 0;
     for (let index = 0; index < this.inFlight; index++) {
       const item = this.items[index]!;
-      if (item.saved === undefined) chunks.push(item.content);
+      if (item.content === undefined) slot = item.slot;
+      else if (item.saved === undefined) chunks.push(item.content);
       else state = item.content;
       bytes += item.bytes + FIELD_BYTES;
     }
-    return { number: this.number, chunks, state, bytes };
+    return { number: this.number, chunks, state, slot, bytes };
   }
 
   /** Called when the broker has stored the current write. */
@@ -112,6 +120,13 @@ export class LeaseWriter {
     if (this.items.length > 0) return this.onReady(this);
     this.idle?.resolve();
     this.idle = undefined;
+  }
+
+  private store(item: Item): Promise<void> {
+    if (this.stopped !== undefined) return this.stopped;
+    const saved = ignorable();
+    this.add({ ...item, saved });
+    return saved.promise;
   }
 
   private add(item: Item): void {

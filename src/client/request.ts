@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import type { TaskInfo } from './task-query.ts';
+import { optionNames } from './checks.ts';
 import { TaskFailedError } from './failures.ts';
 import { guarded } from './guarded.ts';
 import type { Expectation, Inbox } from './inbox.ts';
@@ -40,6 +41,18 @@ export interface RequestOptions extends PublishOptions {
   readonly onQuestion?: QuestionHandler | undefined;
 }
 
+/** The names of the options of `Hub.publish`. */
+export const PUBLISH_OPTION_NAMES: ReadonlySet<string> = new Set(['durability', 'retry']);
+
+/** The names in {@link RequestOptions}. */
+export const REQUEST_OPTION_NAMES = optionNames<RequestOptions>({
+  durability: true,
+  timeoutMs: true,
+  signal: true,
+  onProgress: true,
+  onQuestion: true,
+});
+
 /** The dependencies of a {@link Request}. */
 export interface RequestDependencies {
   readonly clock: Clock;
@@ -63,13 +76,14 @@ export interface RequestDependencies {
 
 /** Publishes a task and waits for its result, across restarts of the broker and the worker. */
 export class Request {
+  /** Settles when the broker has accepted or refused the task. */
+  readonly published: Promise<TaskHandle>;
   private readonly task: OutgoingTask;
   private readonly options: RequestOptions;
   private readonly deps: RequestDependencies;
   private readonly completion = Promise.withResolvers<TaskResult>();
   private readonly expectation: Expectation;
   private readonly lostResultDetector: LostResultDetector;
-  private readonly published: Promise<TaskHandle>;
   private readonly onProgress: (progress: TaskProgress) => void;
   private polling: Timer | undefined;
   /** The timestamps of the last report that was passed to `onProgress`, and of the last polled report. */

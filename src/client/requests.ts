@@ -57,8 +57,17 @@ export class Requests {
     this.poller = new TaskPoller(deps.clock);
   }
 
-  /** Publishes a task and waits for its result. Rejects as `Hub.request` does. */
-  async run(task: OutgoingTask, options: RequestOptions, parent?: Context): Promise<TaskResult> {
+  /**
+   * Publishes a task and waits for its result. Rejects as `Hub.request` does.
+   *
+   * @param onPublish called with the publish, which may outlast the request
+   */
+  async run(
+    task: OutgoingTask,
+    options: RequestOptions,
+    parent?: Context,
+    onPublish?: (published: Promise<unknown>) => void,
+  ): Promise<TaskResult> {
     const durability = durabilityNumber(options.durability);
     const { to: mailbox, id, requester } = task;
     if (mailbox === BROADCAST) {
@@ -81,6 +90,7 @@ export class Requests {
       responder: options.onQuestion && new QuestionResponder({ mailbox, id }, options.onQuestion, this.deps),
       abandoned: this.abandoned,
     });
+    onPublish?.(request.published);
     const number = ++this.lastNumber;
     this.pending.set(number, request);
     const warningTimer = clock.after(NO_WORKER_WARNING_MS, () => void this.warnIfNoWorker(task));

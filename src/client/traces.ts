@@ -80,11 +80,15 @@ export class ClientTraces {
     return this.ended(span, send(tasks.map((task) => withContext(task, span))));
   }
 
-  /** Traces a request. `send` publishes under the context that it is given. */
-  request(task: OutgoingTask, send: (parent: Context) => Promise<TaskResult>): Promise<TaskResult> {
+  /** Traces a request. `send` publishes under the context that it is given. Default parent: the active span. */
+  request(
+    task: OutgoingTask,
+    send: (parent: Context) => Promise<TaskResult>,
+    parent?: Context,
+  ): Promise<TaskResult> {
     const { SpanKind, context, trace } = this.api;
     const attributes = messagingAttributes('request', undefined, task.id, task.to, task.type);
-    const span = this.begin(this.names.of('request', task.type), SpanKind.CLIENT, attributes);
+    const span = this.begin(this.names.of('request', task.type), SpanKind.CLIENT, attributes, parent);
     const completed = send(trace.setSpan(context.active(), span)).then((result) => {
       const processSpan = this.spanOf(result.headers);
       if (processSpan !== undefined) span.addLink({ context: processSpan });
@@ -153,10 +157,15 @@ export class Processing {
     this.span = span;
   }
 
+  /** The active context, with this span in it. */
+  get context(): Context {
+    const { context, trace } = this.api;
+    return trace.setSpan(context.active(), this.span);
+  }
+
   /** Runs `work` with this span active. */
   run<T>(work: () => T): T {
-    const { context, trace } = this.api;
-    return context.with(trace.setSpan(context.active(), this.span), work);
+    return this.api.context.with(this.context, work);
   }
 
   /** Adds the span context to the headers of a handler's output. */

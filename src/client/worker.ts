@@ -4,13 +4,14 @@ import type { Clock, Timer } from '../std/clock.ts';
 import type { Suspension } from '../wire/native/client-batch.ts';
 import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
+import type { BlockedWorkers, ObservedWorker } from './blocked-workers.ts';
 import type { CardOptions } from './card.ts';
 import { count, optionNames } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
 import { runHandler } from './generator-handler.ts';
 import { isThenable } from './guarded.ts';
 import { failureOf } from './handler-error.ts';
-import type { TaskContext } from './job.ts';
+import type { JobDependencies, TaskContext } from './job.ts';
 import { Job } from './job.ts';
 import type { Logger } from './logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
@@ -20,8 +21,10 @@ import { Prefetch } from './prefetch.ts';
 import type { Schema } from './schema.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
+import type { SubtaskSender } from './subtasks.ts';
 import type { ClientTraces } from './traces.ts';
 import { withTimeout } from './timeout.ts';
+import { WaitingHandlers } from './waiting-handlers.ts';
 
 /**
  * Processes a task. The return value (bytes, text or JSON-serializable data) is the result. A generator function, synchronous
@@ -40,7 +43,8 @@ export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Sc
 > {
   /**
    * Handlers that run at a time. Default: the window (no limit if that is 0), or 10. A handler that ignores its
-   * aborted signal for 10 s no longer counts, so it can't block others.
+   * aborted signal for 10 s no longer counts, so it can't block others. Nor does one that waits for
+   * `context.request`.
    */
   readonly concurrency?: number | undefined;
   /**
@@ -72,7 +76,7 @@ export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
 /** A running worker. */
 export interface Worker {
   readonly mailbox: string;
-  /** Handlers that are running. */
+  /** Handlers that are running, including those that wait for sub-tasks. */
   readonly running: number;
   /**
    * Resolves after `close`. Rejects if the session ends before that, or the broker detaches the worker permanently. A
@@ -124,10 +128,12 @@ export interface TaskWorkerOptions {
   readonly logger: Logger;
   /** Undefined: no tracing. */
   readonly traces: ClientTraces | undefined;
+  readonly subtaskSender: SubtaskSender;
+  readonly blockedWorkers: BlockedWorkers;
 }
 
 /** Runs a handler for each delivered task. */
-export class TaskWorker implements Worker, Receiver {
+export class TaskWorker implements Worker, Receiver, ObservedWorker {
   readonly returns = true;
   readonly mailbox: string;
   readonly closed: Promise<void>;
@@ -151,6 +157,9 @@ export class TaskWorker implements Worker, Receiver {
   /** Set while prefetched tasks wait. */
   private stall: Timer | undefined;
   private readonly jobs = new ChurnMap<Delivery, Job>();
+  private readonly waitingHandlers = new WaitingHandlers(() => this.pump());
+  private readonly jobDeps: JobDependencies;
+  private readonly blockedWorkers: BlockedWorkers;
   private readonly end: PromiseWithResolvers<void>;
   private attachment: Attachment | undefined;
   private closing: Promise<void> | undefined;
@@ -160,7 +169,7 @@ export class TaskWorker implements Worker, Receiver {
     session: Session,
     mailbox: string,
     handler: Handler,
-    { concurrency, prefetch, clock, logger, traces }: TaskWorkerOptions,
+    { concurrency, prefetch, clock, logger, traces, subtaskSender, blockedWorkers }: TaskWorkerOptions,
   ) {
     this.session = session;
     this.mailbox = mailbox;
@@ -172,6 +181,8 @@ export class TaskWorker implements Worker, Receiver {
     this.clock = clock;
     this.logger = logger;
     this.traces = traces;
+    this.jobDeps = { session, subtaskSender, waitingHandlers: this.waitingHandlers };
+    this.blockedWorkers = blockedWorkers;
     this.end = Promise.withResolvers();
     this.closed = this.end.promise;
     // Programs that ignore `closed` must not end with an unhandled rejection.
@@ -182,11 +193,25 @@ export class TaskWorker implements Worker, Receiver {
     return this.jobs.size;
   }
 
+  private get isFull(): boolean {
+    return this.jobs.size - this.waitingHandlers.count >= this.concurrency;
+  }
+
+  requestCountsIfFull(): number[] {
+    if (!this.isFull) return [];
+    const withSlots = [...this.jobs.values()].filter(({ delivery }) => !this.waitingHandlers.has(delivery));
+    return withSlots.map(({ requestCount }) => requestCount);
+  }
+
   /** Subscribes. Rejects with the broker's refusal. */
   async attach(window: number, types: readonly string[], agent: string): Promise<void> {
     const spec = { mailbox: this.mailbox, window, types, listener: false, agent };
     const { attachment, attached } = this.session.attachments.attach(spec, this);
     this.attachment = attachment;
+    // Handlers may start before `attached` resolves.
+    this.blockedWorkers.add(this);
+    const forget = (): void => this.blockedWorkers.remove(this);
+    attached.then(() => this.closed).then(forget, forget);
     await attached;
   }
 
@@ -194,7 +219,7 @@ export class TaskWorker implements Worker, Receiver {
     for (const delivery of deliveries) this.queue.push(delivery);
     if (this.hold.isPending) return this.releaseQueue();
     this.pump();
-    const waitsForAborted = this.abortedJobs > 0 && this.jobs.size >= this.concurrency;
+    const waitsForAborted = this.abortedJobs > 0 && this.isFull;
     if (waitsForAborted || this.gate.isProbing) this.deferQueued();
     if (this.prefetch?.isAhead === true) this.watchForStall(this.prefetch);
   }
@@ -254,8 +279,9 @@ export class TaskWorker implements Worker, Receiver {
   }
 
   private pump(): void {
-    const { queue, jobs, gate } = this;
-    while (queue.length > 0 && jobs.size < this.concurrency && gate.admit()) this.begin(queue.shift()!);
+    const { queue, gate, waitingHandlers } = this;
+    while (!this.isFull && waitingHandlers.resumeNext());
+    while (queue.length > 0 && !this.isFull && gate.admit()) this.begin(queue.shift()!);
   }
 
   private releaseQueue(): void {
@@ -291,13 +317,13 @@ export class TaskWorker implements Worker, Receiver {
   private begin(delivery: Delivery): void {
     this.startedCount++;
     if (this.deferred.delete(delivery)) this.session.leaseUpdates.extend(delivery, 0);
-    const job = new Job(this.session, delivery);
+    const job = new Job(this.jobDeps, delivery, this.blockedWorkers.requestCount);
     this.jobs.set(delivery, job);
     let value: unknown;
     try {
       const fields = this.reader.read(delivery.frame, delivery.start, delivery.end);
       const task = new ReceivedTask(fields, delivery.acceptedAtMs);
-      job.task = task.id;
+      job.task = task;
       if (fields.continuation !== undefined) job.resume(fields.continuation);
       job.processing = this.traces?.process(task, delivery.attempt);
       const { processing } = job;
@@ -367,7 +393,7 @@ export class TaskWorker implements Worker, Receiver {
   private readonly failed = (delivery: Delivery, error: unknown): void => {
     const job = this.jobs.get(delivery);
     job?.processing?.failed(error);
-    const fields = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
+    const fields = { err: error, task: job?.task?.id, mailbox: this.mailbox, attempt: delivery.attempt };
     const failure = failureOf(error);
     if (failure.kind === 'later') this.logger.debug(fields, 'a task is requeued with a delay');
     else {
@@ -388,7 +414,7 @@ export class TaskWorker implements Worker, Receiver {
   private abandon(delivery: Delivery, reason: string): void {
     const job = this.jobs.get(delivery);
     this.logger.warn(
-      { task: job?.task, mailbox: this.mailbox, reason },
+      { task: job?.task?.id, mailbox: this.mailbox, reason },
       'a handler ignores its aborted signal; its slot is given to the next task',
     );
     job?.processing?.failed(new HubError('cancelled', reason));
@@ -402,6 +428,7 @@ export class TaskWorker implements Worker, Receiver {
     job?.abortTimer?.cancel();
     job?.processing?.end();
     this.jobs.delete(delivery);
+    this.waitingHandlers.remove(delivery);
     if (this.prefetch?.finishedOne(this.session.maxWindow) === true) this.resize(this.prefetch.window);
     if (this.jobs.size === 0) this.finished?.();
   }

@@ -24,6 +24,8 @@ export interface Write {
   readonly number: number;
   readonly chunks: readonly ContentValue[];
   readonly state: ContentValue | undefined;
+  /** An `agenthub.v1.SlotChange`. */
+  readonly slot?: number | undefined;
 }
 
 /** An `agenthub.v1.Suspension`. */
@@ -273,7 +275,7 @@ export class WriteBatchWriter extends BatchWriter {
   }
 
   /** The lease is copied from `bytes` at offset `lease`. */
-  add(bytes: Uint8Array, lease: number, { number, chunks, state }: Write): void {
+  add(bytes: Uint8Array, lease: number, { number, chunks, state, slot }: Write): void {
     const { writer } = this;
     this.next();
     const length = writer.reserveLength();
@@ -282,6 +284,10 @@ export class WriteBatchWriter extends BatchWriter {
     writer.varint(number);
     for (const chunk of chunks) writeContent(writer, 0x1a, chunk);
     if (state !== undefined) writeContent(writer, 0x22, state);
+    if (slot) {
+      writer.u8(0x28);
+      writer.u8(slot);
+    }
     writer.setLength(length);
     this.added();
   }

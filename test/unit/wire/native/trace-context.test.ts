@@ -97,6 +97,8 @@ describe('a task', () => {
         expect({ ...headers }).toEqual({ tenant: 'a', ...traceHeaders(context) });
         expect({ ...rest, headers: fields.headers, payload: Buffer.from(payload) }).toEqual({
           ...NO_KEY_FIELDS,
+          cost: 0,
+          budget: 0,
           ...fields,
         });
       }),

@@ -1,0 +1,41 @@
+import { createHash } from 'node:crypto';
+import type { TaskFields } from '../wire/native/task.ts';
+
+const ID_DIGITS = 32;
+
+type Part = string | Uint8Array;
+
+/**
+ * Derives the ids of the sub-tasks of one delivery. Every delivery of the parent derives the same ids, in every SDK, so
+ * that a retry finds the sub-tasks of earlier attempts.
+ */
+export class SubtaskIds {
+  private readonly parent: readonly Part[];
+  /** The number of calls so far with each mailbox, type and payload, by the id of the first. */
+  private readonly occurrences = new Map<string, number>();
+
+  /** @param acceptedAtMs distinguishes a replayed dead letter, which starts afresh */
+  constructor(mailbox: string, id: string, acceptedAtMs: number) {
+    this.parent = [mailbox, id, String(acceptedAtMs)];
+  }
+
+  /** The id of the next sub-task: by its key or, if that is empty, by its content and the equal ones before it. */
+  next({ to, type, payload }: Pick<TaskFields, 'to' | 'type' | 'payload'>, key: string): string {
+    if (key !== '') return idOf([...this.parent, to, 'key', key]);
+    const content = [...this.parent, to, 'payload', type, payload];
+    const first = idOf([...content, '0']);
+    const occurrence = this.occurrences.get(first) ?? 0;
+    this.occurrences.set(first, occurrence + 1);
+    return occurrence === 0 ? first : idOf([...content, String(occurrence)]);
+  }
+}
+
+function idOf(parts: readonly Part[]): string {
+  const hash = createHash('sha256');
+  const length = Buffer.alloc(4);
+  for (const part of parts) {
+    length.writeUInt32BE(Buffer.byteLength(part));
+    hash.update(length).update(part);
+  }
+  return hash.digest('hex').slice(0, ID_DIGITS);
+}
