@@ -176,7 +176,7 @@ export class Subtasks {
 
   /** The broker refuses the sub-task of a task that has ended, so the settlement waits for this publish. */
   private readonly track = (published: Promise<unknown>): void => {
-    const answered = published.catch(() => {}).then(() => this.publishes.delete(answered));
+    const answered: Promise<unknown> = published.catch(() => {}).then(() => this.publishes.delete(answered));
     this.publishes.add(answered);
   };
 

@@ -231,8 +231,12 @@ export class TaskInfo {
 }
 
 function waitOf({ cause, chain, cycle }: WireWait): TaskWait {
-  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: CAUSES[step.cause] }));
-  return { cause: CAUSES[cause], chain: steps, cycle };
+  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: causeOf(step.cause) }));
+  return { cause: causeOf(cause), chain: steps, cycle };
+}
+
+function causeOf(cause: WaitCause): TaskCause {
+  return CAUSES[cause] ?? 'unknown';
 }
 
 /** An ended task, as the history stores it. */

@@ -18,6 +18,7 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   suspect: 'suspected of crashing workers',
   input: 'waiting for input',
   'serial-key': 'its serial key is busy',
+  subtasks: 'waiting for sub-tasks',
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */
