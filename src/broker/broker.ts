@@ -52,11 +52,15 @@ import { MAX_TASK_WITH_EVENTS_BYTES } from './owner/stream-quota.ts';
 import { EventReader } from './tasks/events.ts';
 import { Inputs } from './tasks/inputs.ts';
 import { RecordReader } from './tasks/records.ts';
+import type { TreeLimits } from '../core/shard/tree-limits.ts';
+import { ChildCreator } from './trees/child-creator.ts';
+import { LedgerReader } from './trees/ledger-reader.ts';
+import { TreeUpdates } from './trees/tree-updates.ts';
 
 const MAINTENANCE_MS = 1000;
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */
-export interface BrokerLimits extends MailboxLimits, Partial<StreamLimits> {
+export interface BrokerLimits extends MailboxLimits, Partial<StreamLimits>, Partial<TreeLimits> {
   readonly taskBytes: number;
   readonly batchTasks: number;
   readonly memoryHighWaterBytes: number;
@@ -144,10 +148,11 @@ export class Broker {
   readonly capacity: CapacityTracker;
   readonly history: History;
   readonly streamLimits: StreamLimits;
-  /** These three reach the tasks of all brokers. */
+  /** These four reach the tasks of all brokers. */
   readonly events: EventReader;
   readonly inputs: Inputs;
   readonly records: RecordReader;
+  readonly trees: LedgerReader;
   /** Returns the throttles and pauses that are in force. */
   readonly throttles: () => Throttles;
   readonly startedAt: number;
@@ -159,6 +164,8 @@ export class Broker {
   private readonly barrier: TakeoverBarrier;
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
+  private readonly childCreator: ChildCreator;
+  private readonly treeUpdates: TreeUpdates;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
   private readonly rejectionCheck: RejectionCheck;
@@ -207,6 +214,7 @@ export class Broker {
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
+      createChild: (child, done) => this.childCreator.create(child, done),
       checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
       checkRejections: (shard, tasks, done) => this.rejectionCheck.check(shard, tasks, done),
       capacity: {
@@ -244,6 +252,8 @@ export class Broker {
             if (this.current !== 'stopped') this.sharedLimits.report(name, report, done);
           },
           streamLimits,
+          treeLimits: treeLimitsOf(options.limits),
+          applyTreeMessage: (message, done) => this.treeUpdates.apply(message, done),
           history,
           level: () => cluster.level,
           groupCommit,
@@ -321,6 +331,9 @@ export class Broker {
     this.records = new RecordReader(this.router, this, history);
     this.events = new EventReader(this.router, this, history, this.records);
     this.inputs = new Inputs(this.router, this, this.records, random);
+    this.childCreator = new ChildCreator(this.router, this);
+    this.treeUpdates = new TreeUpdates(this.router, this);
+    this.trees = new LedgerReader(this.router, this, this.records);
   }
 
   /** The owners that serve here, ordered by shard. */
@@ -594,4 +607,10 @@ function streamLimitsOf(limits: BrokerLimits): StreamLimits {
   const { taskBytes, chunkBytes = Infinity, shardStreamBytes = Infinity, inputsPerTask = Infinity } = limits;
   const streamBytes = Math.min(limits.streamBytes ?? Infinity, MAX_TASK_WITH_EVENTS_BYTES - taskBytes);
   return { chunkBytes: Math.min(chunkBytes, streamBytes), streamBytes, shardStreamBytes, inputsPerTask };
+}
+
+/** The limits on sub-tasks. Default: only the size of a ledger is limited. */
+function treeLimitsOf(limits: BrokerLimits): TreeLimits {
+  const { treeDepth = Infinity, treeTasks = Infinity, childrenPerTask = Infinity } = limits;
+  return { treeDepth, treeTasks, childrenPerTask };
 }

@@ -79,9 +79,10 @@ export class Transfer {
     });
   }
 
-  /** Whether to move a task. Broadcasts end by themselves, because their receivers are not connected here. */
+  /** Whether to move a task. Tree messages end by themselves, as do broadcasts, whose receivers are not connected here. */
   private shouldMove({ shard, state: { tasks } }: Owner, slot: number): boolean {
-    return tasks.kind[slot] !== Kind.broadcast && !this.refusedKeys.has(`${shard}/${tasks.order[slot]!}`);
+    const endsByItself = tasks.kind[slot] === Kind.broadcast || tasks.kind[slot] === Kind.treeMessage;
+    return !endsByItself && !this.refusedKeys.has(`${shard}/${tasks.order[slot]!}`);
   }
 
   /** Moves the tasks of a shard in the order of acceptance, so that they keep their order. */

@@ -100,3 +100,6 @@ function namespaceStart(name: string, mark: number): number {
 
 /** The namespace in which the broker keeps webhooks. No credentials can name it, because the name is not valid. */
 export const WEBHOOKS_NAMESPACE = '_webhooks';
+
+/** The mailbox of the tree messages in every shard. No credentials can name its namespace either. */
+export const TREE_MESSAGES_MAILBOX = qualified('_trees', 'messages');

@@ -32,6 +32,8 @@ export function ownerOptions(
     traces: undefined,
     throttles: () => Throttles.none,
     streamLimits: { chunkBytes: 1024, streamBytes: 65_536, shardStreamBytes: Infinity, inputsPerTask: 10 },
+    treeLimits: { treeDepth: 4, treeTasks: 100, childrenPerTask: 10 },
+    applyTreeMessage: () => {},
     history: NO_HISTORY,
     level: () => FEATURE_LEVEL,
     poisonDetector: new PoisonDetector(1000),

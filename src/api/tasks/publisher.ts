@@ -70,6 +70,7 @@ export class Publisher {
     const context: PublishContext = {
       namespace: names.namespace,
       guard: caller.guard(permissions),
+      requireParent: (resource) => caller.require({ verb: 'work', resource }, 'task.parent'),
       refusal: reservation.refusal,
       metadata,
       origin,

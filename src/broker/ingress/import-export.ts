@@ -32,6 +32,8 @@ import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { originOf } from '../owner/task-fields.ts';
 import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
 import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
+import { TreeLedger } from '../../core/shard/tree-ledger.ts';
+import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
 
@@ -190,11 +192,12 @@ function entryOf(
 function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Array | undefined {
   if (bytes.length === 0) return undefined;
   try {
-    const { events, state, isSuspended } = decodeExtensions(bytes);
+    const { events, state, isSuspended, ledger } = decodeExtensions(bytes);
     const last = checkEvents(events ?? new Uint8Array(0));
     if (isSuspended && (last !== 'question' || deadReason !== ''))
       throw new RangeError('the task has no open question');
     if (state) checkContent(state, 0, state.length, 'state', Infinity);
+    if (ledger) new TreeLedger().apply(decodeLedger(ledger));
     return bytes;
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);

@@ -1,12 +1,17 @@
 import { checkRepeat } from '../../core/cron.ts';
-import { DEFAULT_NAMESPACE, isIn } from '../../core/namespace.ts';
+import { DEFAULT_NAMESPACE, isIn, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { Flag, KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
+import type { Done } from '../../std/done.ts';
 import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import { MAX_DATE_MS, rehashed, TaskScan, withId, taskHash } from '../../wire/native/task-scan.ts';
@@ -14,7 +19,7 @@ import { partitionWord } from '../../wire/native/task-keys.ts';
 import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
-import type { DuplicateReports } from './batch-ack.ts';
+import type { BatchItem, DuplicateReports } from './batch-ack.ts';
 import { BatchAck } from './batch-ack.ts';
 import type { ImportedEntry } from './import-export.ts';
 import type { KnownIdsQuery } from './refusals.ts';
@@ -49,6 +54,20 @@ export interface Capacity {
   isExact(shard: number): boolean;
 }
 
+/** A valid and authorized sub-task. */
+export interface PublishedChild {
+  readonly task: Task;
+  readonly head: EntryHead;
+  /** The mailbox or partition that it goes to, and the shard of that. */
+  readonly partition: string;
+  readonly shard: number;
+  /** If false, a limit is reached, and the sub-task is only looked up in its tree. */
+  readonly hasRoom: boolean;
+}
+
+/** `unknown` means that a sub-task without room is not in its tree. */
+export type ChildStatus = 'created' | 'duplicate' | 'unknown';
+
 /** Options of {@link Ingress}. */
 export interface IngressOptions extends TaskAppenderOptions {
   /** Shared with the owners. */
@@ -59,6 +78,8 @@ export interface IngressOptions extends TaskAppenderOptions {
   readonly batchTasks: number;
   /** The feature level of the cluster, see `Cluster.level`. */
   readonly level: () => number;
+  /** Adds a sub-task to its tree, whose root's owner sends it to its shard. */
+  readonly createChild: (child: PublishedChild, done: Done<ChildStatus>) => void;
 }
 
 /** The gRPC metadata of a call. */
@@ -78,6 +99,8 @@ export interface PublishContext {
   readonly namespace: string;
   /** Authorizes each task. Returns an error if the publisher may not publish the task. */
   readonly guard: (mailbox: string, type: string, requester: string) => HubError | undefined;
+  /** Throws unless the publisher may create sub-tasks of the tasks in this mailbox. */
+  readonly requireParent: (mailbox: string) => void;
   /**
    * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
    */
@@ -101,6 +124,8 @@ export class Ingress {
   private readonly key: IdKey;
   private readonly idPrefix: string;
   private assignedIds = 0;
+  /** Bytes of the sub-tasks that are being created. */
+  private childBytes = 0;
   /** For the default namespace. It refuses qualified names, which is why other namespaces have their own scan. */
   private readonly bareScan: TaskScan;
   private qualifiedScan: TaskScan | undefined;
@@ -122,9 +147,9 @@ export class Ingress {
     this.appender = new TaskAppender(options, this.refusals, this.idPrefix);
   }
 
-  /** Bytes of sealed records that the logs have not acknowledged. */
+  /** Bytes of sealed records and of sub-tasks that the logs have not acknowledged. */
   get waitingBytes(): number {
-    return this.appender.waitingBytes;
+    return this.appender.waitingBytes + this.childBytes;
   }
 
   /** Publishes the serialized tasks in `bytes`, and reports the outcome of each to the context's {@link BatchAck}. */
@@ -230,6 +255,11 @@ export class Ingress {
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
     if (scan.retain) requireFeature(this.options.level(), STREAMS_VERSION, 'task.retain');
+    if (scan.hasBudget) requireFeature(this.options.level(), STREAMS_VERSION, 'task.budget');
+    if (scan.parent) {
+      context.requireParent(qualified(namespace, scan.parent.mailbox));
+      requireFeature(this.options.level(), STREAMS_VERSION, 'task.parent');
+    }
     if (scan.head.flags & KEY_FLAGS) this.checkKeys();
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
   }
@@ -279,6 +309,8 @@ export class Ingress {
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;
+    if (scan.parent)
+      return this.addChild(shard, bytes.subarray(start, end), { ack: context.ack, index }, full, duplicates);
     if (!full) return this.appender.addTask(shard, scan, bytes, start, end, index, context.ack, duplicates);
     const hash = Uint32Array.from(scan.head.hash);
     const items = [{ ack: context.ack, index }];
@@ -286,6 +318,34 @@ export class Ingress {
     this.appender.afterPending(shard, () =>
       this.refusals.refuseUnknown(shard, hash, items, full, duplicates),
     );
+  }
+
+  /** Passes the current task, whose bytes these are, to its tree. */
+  private addChild(
+    shard: number,
+    bytes: Uint8Array,
+    { ack, index }: BatchItem,
+    full: HubError | undefined,
+    duplicates: DuplicateReports | undefined,
+  ): void {
+    const { head, mailbox } = this.scan;
+    // The scan and the bytes are reused.
+    const task = decode(TaskSchema, new Uint8Array(bytes));
+    const child = {
+      task,
+      head: { ...head, hash: head.hash.slice() },
+      partition: mailbox,
+      shard,
+      hasRoom: !full,
+    };
+    const { length } = bytes;
+    this.childBytes += length;
+    this.options.createChild(child, (error, status) => {
+      this.childBytes -= length;
+      if (error || status === 'unknown') return this.refusals.refuse(ack, index, error ?? full!);
+      duplicates?.report(index, status === 'duplicate');
+      ack.done(1);
+    });
   }
 
   /** Returns the shard of the current task, and readdresses the task to a partition if its capability is split. */

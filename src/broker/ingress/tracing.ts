@@ -15,6 +15,7 @@ import {
   writeContext,
 } from '../../wire/native/trace-context.ts';
 import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
+import { hasParent } from '../../wire/native/task-parent.ts';
 import { BatchAck } from './batch-ack.ts';
 
 /** Where tasks are published: an {@link Ingress}, with or without tracing. */
@@ -114,9 +115,11 @@ export class TaskTraces {
       const [start, end] = [tasks.start(index), tasks.end(index)];
       const from = writer.length;
       const span = sampled[index] === true ? this.begin(bytes, start, end, caller) : undefined;
-      if (span !== undefined) started[index] = span.span;
+      // A sub-task without a trace context gets that of its parent.
+      const inherits = caller === undefined && span?.hasContext !== true && hasParent(bytes, start, end);
+      if (span !== undefined && !inherits) started[index] = span.span;
       writer.bytes(bytes, start, end);
-      if (end - start <= maxBytes) {
+      if (end - start <= maxBytes && !inherits) {
         if (sampled[index] === false) writer.bytes(NOT_SAMPLED);
         else if (span?.hasContext === false) writeContext(writer, span.span.context);
       }

@@ -42,6 +42,8 @@ export class CreditWindows {
   /** By {@link keyOf} their session and mailbox, and by slot. */
   private readonly unassigned = new Map<string, UnassignedLeases>();
   private readonly unassignedBySlot = new Map<number, UnassignedLeases>();
+  /** Slots of the leases that take no credit, because their handlers wait for sub-tasks. */
+  private readonly waiting = new Set<number>();
 
   constructor(options: CreditWindowsOptions) {
     this.options = options;
@@ -69,13 +71,14 @@ export class CreditWindows {
     const { session } = consumer;
     const attached = this.sessions.get(session);
     if (!attached?.consumers.has(consumer)) return undefined;
-    if (consumer.inFlight > 0 && !attached.tracksSlots) this.trackSlots(session, attached);
+    const mayHoldLeases = consumer.inFlight > 0 || this.waiting.size > 0;
+    if (mayHoldLeases && !attached.tracksSlots) this.trackSlots(session, attached);
     attached.consumers.delete(consumer);
     if (attached.consumers.size === 0) this.sessions.delete(session);
     const slots = [...(consumer.slots ?? [])].filter((slot) => this.options.consumer(slot) === consumer);
     for (const slot of slots) {
       this.uncount(slot, consumer);
-      consumer.inFlight--;
+      if (!this.isWaiting(slot)) consumer.inFlight--;
       this.addUnassigned(slot, session);
     }
     return slots;
@@ -85,7 +88,21 @@ export class CreditWindows {
   count(slot: number, worker: Consumer): void {
     this.options.uncommitted.holder[slot] = worker.id;
     worker.slots?.add(slot);
-    worker.inFlight++;
+    if (!this.isWaiting(slot)) worker.inFlight++;
+  }
+
+  /** Whether the handler of the task waits for sub-tasks. */
+  isWaiting(slot: number): boolean {
+    return this.waiting.size > 0 && this.waiting.has(slot);
+  }
+
+  /** Frees the credit of a lease, or takes it again, even if the window is full. */
+  setWaiting(slot: number, isWaiting: boolean): void {
+    if (isWaiting === this.isWaiting(slot)) return;
+    if (isWaiting) this.waiting.add(slot);
+    else this.waiting.delete(slot);
+    const worker = this.options.consumer(slot);
+    if (worker) worker.inFlight += isWaiting ? -1 : 1;
   }
 
   /** Removes a lease from the worker's window. The caller restores the credit. */

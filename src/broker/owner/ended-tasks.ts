@@ -13,6 +13,7 @@ import type { EventWriter } from './event-writer.ts';
 import type { Journal } from './journal.ts';
 import type { LeaseTable } from './lease-table.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
+import type { TreeWriter } from './tree-writer.ts';
 
 /** Options of {@link EndedTasks}. */
 export interface EndedTasksOptions {
@@ -22,6 +23,7 @@ export interface EndedTasksOptions {
   readonly events: EventWriter;
   readonly waiters: EventWaiters;
   readonly summaries: SummaryBatcher;
+  readonly trees: TreeWriter;
   readonly history: History;
   /** The feature level of the cluster. */
   readonly level: () => number;
@@ -42,14 +44,15 @@ export class EndedTasks {
    * preceding operation has sent the result to the requester.
    */
   add(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined, isPosted: boolean): void {
-    const { state, journal, leaseTable, events, waiters, summaries, history, level } = this.options;
+    const { state, journal, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
     const { tasks, batches } = state;
     const { fields } = this;
     if (tasks.kind[slot] !== Kind.task) return;
     const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
-    const isRetained = eventCount > 0 || (fields.retain && level() >= STREAMS_VERSION);
+    const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;
+    const isRetained = eventCount > 0 || isRoot || (fields.retain && level() >= STREAMS_VERSION);
     const isIndexed = summaries.admit(outcome.finishedAtMs);
     if (!isRetained && !isIndexed && !waiters.has(slot)) return;
     this.result.clear();

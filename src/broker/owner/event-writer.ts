@@ -8,6 +8,7 @@ import { invalid, limitReached } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { Suspension } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Content } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../wire/native/lease.ts';
@@ -79,12 +80,14 @@ export class EventWriter {
   write(
     slot: number,
     holder: Holder,
-    { number, chunks, state }: WriteScan,
+    { number, chunks, state, slot: change }: WriteScan,
     bytes: Uint8Array,
     now: number,
   ): void {
     const { quota } = this.options;
-    const writer = this.beginAs(slot, holder, number, now);
+    const begun = this.beginAs(slot, holder, number, now);
+    const writer =
+      change === SlotChange.UNSPECIFIED ? begun : { ...begun, isWaiting: change === SlotChange.RELEASE };
     for (let index = 0; index < chunks.count; index++) {
       const [start, end] = [chunks.start(index), chunks.end(index)];
       checkContent(bytes, start, end, 'chunk', quota.limits.chunkBytes);
@@ -185,7 +188,8 @@ export class EventWriter {
   private checkSize(slot: number, state: Uint8Array | undefined): void {
     const { streamBytes } = this.options.quota.limits;
     const { eventBytes, stateBytes } = this.tailOf(slot);
-    if (eventBytes + this.events.length + (state?.length ?? stateBytes) <= streamBytes) return;
+    const ledgerBytes = this.options.state.streams.get(slot)?.ledger?.bytes ?? 0;
+    if (eventBytes + this.events.length + (state?.length ?? stateBytes) + ledgerBytes <= streamBytes) return;
     throw limitReached(
       'limits.streamBytes',
       `the events and the state of a task may have at most ${streamBytes} bytes; store large output elsewhere and send a reference`,
@@ -214,9 +218,9 @@ export class EventWriter {
     if (written) return written;
     const stream = this.options.state.streams.get(slot);
     if (!stream) return EMPTY;
-    const { count, lastKind, writer, bytes } = stream;
+    const { count, lastKind, writer, contentBytes } = stream;
     const stateBytes = stream.state?.length ?? 0;
-    return { count, lastKind, writer, stateBytes, eventBytes: bytes - stateBytes };
+    return { count, lastKind, writer, stateBytes, eventBytes: contentBytes - stateBytes };
   }
 }
 

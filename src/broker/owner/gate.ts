@@ -43,6 +43,9 @@ export class Gate {
   private meters = new Map<string, Meter>();
   /** By slot, or by the key of an aborted lease. */
   private readonly running = new Map<number | string, Run>();
+  /** The running tasks that have no slot, and those of them that want one again, in order of request. */
+  private readonly slotless = new Set<number | string>();
+  private readonly resuming = new Set<number | string>();
   private runningCost = 0;
   private isPaused = false;
   /** Times on the monotonic clock. */
@@ -99,6 +102,7 @@ export class Gate {
    * `tasks` is the number of tasks that could start.
    */
   allowsStart(cost: number, tasks: number): boolean {
+    this.grantSlots();
     const ms = this.localWait(cost);
     if (ms > 0) this.wakeIn(ms);
     return (
@@ -130,6 +134,21 @@ export class Gate {
     this.runningChanged();
   }
 
+  /** A running task stops counting against limits on the number of running tasks. Its cost still counts. */
+  releaseSlot(slot: number): void {
+    this.resuming.delete(slot);
+    if (!this.running.has(slot) || this.slotless.has(slot)) return;
+    this.slotless.add(slot);
+    this.runningChanged();
+  }
+
+  /** Whether a running task has a slot again. If not, it gets the next free one, before any new task. */
+  acquireSlot(slot: number): boolean {
+    if (this.slotless.has(slot)) this.resuming.add(slot);
+    this.grantSlots();
+    return !this.slotless.has(slot);
+  }
+
   /** Replaces the estimate of a running task by its real cost. An excess counts from now on. */
   correct(slot: number, cost: number): void {
     const run = this.running.get(slot);
@@ -148,6 +167,8 @@ export class Gate {
     const run = this.running.get(task);
     if (!run) return;
     this.running.delete(task);
+    this.slotless.delete(task);
+    this.resuming.delete(task);
     this.runningCost -= run.cost;
     this.runningChanged();
   }
@@ -158,9 +179,22 @@ export class Gate {
     for (const meter of this.meters.values()) meter.credit?.close(this.used(meter));
   }
 
+  private grantSlots(): void {
+    if (this.resuming.size === 0) return;
+    const meters = [...this.meters.values()].filter(({ limit }) => limit.perMs === 0 && !limit.countsCost);
+    const hasSlot = (meter: Meter): boolean =>
+      this.used(meter) < meter.limit.max && (meter.credit?.request(1, this.resuming.size) ?? true);
+    for (const task of this.resuming) {
+      if (!meters.every(hasSlot)) return;
+      for (const { credit } of meters) credit?.spend(1);
+      this.resuming.delete(task);
+      this.slotless.delete(task);
+    }
+  }
+
   /** Like {@link wait}, without regard to other mailboxes. */
   private localWait(cost: number): number {
-    if (this.isPaused) return Infinity;
+    if (this.isPaused || this.resuming.size > 0) return Infinity;
     const now = this.options.clock.elapsed();
     let ms = Math.max(0, this.heldUntil - now);
     for (const meter of this.meters.values()) {
@@ -175,7 +209,7 @@ export class Gate {
 
   private used({ limit, window }: Meter): number {
     if (window) return window.used(this.options.clock.elapsed());
-    return limit.countsCost ? this.runningCost : this.running.size;
+    return limit.countsCost ? this.runningCost : this.running.size - this.slotless.size;
   }
 
   private runningChanged(): void {
@@ -201,7 +235,10 @@ export class Gate {
     const used = (): number => this.used(meter);
     meter.credit = new SharedCredit({
       clock,
-      poll,
+      poll: () => {
+        this.grantSlots();
+        poll();
+      },
       used,
       expiresIn: () => window?.waitUntil(Math.max(0, used() - 1), clock.elapsed()) ?? Infinity,
       send: (amounts, done) => report(meter.limit, amounts, done),

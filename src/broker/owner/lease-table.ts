@@ -261,6 +261,13 @@ export class LeaseTable {
     if (consumer.sibling) this.free(consumer.sibling);
   }
 
+  /** Records whether the handler of a held task waits for sub-tasks, and so takes no credit. */
+  setWaiting(slot: number, isWaiting: boolean): void {
+    this.windows.setWaiting(slot, isWaiting);
+    const consumer = this.consumer(slot);
+    if (consumer && isWaiting) this.free(consumer);
+  }
+
   private free(consumer: Consumer): void {
     this.subscriptions.credited(consumer);
     this.options.freed(consumer);
@@ -419,6 +426,7 @@ export class LeaseTable {
     if (this.tokens.size > 0) this.tokens.delete(slot);
     if (this.resumed.size > 0) this.resumed.delete(slot);
     this.windows.removeUnassigned(slot);
+    this.windows.setWaiting(slot, false);
   }
 
   /** Whether the holder is reachable: this owner delivered the task, or the session has reported the lease. */

@@ -13,6 +13,7 @@ import { rehashed, taskHash } from '../../wire/native/task-scan.ts';
 import { partitionWord } from '../../wire/native/task-keys.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Transitions } from './transitions.ts';
+import type { TreeWriter } from './tree-writer.ts';
 import { addresseeOf, fieldsOf, keysOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import { snapshotOf } from '../../wire/records/task-snapshot.ts';
@@ -37,6 +38,7 @@ export interface MigratorOptions {
   readonly clock: Clock;
   readonly uncommitted: Uncommitted;
   readonly transitions: Transitions;
+  readonly trees: TreeWriter;
 }
 
 /**
@@ -84,7 +86,7 @@ export class Migrator {
     this.deferred.push(this.options.state.tasks.order[slot]!);
   }
 
-  /** Checks the tasks that were migrated here, and the dead letters that had pending records. */
+  /** Checks the tasks that were migrated here, and those that had pending records or changes. */
   reconsider(): void {
     if (this.deferred.length === 0) return;
     this.waiting = this.waiting.concat(this.deferred);
@@ -121,7 +123,7 @@ export class Migrator {
       const slot = state.at(this.waiting[this.position++]!);
       const to = slot === NONE ? undefined : this.destination(slot);
       if (!to || !this.isFree(slot)) continue;
-      if (this.hasPendingRecord(slot)) {
+      if (this.hasPendingRecord(slot) || this.options.trees.hasPendingChanges(slot)) {
         this.deferred.push(state.tasks.order[slot]!);
         continue;
       }
@@ -157,7 +159,7 @@ export class Migrator {
   private destination(slot: number): { readonly mailbox: string; readonly shard: number } | undefined {
     const { state, shardMap, shard: here, idKey } = this.options;
     const { tasks, mailboxes } = state;
-    if (tasks.kind[slot] === Kind.broadcast) return undefined;
+    if (tasks.kind[slot] === Kind.broadcast || tasks.kind[slot] === Kind.treeMessage) return undefined;
     const name = mailboxes.name(tasks.mailbox[slot]!);
     let mailbox = sourceMailbox(name);
     const prefix = name.slice(0, -mailbox.length);

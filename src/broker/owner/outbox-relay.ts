@@ -36,6 +36,8 @@ export class OutboxRelay {
   private readonly options: OutboxRelayOptions;
   private readonly busy = new Set<number>();
   private readonly forwardedUpTo: number[] = [];
+  /** The callbacks of {@link afterPending} by destination, each with the number that it waits for, in ascending order. */
+  private readonly waiters: { readonly number: number; readonly callback: () => void }[][] = [];
   /** Destinations that have new messages. */
   private readonly dirty = new DirtySet();
   private closed = false;
@@ -57,6 +59,13 @@ export class OutboxRelay {
   runAll(): void {
     for (let destination = 0; destination < this.options.state.outbox.shards; destination++)
       this.pump(destination);
+  }
+
+  /** Calls `callback` when the committed messages for the destination are in its log. */
+  afterPending(destination: number, callback: () => void): void {
+    const number = this.options.state.outbox.pending(destination).at(-1)?.number ?? 0;
+    if (number <= (this.forwardedUpTo[destination] ?? 0)) callback();
+    else (this.waiters[destination] ??= []).push({ number, callback });
   }
 
   /** Sends the pending messages of a destination, unless an append is in flight. */
@@ -93,6 +102,8 @@ export class OutboxRelay {
       this.forwardedUpTo[destination] = last.number;
       journal.record.forwarded(destination, last.number);
       journal.touchLater();
+      const waiters = this.waiters[destination] ?? [];
+      for (const { callback } of waiters.splice(0, countUpTo(waiters, last.number))) callback();
       this.pump(destination);
     });
   }
@@ -103,7 +114,7 @@ export class OutboxRelay {
 }
 
 /** How many of the messages, which are sorted by number, have a number up to `mark`. */
-function countUpTo(messages: readonly OutboxMessage[], mark: number): number {
+function countUpTo(messages: readonly Pick<OutboxMessage, 'number'>[], mark: number): number {
   let low = 0;
   let high = messages.length;
   while (low < high) {

@@ -1,6 +1,7 @@
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { mix } from '../../std/hash/murmur3.ts';
-import { keptMailbox } from '../../core/mailbox-name.ts';
+import { keptMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import { TREE_MESSAGES_MAILBOX } from '../../core/namespace.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
@@ -19,6 +20,8 @@ import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { outputBytes, writeResult } from '../../wire/native/result.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { writePartitionKey } from '../../wire/native/task-keys.ts';
+import type { TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
+import { writeTreeMessage } from '../../wire/records/tree-message.ts';
 import type { Journal } from './journal.ts';
 import { keysOf } from './task-fields.ts';
 
@@ -28,6 +31,14 @@ const PAUSE_US = 1_000_000;
 const MAX_KEPT_BYTES = 3 * 1024 * 1024;
 /** Older brokers read kept results as dead letters, which need a reason. */
 const KEPT = { reason: 'retention', error: '' } as const;
+
+const REPLY = replyMailbox('');
+
+/** The report of a sub-task's end, and the shard of its root. */
+export interface TreeReport {
+  readonly destination: number;
+  readonly message: TaskEnded;
+}
 
 /** Options of {@link OutboxWriter}. */
 export interface OutboxWriterOptions {
@@ -40,8 +51,8 @@ export interface OutboxWriterOptions {
 }
 
 /**
- * The writing side of a shard's transactional outbox: adds results, migrated tasks and scheduled runs to the journal,
- * and stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
+ * The writing side of a shard's transactional outbox: adds results, tasks and tree messages to the journal, and
+ * stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
  */
 export class OutboxWriter {
   private readonly options: OutboxWriterOptions;
@@ -66,27 +77,42 @@ export class OutboxWriter {
     return `its result has ${bytes} bytes, and at most ${MAX_KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
   }
 
-  /** Sends the result of a task to its requester. Returns false if the requester wants none. */
-  sendResult(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined): boolean {
+  /**
+   * Sends the result of a task to its requester. That of a sub-task goes with the `report` to its root first. Returns
+   * false if the requester wants no result.
+   */
+  sendResult(
+    slot: number,
+    outcome: ResultOutcome,
+    output: ResultPayload | undefined,
+    report?: TreeReport,
+  ): boolean {
     const { state, journal, shardMap, textCache } = this.options;
     const { tasks, types, batches } = state;
-    if (!this.wantsResult(slot)) return false;
+    const now = outcome.finishedAtMs;
+    if (!this.wantsResult(slot)) {
+      if (report) this.sendTreeMessage(report.destination, report.message, now);
+      return false;
+    }
     const { address, fields } = this;
     const record = batches.bytes(tasks.batch[slot]!);
     const at = tasks.offset[slot]!;
     this.scan(record, at);
     address.length = 0;
-    address.utf8('reply:');
+    address.utf8(REPLY);
     address.bytes(record, fields.requesterStart, fields.requesterEnd);
     if (!(tasks.flags[slot]! & Flag.shared)) writeOrigin(address, '#', record, at);
     const reply = address.written();
     const to = textCache.get(reply, 0, reply.length);
-    const writer = this.begin(
-      shardMap.shardOfBytes(reply, to),
-      to,
-      types.text(tasks.type[slot]!),
-      outcome.finishedAtMs,
-    );
+    const type = types.text(tasks.type[slot]!);
+    const writer = report
+      ? this.beginTreeMessage(
+          report.destination,
+          { ...report.message, recipient: to.slice(REPLY.length) },
+          type,
+          now,
+        )
+      : this.begin(Kind.result, shardMap.shardOfBytes(reply, to), to, type, now);
     writeResult(writer, record, fields, outcome, output);
     journal.record.endPost();
     return true;
@@ -140,8 +166,8 @@ export class OutboxWriter {
   /** Sends a serialized result to `agent#session`, or `agent`. */
   sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number): void {
     const { shardMap, journal } = this.options;
-    const reply = `reply:${recipient}`;
-    this.begin(shardMap.shardOf(reply), reply, type, now).bytes(encoded);
+    const reply = replyMailbox(recipient);
+    this.begin(Kind.result, shardMap.shardOf(reply), reply, type, now).bytes(encoded);
     journal.record.endPost();
   }
 
@@ -150,11 +176,24 @@ export class OutboxWriter {
     this.options.journal.record.post({ ...message, number: this.nextNumber(message.destination, now) });
   }
 
-  /** Begins a message with a result, which the caller must write to the returned writer. */
-  private begin(destination: number, mailbox: string, type: string, now: number): ByteWriter {
+  /** Sends a tree message without a result. */
+  sendTreeMessage(destination: number, message: TreeMessage, now: number): void {
+    this.beginTreeMessage(destination, message, '', now);
+    this.options.journal.record.endPost();
+  }
+
+  private beginTreeMessage(destination: number, message: TreeMessage, type: string, now: number): ByteWriter {
+    const writer = this.begin(Kind.treeMessage, destination, TREE_MESSAGES_MAILBOX, type, now);
+    writeTreeMessage(writer, message);
+    return writer;
+  }
+
+  /** Begins a message with a new entry, whose body the caller must write to the returned writer. */
+  private begin(kind: number, destination: number, mailbox: string, type: string, now: number): ByteWriter {
     const { shard, journal } = this.options;
     const number = this.nextNumber(destination, now);
     const { hash } = this.head;
+    this.head.kind = kind;
     // Source, destination and number make the id unique, and it stays the same if the result is migrated later. The
     // first word is mixed like the hash of an id, so that consecutive numbers don't cluster in hash tables.
     hash[0] = mix(mix(shard + 1) ^ number);

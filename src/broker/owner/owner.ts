@@ -65,6 +65,11 @@ import { AbortedLeases } from './aborted-leases.ts';
 import { BusyPolicies } from './busy-policies.ts';
 import { KeyScheduler } from './key-scheduler.ts';
 import { keysOf } from './task-fields.ts';
+import type { TreeLimits } from '../../core/shard/tree-limits.ts';
+import { LeaseSlots } from './lease-slots.ts';
+import type { ApplyTreeMessage } from './tree-messages.ts';
+import { TreeMessages } from './tree-messages.ts';
+import { TreeWriter } from './tree-writer.ts';
 import { WorkerAffinity } from './worker-affinity.ts';
 
 /** How many schedules create their runs before the timer yields. Computing the times of one takes 0.2 ms. */
@@ -90,6 +95,8 @@ export interface OwnerOptions {
   readonly throttles: () => Throttles;
   readonly reportUsage: ReportUsage;
   readonly streamLimits: StreamLimits;
+  readonly treeLimits: TreeLimits;
+  readonly applyTreeMessage: ApplyTreeMessage;
   readonly history: History;
   /** The feature level of the cluster. */
   readonly level: () => number;
@@ -146,6 +153,9 @@ export class Owner implements StateListener {
   readonly events: EventWriter;
   readonly waiters: EventWaiters;
   readonly quota: StreamQuota;
+  readonly trees: TreeWriter;
+  readonly leaseSlots: LeaseSlots;
+  readonly outboxRelay: OutboxRelay;
 
   /** The log's key for id hashes. */
   readonly idKey: IdKey;
@@ -165,7 +175,7 @@ export class Owner implements StateListener {
   private readonly replyQueues: ReplyQueues;
   private readonly schedules: Schedules;
   private readonly broadcasts: Broadcasts;
-  private readonly outboxRelay: OutboxRelay;
+  private readonly treeMessages: TreeMessages;
   private readonly summaries: SummaryBatcher;
   private readonly archiver: Archiver;
   private reading: ReadHandle | undefined;
@@ -221,6 +231,7 @@ export class Owner implements StateListener {
       reclaimed: (slot) => {
         this.keyScheduler.reclaimed(slot);
         this.throttling.reclaimed(slot);
+        this.leaseSlots.restore(slot);
         this.watchBuffer.record(slot, TaskState.RUNNING);
       },
       aborted: (slot) => {
@@ -239,7 +250,8 @@ export class Owner implements StateListener {
     const events = (this.events = new EventWriter({ ...parts, leaseTable, quota }));
     const waiters = (this.waiters = new EventWaiters(clock));
     const summaries = (this.summaries = new SummaryBatcher(parts));
-    const endedTasks = new EndedTasks({ ...parts, leaseTable, events, waiters, summaries });
+    const trees = (this.trees = new TreeWriter({ ...parts, leaseTable, outbox, quota }));
+    const endedTasks = new EndedTasks({ ...parts, leaseTable, events, waiters, summaries, trees });
     const transitions = (this.transitions = new Transitions({
       ...parts,
       leaseTable,
@@ -247,12 +259,15 @@ export class Owner implements StateListener {
       outbox,
       events,
       endedTasks,
+      trees,
     }));
+    this.treeMessages = new TreeMessages({ ...parts, outbox, transitions });
     this.archiver = new Archiver({ ...parts, quota });
     this.schedules = new Schedules({ ...parts, leaseTable, outbox });
     this.broadcasts = new Broadcasts({ ...parts, transitions, audience: this.audience });
-    this.migrator = new Migrator({ ...parts, transitions });
+    this.migrator = new Migrator({ ...parts, transitions, trees });
     const throttling = (this.throttling = new Throttling({ ...parts, leaseTable }));
+    this.leaseSlots = new LeaseSlots({ ...parts, leaseTable, throttling });
     this.keyScheduler = new KeyScheduler({ ...parts, leaseTable });
     this.busyPolicies = new BusyPolicies({ ...parts, leaseTable, transitions });
     const affinity = new WorkerAffinity(parts);
@@ -330,6 +345,7 @@ export class Owner implements StateListener {
     this.migrator.scanAll();
     this.busyPolicies.open(clock.now());
     this.dispatcher.open();
+    this.treeMessages.open();
   }
 
   /** Flushes all transitions and pending leases, then stops, so that the next owner can continue. */
@@ -342,6 +358,7 @@ export class Owner implements StateListener {
     this.timers.close();
     this.dispatcher.close();
     this.archiver.close();
+    this.treeMessages.close();
     this.broadcasts.flush();
     this.summaries.flush();
     this.journal.flushAll(() => {
@@ -361,6 +378,7 @@ export class Owner implements StateListener {
     this.journal.close();
     this.broadcasts.close();
     this.outboxRelay.close();
+    this.treeMessages.close();
     this.archiver.close();
     this.migrator.close();
     this.timers.close();
@@ -389,7 +407,8 @@ export class Owner implements StateListener {
       if (tasks.kind[slot] === Kind.result) this.replyQueues.track(tasks.mailbox[slot]!);
       // Give the recipients time to reconnect.
       if (tasks.kind[slot] === Kind.broadcast) this.timers.after(slot, this.options.graceMs);
-      else if (tasks.state[slot] === State.leased) this.leaseTable.inherit(slot, this.now);
+      else if (tasks.kind[slot] === Kind.treeMessage) this.treeMessages.add(slot);
+      else if (tasks.state[slot] === State.leased) this.inherit(slot);
       else if (this.ready.has(slot) || tasks.state[slot] === State.suspended) this.timers.expiry(slot);
       this.busyPolicies.add(slot);
     }
@@ -398,6 +417,11 @@ export class Owner implements StateListener {
     this.outboxRelay.runAll();
     for (const record of this.state.records.values()) this.archiver.add(record);
     this.archiver.run();
+  }
+
+  private inherit(slot: number): void {
+    this.leaseTable.inherit(slot, this.now);
+    this.leaseSlots.restore(slot);
   }
 
   // Applying records
@@ -437,7 +461,7 @@ export class Owner implements StateListener {
     else if (tasks.kind[slot] === Kind.result) {
       metrics.results.add();
       this.replyQueues.track(tasks.mailbox[slot]!);
-    }
+    } else if (tasks.kind[slot] === Kind.treeMessage) this.treeMessages.add(slot);
     this.watchBuffer.arrived(slot);
     this.busyPolicies.add(slot);
     this.queued(slot);
@@ -495,6 +519,10 @@ export class Owner implements StateListener {
     this.waiters.changed(slot);
   }
 
+  ledgerChanged(slot: number): void {
+    this.trees.applied(slot);
+  }
+
   suspended(slot: number): void {
     // The task may have been cancelled while its suspension was being written.
     if (this.uncommitted.transition[slot]! >= PendingTransition.ending) return;
@@ -521,6 +549,7 @@ export class Owner implements StateListener {
     this.leaseTable.clear(slot);
     this.waiters.changed(slot);
     this.events.clear(slot);
+    this.trees.clear(slot);
     this.keyScheduler.ended(slot);
   }
 

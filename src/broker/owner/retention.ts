@@ -63,7 +63,7 @@ export class RetentionSweeper {
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
       if (since + this.retention[maxAge] > now) return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
       transitions.discard(slot, `retention.${maxAge}`, now);
-    } else if (tasks.kind[slot] !== Kind.schedule) {
+    } else if (tasks.kind[slot] !== Kind.schedule && tasks.kind[slot] !== Kind.treeMessage) {
       const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       if (since + this.retention.taskMs <= now)

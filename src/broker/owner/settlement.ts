@@ -25,14 +25,28 @@ export function settle(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { leaseTable, transitions, throttling, abortedLeases, events } = owner;
+  const { leaseTable, transitions, throttling, abortedLeases, events, trees } = owner;
   abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
-  if (scan.cost !== undefined && leaseTable.isHolder(slot, session, lease))
-    throttling.reported(slot, scan.cost);
-  if (scan.suspension) return suspend(owner, slot, { session, lease }, scan.suspension, now);
+  const { cost, suspension } = scan;
+  if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.reported(slot, cost);
+  // A suspension may be refused for a while, and its cost must count only once.
+  const refusal = suspension && addQuestion(owner, slot, { session, lease }, suspension, now);
+  if (cost !== undefined) trees.addCost(slot, cost);
+  if (refusal) {
+    // A retry would ask the same again.
+    const by = { executor: leaseTable.executor(slot), payload: undefined };
+    return transitions.deadLetter(
+      slot,
+      'rejected',
+      `the task can't be suspended: ${refusal.message}`,
+      now,
+      by,
+    );
+  }
+  if (suspension) return transitions.suspend(slot, now);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
   if (scan.verdict === Verdict.released)
@@ -51,18 +65,22 @@ export function settle(
   else transitions.deadLetter(slot, 'rejected', error, now, by);
 }
 
-/** Suspends the task. If its question can't be stored, fails the task, because a retry would ask the same again. */
-function suspend(owner: Owner, slot: number, holder: Holder, suspension: Uint8Array, now: number): void {
-  const { state, leaseTable, transitions, events } = owner;
+/** Writes the question of a suspension. Returns the error if it can never be stored, and throws any other. */
+function addQuestion(
+  { state, events }: Owner,
+  slot: number,
+  holder: Holder,
+  suspension: Uint8Array,
+  now: number,
+): HubError | undefined {
   if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
   try {
     events.question(slot, holder, decode(SuspensionSchema, suspension), now);
+    return undefined;
   } catch (error) {
     if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
-    const by = { executor: leaseTable.executor(slot), payload: undefined };
-    return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${error.message}`, now, by);
+    return error;
   }
-  transitions.suspend(slot, now);
 }
 
 function payloadIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {

@@ -2,12 +2,12 @@ import type { IncomingTask, DeadLetterReason } from '../../core/shard/state.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../core/namespace.ts';
 import { outranks, type ShardState } from '../../core/shard/state.ts';
-import { Flag, KEY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../../core/shard/task-table.ts';
+import { Flag, ENTRY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../../core/shard/task-table.ts';
 import type { Subject } from '../../log/log.ts';
 import { HubError } from '../../std/errors.ts';
 import { ByteReader } from '../../wire/codec/bytes.ts';
 import { isSameSchedule, rehashed, taskHash } from '../../wire/native/task-scan.ts';
-import { Entry, entryBody, entryHash, entryLength } from '../../wire/records/entry.ts';
+import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../wire/records/entry.ts';
 import { readMoved } from '../../wire/records/moved-entry.ts';
 import type {
   CheckpointPart,
@@ -24,6 +24,7 @@ import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
 import type { EndedRecord } from '../../core/shard/pending-records.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
 import { extendStream, restoreSnapshot } from '../../wire/records/task-snapshot.ts';
+import { readTreeMessage } from '../../wire/records/tree-message.ts';
 import { buildRecord } from './task-fields.ts';
 
 /** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
@@ -42,6 +43,8 @@ export interface StateListener {
   admitted(slot: number): void;
   /** The task has new events. */
   eventsAdded(slot: number): void;
+  /** The ledger of the task has changed. */
+  ledgerChanged(slot: number): void;
   /** The task waits for input. */
   suspended(slot: number): void;
   /** A retained task has ended, and its record has to be stored. */
@@ -67,6 +70,7 @@ export const NO_LISTENER: StateListener = {
   leased() {},
   admitted() {},
   eventsAdded() {},
+  ledgerChanged() {},
   suspended() {},
   recordAdded() {},
   deadLettered() {},
@@ -419,7 +423,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.accepted = task.accepted;
     incoming.notBefore = task.notBefore;
     incoming.deadline = task.deadline;
-    incoming.flags = task.flags | (incoming.flags & KEY_FLAGS);
+    incoming.flags = task.flags | (incoming.flags & ENTRY_FLAGS);
     if (task.flags & Flag.once) {
       // A copy of a broadcast stores the entry of the broadcast.
       incoming.kind = Kind.task;
@@ -486,7 +490,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
     extendStream(this.state, slot, change);
-    this.listener.eventsAdded(slot);
+    if (change.ledger) this.listener.ledgerChanged(slot);
+    else this.listener.eventsAdded(slot);
   }
 
   suspend(order: number, tag: number, hint: number, deliveries: number): void {
@@ -507,7 +512,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const { state } = this;
     const slot = state.find(order, tag, hint);
     if (slot === NONE) return;
-    const bytes = buildRecord(state, slot, result ?? entryBody(this.posted!, 0), startedAt);
+    const bytes = buildRecord(state, slot, result ?? resultIn(this.posted!), startedAt);
     const record = { mailbox, id, sequence: this.sequence, bytes };
     // A replay rebuilds the record from the task's entry and the operations after it.
     state.records.set(record, state.tasks.batch[slot]!);
@@ -570,6 +575,12 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (name === undefined) throw new RangeError(`no name ${index}`);
     return name;
   }
+}
+
+/** The serialized result that an outbox message carries. */
+function resultIn(entry: Uint8Array): Uint8Array {
+  const body = entryBody(entry, 0);
+  return entryKind(entry, 0) === Kind.treeMessage ? readTreeMessage(body).result : body;
 }
 
 /** The first word of the id hash of a broadcast's copy, given that of the broadcast. */

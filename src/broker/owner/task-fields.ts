@@ -10,6 +10,9 @@ import { INDEXED_PAYLOAD_BYTES } from '../../history/history.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { NO_BYTES } from '../../wire/native/delivery.ts';
 import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../wire/native/task-record.ts';
+import type { TaskParent } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { readTaskParent } from '../../wire/native/task-parent.ts';
+import { encodeLedger } from '../../wire/records/tree-ledger.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from './stream-quota.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 
@@ -25,6 +28,13 @@ export function keysOf(state: ShardState, slot: number): TaskKeys {
   const bytes = batches.bytes(tasks.batch[slot]!);
   const offset = tasks.offset[slot]!;
   return readTaskKeys(bytes, entryBodyStart(bytes, offset), offset + tasks.length[slot]!);
+}
+
+/** Decodes the parent of the task in this slot, if it is a sub-task. */
+export function parentOf({ tasks, batches }: ShardState, slot: number): TaskParent | undefined {
+  if ((tasks.flags[slot]! & Flag.child) === 0) return undefined;
+  const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+  return readTaskParent(task, 0, task.length);
 }
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
@@ -61,7 +71,8 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
   const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   const stream = streams.get(slot);
   const events = stream?.slice() ?? NO_BYTES;
-  const bytes = events.length + task.length + result.length;
+  const ledger = stream?.ledger && encodeLedger(stream.ledger);
+  const bytes = events.length + task.length + result.length + (ledger?.length ?? 0);
   const source = {
     events,
     eventCount: stream?.count ?? 0,
@@ -71,6 +82,7 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
     startedAt,
     payloadBytes: taskPayloadBytes(task),
     resultBytes: resultPayloadBytes(result),
+    ledger,
   };
   const writer = new ByteWriter(bytes + 128);
   writeTaskRecord(

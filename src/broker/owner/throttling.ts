@@ -101,8 +101,20 @@ export class Throttling {
 
   /** Call when a task runs that this owner has not delivered. */
   reclaimed(slot: number): void {
-    const { state } = this.options;
-    this.gate(state.tasks.mailbox[slot]!)?.addRunning(slot, fieldsOf(state, slot).cost);
+    const { state, leaseTable } = this.options;
+    const gate = this.gate(state.tasks.mailbox[slot]!);
+    gate?.addRunning(slot, fieldsOf(state, slot).cost);
+    if (leaseTable.windows.isWaiting(slot)) gate?.releaseSlot(slot);
+  }
+
+  /** Call when the handler of a task begins to wait for sub-tasks. */
+  releaseSlot(slot: number): void {
+    this.gate(this.options.state.tasks.mailbox[slot]!)?.releaseSlot(slot);
+  }
+
+  /** Whether such a handler may continue. If not, call again later. */
+  acquireSlot(slot: number): boolean {
+    return this.gate(this.options.state.tasks.mailbox[slot]!)?.acquireSlot(slot) ?? true;
   }
 
   /** Call when the holder of a task has reported its real cost, before the task is settled. */

@@ -24,6 +24,7 @@ import type { WatchBuffer } from './watch-buffer.ts';
 import type { Suspect, PoisonDetector } from './poison-detector.ts';
 import type { EndedTasks } from './ended-tasks.ts';
 import type { EventWriter } from './event-writer.ts';
+import type { TreeWriter } from './tree-writer.ts';
 
 /** Defaults for tasks that don't set their own values. */
 export interface DeliveryDefaults {
@@ -56,6 +57,7 @@ export interface TransitionsOptions {
   readonly outbox: OutboxWriter;
   readonly events: EventWriter;
   readonly endedTasks: EndedTasks;
+  readonly trees: TreeWriter;
   readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
   readonly poisonDetector: PoisonDetector;
@@ -237,11 +239,13 @@ export class Transitions {
 
   /** Ends an entry without sending a result: an acknowledged or expired result, or a purged task. */
   finishSilently(slot: number, outcome: number, now: number): void {
-    const { state, journal, watchBuffer, endedTasks, leaseTable } = this.options;
+    const { state, journal, watchBuffer, endedTasks, leaseTable, outbox, trees } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead && outcome !== Outcome.moved) {
       const error = outcome === Outcome.cancelled ? 'the task was purged' : '';
       const ended = this.outcomeOf(slot, outcome, '', error, now, leaseTable.attempts(slot));
+      const report = trees.end(slot, ended);
+      if (report) outbox.sendTreeMessage(report.destination, report.message, now);
       endedTasks.add(slot, ended, undefined, false);
     }
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
@@ -356,7 +360,7 @@ export class Transitions {
     now: number,
     by: Failure = NO_EXECUTOR,
   ): void {
-    const { state, journal, outbox, leaseTable, watchBuffer, endedTasks, metrics } = this.options;
+    const { state, journal, outbox, leaseTable, watchBuffer, endedTasks, trees, metrics } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
     const expired = reason === 'deadline' || reason === 'retention';
@@ -366,7 +370,8 @@ export class Transitions {
     const counts = !expired;
     const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
     const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
-    endedTasks.add(slot, ended, by.payload, outbox.sendResult(slot, ended, by.payload));
+    const isPosted = outbox.sendResult(slot, ended, by.payload, trees.end(slot, ended));
+    endedTasks.add(slot, ended, by.payload, isPosted);
     journal.record.deadLetter(
       tasks.order[slot]!,
       tasks.tag[slot]!,
@@ -428,7 +433,7 @@ export class Transitions {
     output: ResultPayload | undefined,
     now: number,
   ): void {
-    const { state, leaseTable, journal, outbox, watchBuffer, endedTasks } = this.options;
+    const { state, leaseTable, journal, outbox, watchBuffer, endedTasks, trees } = this.options;
     const { tasks } = state;
     const isWaiting =
       outcome === Outcome.cancelled && tasks.state[slot] === State.queued && !leaseTable.isHeld(slot);
@@ -436,7 +441,7 @@ export class Transitions {
       tasks.kind[slot] === Kind.task
         ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + (isWaiting ? 0 : 1))
         : undefined;
-    const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output);
+    const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
     if (ended) endedTasks.add(slot, ended, output, isPosted);
     journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
     if (isPosted) outbox.keepResult(slot, ended, output);

@@ -1,5 +1,6 @@
 import { Kind } from '../../core/shard/task-table.ts';
 import { HubError, invalid, messageOf } from '../../std/errors.ts';
+import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/lease.ts';
 import type { WriteScan } from '../../wire/native/write-scan.ts';
 import type { Owner } from './owner.ts';
@@ -17,7 +18,7 @@ export function applyWrite(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { state, leaseTable, transitions, events, journal } = owner;
+  const { state, leaseTable, transitions, events, journal, leaseSlots } = owner;
   const slot = slotOfHeld(owner, session, lease);
   if (state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
   const holder = { session, lease };
@@ -30,7 +31,9 @@ export function applyWrite(
     transitions.retry(slot, reason, 0, now);
     throw new HubError('aborted', reason);
   }
+  if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
   events.write(slot, holder, scan, bytes, now);
+  if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
   journal.touch();
 }
 

@@ -5,6 +5,7 @@ import { toHubError } from '../../std/errors.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import type { TaskName } from '../../core/task-name.ts';
 import type { Owner } from '../owner/owner.ts';
 import { waitForAllEnds } from '../owner/read-barrier.ts';
 import type { Codec, RpcMethod } from '../rpc/method.ts';
@@ -22,12 +23,6 @@ const RETRY_MS = 50;
 const TIMEOUT_MS = 3000;
 
 const CAPABILITY = capabilityMailbox('');
-
-/** A task, by the mailbox that its publisher named. */
-export interface TaskName {
-  readonly mailbox: string;
-  readonly id: string;
-}
 
 /** The response of the shards that were asked. `value` may be absent unless the task is `here`. */
 export interface TaskResponse<Value> {

@@ -25,7 +25,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   const error = transitions.failureOf(slot);
   if (leaseTable.isHeld(slot)) {
     return {
-      cause: WaitCause.WORK,
+      cause: leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK,
       mailbox,
       error,
       heldSinceMs: milliseconds(leaseTable.since(slot)),

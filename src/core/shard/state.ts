@@ -338,7 +338,7 @@ export class ShardState {
     if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
   }
 
-  /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts yet. */
+  /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts and no tree. */
   redrive(slot: number, now: number): void {
     const { tasks } = this;
     this.moveToMailbox(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
@@ -349,6 +349,7 @@ export class ShardState {
     tasks.deadline[slot] = 0;
     tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
     if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
+    if (this.streams.get(slot)) this.streams.update(slot, (stream) => (stream.ledger = undefined));
     this.deadLetters.delete(slot);
   }
 

@@ -1,4 +1,5 @@
 import { grown } from '../../std/collections/typed-array.ts';
+import type { TreeLedger } from './tree-ledger.ts';
 
 /** The kinds of events, with the field numbers of `agenthub.v1.StreamEvent`. */
 export const EventKind = { output: 1, attempt: 2, question: 3, input: 4, end: 5 } as const;
@@ -12,11 +13,13 @@ export interface StreamWriter {
   readonly attempt: number;
   /** The number of the lease's last write. */
   readonly writes: number;
+  /** Whether the lease's handler waits for sub-tasks. */
+  readonly isWaiting?: boolean;
 }
 
 /** The streams of a shard's tasks, by slot. Most tasks have none. */
 export class TaskStreams {
-  /** The size of all events and saved states, in bytes. */
+  /** The size of all events, saved states and ledgers, in bytes. */
   bytes = 0;
   private readonly bySlot = new Map<number, TaskStream>();
   private readonly byNamespace = new Map<string, number>();
@@ -62,7 +65,7 @@ export class TaskStreams {
 }
 
 /**
- * The events and the saved state of one task. The events are copied into one buffer, so that they keep no log record in
+ * The events, the saved state and the ledger of one task. The events are copied into one buffer, so that they keep no log record in
  * memory. They are numbered from 1.
  */
 export class TaskStream {
@@ -74,13 +77,19 @@ export class TaskStream {
   /** A serialized `agenthub.v1.Content`. */
   state: Uint8Array | undefined;
   writer: StreamWriter | undefined;
+  ledger: TreeLedger | undefined;
   private buffer = new Uint8Array(0);
   /** The position in the buffer at which the event with that number ends. */
   private ends = new Uint32Array(1);
 
   /** The size of the events and the saved state, in bytes. */
-  get bytes(): number {
+  get contentBytes(): number {
     return this.ends[this.count]! + (this.state?.length ?? 0);
+  }
+
+  /** The size of the content and the ledger, in bytes. */
+  get bytes(): number {
+    return this.contentBytes + (this.ledger?.bytes ?? 0);
   }
 
   /** Appends the event in `source[start, end)`. */

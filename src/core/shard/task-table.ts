@@ -14,9 +14,10 @@ export const State = { free: 0, queued: 1, leased: 2, dead: 3, suspended: 4 } as
 
 /**
  * The kinds of entries in mailboxes. `moved` wraps an entry of another kind, see `wire/records/moved-entry.ts`. A
- * `schedule` is a repeating task: it stays in its mailbox and creates runs.
+ * `schedule` is a repeating task: it stays in its mailbox and creates runs. A `treeMessage` is for the owner itself, see
+ * `wire/records/tree-message.ts`.
  */
-export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4 } as const;
+export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4, treeMessage: 5 } as const;
 
 /** Properties that most tasks don't have. A single test of the flags is enough for the common case. */
 export const Flag = {
@@ -46,10 +47,15 @@ export const Flag = {
   busyPolicy: 0x800,
   /** The task has a serial key, and has not come back from a delivery since its dead letter was replayed. */
   replayed: 0x1000,
+  /** The task has a parent. */
+  child: 0x2000,
 } as const;
 
-/** The flags that say which keys a task has. They never change, so only its entry stores them. */
+/** The flags that say which keys a task has. */
 export const KEY_FLAGS = Flag.serial | Flag.fair | Flag.affinity;
+
+/** The flags of record version 3 that never change, so that only the task's entry stores them. */
+export const ENTRY_FLAGS = KEY_FLAGS | Flag.child;
 
 /** The flags of a task with a serial key that change. A snapshot stores them as an extension. */
 export const SERIAL_FLAGS = Flag.busyPolicy | Flag.replayed;

@@ -16,6 +16,7 @@ const RecordField = {
   payloadBytes: 6,
   resultBytes: 7,
   eventCount: 8,
+  ledger: 9,
 } as const;
 const ResultField = { requester: 4, payload: 7, finishedAt: 11, headers: 12 } as const;
 
@@ -38,6 +39,8 @@ export interface RecordSource {
   /** The full sizes of the payloads. */
   readonly payloadBytes: number;
   readonly resultBytes: number;
+  /** A serialized `agenthub.v1.TreeLedger`. */
+  readonly ledger?: Uint8Array | undefined;
 }
 
 /** A task record that is split into its fields, but not decoded. */
@@ -64,6 +67,7 @@ export function writeTaskRecord(
   writeNumber(writer, RecordField.payloadBytes, source.payloadBytes);
   writeNumber(writer, RecordField.resultBytes, source.resultBytes);
   writeNumber(writer, RecordField.eventCount, source.eventCount);
+  if (source.ledger) writeField(writer, RecordField.ledger, source.ledger);
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -72,11 +76,13 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
   let eventsEnd = 0;
   let task = bytes.subarray(0, 0);
   let result = task;
+  let ledger: Uint8Array | undefined;
   scanner.open(bytes, 0, bytes.length);
   while (scanner.next()) {
     if (scanner.field === RecordField.events) eventsEnd = scanner.stop;
     else if (scanner.field === RecordField.task) task = bytes.subarray(scanner.start, scanner.stop);
     else if (scanner.field === RecordField.result) result = bytes.subarray(scanner.start, scanner.stop);
+    else if (scanner.field === RecordField.ledger) ledger = bytes.subarray(scanner.start, scanner.stop);
     else numbers.set(scanner.field, scanner.value);
   }
   let finishedAt = 0;
@@ -93,16 +99,17 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     startedAt: numbers.get(RecordField.startedAt) ?? 0,
     payloadBytes: numbers.get(RecordField.payloadBytes) ?? 0,
     resultBytes,
+    ledger,
     finishedAt,
     requester: textOf(requester, 0, requester.length),
     isResultComplete: resultPayloadBytes(result) === resultBytes,
   };
 }
 
-/** Decodes a record, without its events. */
+/** Decodes a record, without its events and its ledger. */
 export function decodeRecord(parts: RecordParts): TaskRecord {
   const writer = new ByteWriter();
-  writeTaskRecord(writer, { ...parts, events: new Uint8Array(0) }, Infinity, Infinity);
+  writeTaskRecord(writer, { ...parts, events: new Uint8Array(0), ledger: undefined }, Infinity, Infinity);
   return decode(TaskRecordSchema, writer.written());
 }
 

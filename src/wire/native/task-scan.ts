@@ -7,11 +7,13 @@ import { Flag, Kind } from '../../core/shard/task-table.ts';
 import type { Repeat } from '../../core/cron.ts';
 import { HubError } from '../../std/errors.ts';
 import { ByteWriter, textOf } from '../codec/bytes.ts';
-import type { Priority } from '../gen/agenthub/v1/task_pb.ts';
+import type { Priority, TaskParent } from '../gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy } from '../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../records/entry.ts';
 import { checkEntry, checkUtf8, Scanner } from '../codec/scanner.ts';
 import type { TaskKeys } from './task-keys.ts';
 import { KeyField, keyFlags, NO_KEYS, readTaskKeys } from './task-keys.ts';
+import { readTaskParent, TreeField } from './task-parent.ts';
 import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 import { isAscii } from '../codec/text-cache.ts';
@@ -42,11 +44,17 @@ export const TaskField = {
   noReplay: 22,
   ...KeyField,
   cost: 28,
+  ...TreeField,
 } as const;
 
 /** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
 const LEVEL = [1, 0, 1, 2, 3, 4];
 const PRIORITY: readonly Priority[] = [1, 2, 3, 4, 5];
+
+/** The level of an `agenthub.v1.Priority`. */
+export function levelOf(priority: Priority): number {
+  return LEVEL[priority]!;
+}
 
 /** The `agenthub.v1.Priority` of a level. */
 export function priorityOf(level: number): Priority {
@@ -70,6 +78,8 @@ export class TaskScan {
   ttl = 0;
   retain = false;
   keys: TaskKeys = NO_KEYS;
+  parent: TaskParent | undefined;
+  hasBudget = false;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NO_REPEAT;
   /** FNV-1a-32 of the mailbox, which determines its shard. */
@@ -122,7 +132,8 @@ export class TaskScan {
     head.notBefore = 0;
     this.delay = 0;
     this.ttl = 0;
-    this.retain = false;
+    this.retain = this.hasBudget = false;
+    let hasParent = false;
     let repeats = false;
     let noReply = false;
     let hasKeys = false;
@@ -209,6 +220,15 @@ export class TaskScan {
         case TaskField.affinityKey:
           hasKeys = true;
           break;
+        case TaskField.parent:
+          hasParent = true;
+          break;
+        case TaskField.budget:
+          scanner.expectVarint('task.budget');
+          if (scanner.value > Number.MAX_SAFE_INTEGER)
+            throw invalidField('task.budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
+          this.hasBudget = scanner.value > 0;
+          break;
         case TaskField.continuation:
           throw invalidField('task.continuation', 'is set by the broker, and must not be published');
         case TaskField.repeat:
@@ -254,6 +274,7 @@ export class TaskScan {
     head.kind = toAll ? Kind.broadcast : Kind.task;
     if (repeats) this.checkSchedule();
     this.keys = hasKeys ? this.readKeys(bytes, start, end) : NO_KEYS;
+    this.parent = hasParent ? this.readParent(bytes, start, end) : undefined;
     this.type = '';
     if (typeEnd > typeStart) {
       this.types.set(bytes, typeStart, typeEnd);
@@ -278,6 +299,28 @@ export class TaskScan {
       throw invalidField('task.to', 'must not be * if the task has a serial, fairness or affinity key');
     this.head.flags |= flags;
     return keys;
+  }
+
+  /** Reads the parent of the task, and sets its flag. Throws if the other fields are incompatible with a parent. */
+  private readParent(bytes: Uint8Array, start: number, end: number): TaskParent {
+    const { head } = this;
+    const parent = readTaskParent(bytes, start, end)!;
+    checkAddress(parent.mailbox, 'task.parent.mailbox');
+    if (parent.mailbox === BROADCAST)
+      throw invalidField('task.parent.mailbox', 'must not be *; a broadcast has no sub-tasks');
+    if (parent.id === '' || Buffer.byteLength(parent.id) > MAX_ID_BYTES)
+      throw invalidField('task.parent.id', `must have 1 to ${MAX_ID_BYTES} bytes`);
+    if (head.kind === Kind.broadcast) throw invalidField('task.to', 'must not be * for a sub-task');
+    if (head.kind === Kind.schedule) throw invalidField('task.repeat', 'is not possible for a sub-task');
+    if (this.keys.ifBusy === BusyPolicy.REJECT)
+      throw invalidField('task.if_busy', 'must not be reject for a sub-task');
+    if (this.hasBudget && !parent.detached)
+      throw invalidField(
+        'task.budget',
+        "is not possible for a sub-task, which uses its root's, unless it is detached",
+      );
+    head.flags |= Flag.child;
+    return parent;
   }
 
   /** Marks the task as a schedule. Throws if its other fields are incompatible with that. */
@@ -389,6 +432,7 @@ export interface TaskFields {
   readonly ttlMs: number;
   readonly noReplay: boolean;
   readonly cost: number;
+  readonly budget: number;
 }
 
 /** Reads {@link TaskFields} from a serialized task, which was checked when it was accepted. */
@@ -407,6 +451,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     ttlMs: 0,
     noReplay: false,
     cost: 0,
+    budget: 0,
   };
   scanner.open(bytes, 0, bytes.length);
   while (scanner.next()) {
@@ -421,6 +466,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     else if (field === TaskField.context) fields.contextId = textOf(bytes, start, stop);
     else if (field === TaskField.ttl) fields.ttlMs = scanner.value;
     else if (field === TaskField.noReplay) fields.noReplay = scanner.value !== 0;
+    else if (field === TaskField.budget) fields.budget = scanner.value;
     // A broker of release 0.1.0 accepts any value.
     else if (field === TaskField.cost) fields.cost = Math.min(scanner.value, MAX_COST);
     else if (field === TaskField.repeat)

@@ -1,11 +1,14 @@
 import { invalid, limitReached, messageOf } from '../../std/errors.ts';
 import { textOf } from '../codec/bytes.ts';
 import { checkUtf8, Scanner } from '../codec/scanner.ts';
+import { SlotChange } from '../gen/agenthub/v1/session_pb.ts';
 import { Ranges } from './client-frame.ts';
 
 /** Field numbers of `agenthub.v1.Write` and `agenthub.v1.Content`. */
-const WriteField = { lease: 1, number: 2, chunks: 3, state: 4 } as const;
+const WriteField = { lease: 1, number: 2, chunks: 3, state: 4, slot: 5 } as const;
 const ContentField = { text: 1, json: 2, data: 3, contentType: 4 } as const;
+
+const SLOT_CHANGES = [SlotChange.UNSPECIFIED, SlotChange.RELEASE, SlotChange.ACQUIRE];
 
 const MAX_CONTENT_TYPE_BYTES = 256;
 
@@ -20,6 +23,7 @@ export class WriteScan {
   readonly chunks = new Ranges();
   /** The serialized state, if the write has one. */
   state: Uint8Array | undefined;
+  slot: SlotChange = SlotChange.UNSPECIFIED;
   private readonly scanner = new Scanner();
 
   /** @throws HubError `invalid` if the bytes are malformed. */
@@ -28,6 +32,7 @@ export class WriteScan {
     this.leaseStart = this.leaseEnd = this.number = 0;
     this.chunks.clear();
     this.state = undefined;
+    this.slot = SlotChange.UNSPECIFIED;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       const { field } = scanner;
@@ -44,6 +49,11 @@ export class WriteScan {
       } else if (field === WriteField.state) {
         scanner.expectBytes('write.state');
         this.state = bytes.subarray(scanner.start, scanner.stop);
+      } else if (field === WriteField.slot) {
+        scanner.expectVarint('write.slot');
+        const change = SLOT_CHANGES[scanner.value];
+        if (change === undefined) throw invalid('write.slot', 'is not a known change; use 0 to 2');
+        this.slot = change;
       }
     }
     scanner.close();

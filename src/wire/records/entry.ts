@@ -1,4 +1,4 @@
-import { Flag, KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
+import { Flag, ENTRY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 import type { ByteReader } from '../codec/bytes.ts';
 import { asBuffer, ByteWriter } from '../codec/bytes.ts';
@@ -8,7 +8,7 @@ import { asBuffer, ByteWriter } from '../codec/bytes.ts';
  * version that their contents allow, and are written only when the cluster's feature level is at least that version.
  */
 export const SCHEDULE_VERSION = 2;
-/** The version of records with task events, suspensions, task records or keys. */
+/** The version of records with task events, suspensions, task records, keys or trees. */
 export const STREAMS_VERSION = 3;
 /** The latest version of records that this code reads. */
 const RECORD_VERSION = STREAMS_VERSION;
@@ -18,14 +18,16 @@ export const HAS_EXTENSIONS = 0x80;
 /** The position of that byte in the body of a moved entry. */
 const MOVED_REASON_AT = 29;
 
-/** The priority is in the low half of its byte. The high half holds the flags from `Flag.serial` on. */
-const PRIORITY_MASK = 0x0f;
+/** The priority shares its byte with flags: the next bit is `Flag.child`, and the high half begins with `Flag.serial`. */
+const PRIORITY_MASK = 0x07;
+const CHILD_BIT = 0x08;
+const HIGH_FLAGS_MASK = 0xf0;
 const HIGH_FLAGS_SHIFT = 4;
 
 /**
  * The size of an entry's header. An entry is one task in a record of the log, little-endian, with these byte offsets:
  * ```
- * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u4 priority, u4 key flags |
+ * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u3 priority, u5 flags |
  * 10 u8 flags | 11 u8 max attempts (0: default) | 12 16 bytes id hash | 28 8 bytes origin session |
  * 36 f64 deadline (if Flag.deadline) | f64 not before (if Flag.delay) | the envelope, untouched
  * ```
@@ -104,7 +106,8 @@ export function beginEntry(writer: ByteWriter, mailbox: number, type: number, he
   view.setUint16(at + 4, mailbox, true);
   view.setUint16(at + 6, type, true);
   view.setUint8(at + 8, head.kind);
-  view.setUint8(at + 9, head.priority | ((flags >>> HIGH_FLAGS_SHIFT) & ~PRIORITY_MASK));
+  const highFlags = ((flags >>> HIGH_FLAGS_SHIFT) & HIGH_FLAGS_MASK) | (flags & Flag.child ? CHILD_BIT : 0);
+  view.setUint8(at + 9, head.priority | highFlags);
   view.setUint8(at + 10, flags);
   view.setUint8(at + 11, head.maxAttempts);
   view.setUint32(at + 12, hash[0]!, true);
@@ -179,6 +182,11 @@ export function setEntryHash(record: Uint8Array, offset: number, hash: Uint32Arr
   hash.forEach((word, index) => writer.writeUInt32LE(word, offset + 12 + 4 * index));
 }
 
+/** The kind of the entry at `offset`. */
+export function entryKind(record: Uint8Array, offset: number): number {
+  return record[offset + 8]!;
+}
+
 /** The priority of the entry at `offset`. */
 export function entryPriority(record: Uint8Array, offset: number): number {
   return record[offset + 9]! & PRIORITY_MASK;
@@ -186,7 +194,12 @@ export function entryPriority(record: Uint8Array, offset: number): number {
 
 /** The flags that the task of the entry at `offset` had when it was published. */
 export function entryFlags(record: Uint8Array, offset: number): number {
-  return record[offset + 10]! | ((record[offset + 9]! & ~PRIORITY_MASK) << HIGH_FLAGS_SHIFT);
+  const high = record[offset + 9]!;
+  return (
+    record[offset + 10]! |
+    ((high & HIGH_FLAGS_MASK) << HIGH_FLAGS_SHIFT) |
+    (high & CHILD_BIT ? Flag.child : 0)
+  );
 }
 
 /** The number of attempts after which the task is dead-lettered; 0 means the default. */
@@ -259,7 +272,7 @@ export class Entry {
 
 /** The minimum version of a record that contains this entry. */
 export function versionOf(entry: Uint8Array): number {
-  if (entryFlags(entry, 0) & KEY_FLAGS) return STREAMS_VERSION;
+  if (entryFlags(entry, 0) & ENTRY_FLAGS || entry[8] === Kind.treeMessage) return STREAMS_VERSION;
   const isMoved = entry[8] === Kind.moved;
   const body = entryBodyStart(entry, 0);
   if (isMoved && entry[body + MOVED_REASON_AT]! & HAS_EXTENSIONS) return STREAMS_VERSION;

@@ -1,4 +1,4 @@
-import { KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
+import { ENTRY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import {
   beginEntry,
@@ -29,7 +29,7 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
   const writer = new ByteWriter(entry.length + 128);
   const at = beginEntry(writer, 0, 0, {
     ...entryHead(Kind.moved, task.priority, hash),
-    flags: task.flags & KEY_FLAGS,
+    flags: task.flags & ENTRY_FLAGS,
   });
   writer.u8(task.kind);
   writer.u8(task.flags);
@@ -52,7 +52,7 @@ export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array
 export function readMoved(record: Uint8Array, offset: number): { task: MovedTask; start: number } {
   const reader = new ByteReader(record, entryBodyStart(record, offset));
   const kind = reader.u8();
-  const flags = reader.u8() | (entryFlags(record, offset) & KEY_FLAGS);
+  const flags = reader.u8() | (entryFlags(record, offset) & ENTRY_FLAGS);
   const attempts = reader.u8();
   const deliveries = reader.u16();
   const accepted = reader.f64();

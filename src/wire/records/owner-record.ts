@@ -1,6 +1,6 @@
 import type { DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
-import { indexOf, orderOf, sequenceOf } from '../../core/shard/task-table.ts';
+import { indexOf, Kind, orderOf, sequenceOf } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { EntryHead } from './entry.ts';
 import {
@@ -111,7 +111,7 @@ export interface OwnerOperations {
    * see {@link checkpointOf}.
    */
   checkpoint(bytes: Uint8Array, number: number, count: number): void;
-  /** Appends events to the task's stream, and replaces its writer and its saved state where they are set. */
+  /** Appends events to the task's stream, replaces its writer and its saved state, and changes its ledger. */
   events(order: number, tag: number, slot: number, change: Extensions): void;
   /** The task waits for input. Follows its question. */
   suspend(order: number, tag: number, slot: number, deliveries: number): void;
@@ -318,6 +318,7 @@ export class OwnerRecordWriter implements OwnerOperations {
    */
   beginPost(destination: number, number: number, mailbox: string, type: string, head: EntryHead): ByteWriter {
     this.postHead(destination, number, mailbox, type);
+    if (head.kind === Kind.treeMessage) this.version = Math.max(this.version, STREAMS_VERSION);
     this.outboxEntryAt = beginEntry(this.writer, 0, 0, head);
     return this.writer;
   }

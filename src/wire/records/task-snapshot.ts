@@ -2,9 +2,11 @@ import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import type { StreamWriter } from '../../core/shard/task-streams.ts';
 import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
+import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { appendEvents } from '../native/stream-events.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
+import { decodeLedger, encodeLedger } from './tree-ledger.ts';
 
 /**
  * The state of a task besides its entry. Copy-forward, migration and export all take it from {@link snapshotOf}, and
@@ -34,9 +36,12 @@ export interface Extensions {
   isSuspended?: boolean;
   /** The task's `SERIAL_FLAGS`. */
   serialFlags?: number;
+  /** A serialized `agenthub.v1.TreeLedger`, which is merged into the task's ledger. */
+  ledger?: Uint8Array | undefined;
 }
 
-const Tag = { events: 1, writer: 2, state: 3, suspended: 4, serialFlags: 5 } as const;
+/** `waiting` follows the writer that it belongs to. */
+const Tag = { events: 1, writer: 2, state: 3, suspended: 4, serialFlags: 5, ledger: 6, waiting: 7 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
 export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: number): TaskSnapshot {
@@ -47,6 +52,7 @@ export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: nu
     events: stream.slice(),
     writer: stream.writer,
     state: stream.state,
+    ledger: stream.ledger && encodeLedger(stream.ledger),
     isSuspended,
   };
   return {
@@ -69,22 +75,23 @@ export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskS
   if (deadLetter) state.markDead(slot, deadLetter);
   if (!extensions) return;
   const decoded = decodeExtensions(extensions);
-  if (decoded.events ?? decoded.writer ?? decoded.state) extendStream(state, slot, decoded);
+  if (decoded.events ?? decoded.writer ?? decoded.state ?? decoded.ledger) extendStream(state, slot, decoded);
   if (decoded.isSuspended) state.suspend(slot, deliveries, notBefore);
   state.tasks.flags[slot]! |= (decoded.serialFlags ?? 0) & SERIAL_FLAGS;
 }
 
-/** Appends the events to the stream of a task, and replaces its writer and saved state where they are set. */
+/** Appends the events to the stream of a task, replaces its writer and saved state, and changes its ledger. */
 export function extendStream(
   { streams }: ShardState,
   slot: number,
-  { events, writer, state }: Extensions,
+  { events, writer, state, ledger }: Extensions,
 ): void {
   streams.update(slot, (stream) => {
     if (events) appendEvents(stream, events);
     if (writer) stream.writer = writer;
     // A view would keep the whole log record in memory.
     if (state) stream.state = new Uint8Array(state);
+    if (ledger) (stream.ledger ??= new TreeLedger()).apply(decodeLedger(ledger));
   });
 }
 
@@ -125,7 +132,7 @@ export function encodeExtensions(extensions: Extensions): Buffer {
 /** Like {@link encodeExtensions}, into a writer. */
 export function writeExtensions(
   to: ByteWriter,
-  { events, writer, state, isSuspended, serialFlags }: Extensions,
+  { events, writer, state, isSuspended, serialFlags, ledger }: Extensions,
 ): void {
   const field = (tag: number, write: () => void): void => {
     to.u8(tag);
@@ -135,9 +142,11 @@ export function writeExtensions(
   };
   if (events) field(Tag.events, () => to.bytes(events));
   if (writer) field(Tag.writer, () => writeStreamWriter(to, writer));
+  if (writer?.isWaiting) field(Tag.waiting, () => {});
   if (state) field(Tag.state, () => to.bytes(state));
   if (isSuspended) field(Tag.suspended, () => {});
   if (serialFlags) field(Tag.serialFlags, () => to.u16(serialFlags));
+  if (ledger) field(Tag.ledger, () => to.bytes(ledger));
 }
 
 /**
@@ -156,6 +165,8 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.state) extensions.state = reader.take(length);
     else if (tag === Tag.suspended) extensions.isSuspended = true;
     else if (tag === Tag.serialFlags) extensions.serialFlags = reader.u16();
+    else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
+    else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
     else throw tooNew();
   }
   return extensions;

@@ -1,4 +1,4 @@
-import { KEY_FLAGS, Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
+import { ENTRY_FLAGS, Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
 import {
@@ -56,7 +56,7 @@ export class TasksRecordWriter {
     const typeName = this.name(type);
     writeEntry(this.writer, mailboxName, typeName, head, body, start, end);
     if (head.kind === Kind.schedule) this.raiseVersion(SCHEDULE_VERSION);
-    if (head.flags & KEY_FLAGS) this.raiseVersion(STREAMS_VERSION);
+    if (head.flags & ENTRY_FLAGS) this.raiseVersion(STREAMS_VERSION);
     this.count++;
   }
 

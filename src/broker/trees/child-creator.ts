@@ -1,0 +1,144 @@
+import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
+import { toHubError } from '../../std/errors.ts';
+import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
+import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
+import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
+import type { Owner } from '../owner/owner.ts';
+import { waitForAllEnds } from '../owner/read-barrier.ts';
+import type { NewChild } from '../owner/tree-writer.ts';
+import { parentEnded } from '../owner/tree-writer.ts';
+import type { Codec } from '../rpc/method.ts';
+import { message, nothing } from '../rpc/method.ts';
+import type { Router } from '../rpc/router.ts';
+import type { MailboxLocator } from '../tasks/cancel.ts';
+import type { TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
+import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
+import { childEntry, inheritedFrom } from './inheritance.ts';
+import { withLiveTask } from './live-task.ts';
+
+type AddChild = NewChild & Pick<PublishedChild, 'hasRoom'>;
+
+/**
+ * Creates sub-tasks in two calls: the parent's owner says what the sub-task inherits, and the root's owner adds it to the
+ * tree and sends it to its shard.
+ */
+export class ChildCreator {
+  private readonly clock: Clock;
+  private readonly getInherited: TaskRpc<undefined, Task>;
+  private readonly addChild: TaskRpc<AddChild, ChildStatus>;
+
+  constructor(router: Router, broker: MailboxLocator) {
+    this.clock = router.options.clock;
+    this.getInherited = new TaskRpc(
+      router,
+      broker,
+      { name: 'GetInherited', request: nothing, response: message(TaskSchema) },
+      (call, done) =>
+        withLiveTask(call, done, ({ state }, slot) =>
+          done(undefined, { presence: Presence.here, value: inheritedFrom(state, slot) }),
+        ),
+    );
+    this.addChild = new TaskRpc(
+      router,
+      broker,
+      { name: 'AddChild', request: addChildCodec, response: statusCodec },
+      (call, done) => this.addLocally(call, done),
+    );
+  }
+
+  /** Calls `done` when the sub-task is in the log of its shard, or is refused. */
+  create({ task, head, partition, shard, hasRoom }: PublishedChild, done: Done<ChildStatus>): void {
+    const { to, id, type, cost } = task;
+    const parent = task.parent!;
+    const namespace = namespaceOf(to);
+    const onStatus: Done<TaskResponse<ChildStatus>> = (error, response) => {
+      if (response?.value) done(undefined, response.value);
+      else done(error ?? parentEnded(parent), undefined);
+    };
+    const onInherited: Done<TaskResponse<Task>> = (error, response) => {
+      if (!response?.value) return done(error ?? parentEnded(parent), undefined);
+      const { rootMailbox, rootId, depth } = response.value.parent!;
+      const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
+      const entry = childEntry(task, head, response.value);
+      const root = { mailbox: qualified(namespace, rootMailbox), id: rootId };
+      this.addChild.call(root, { parent, depth, node, partition, entry, hasRoom }, onStatus, true);
+    };
+    const parentName = { mailbox: qualified(namespace, parent.mailbox), id: parent.id };
+    this.getInherited.call(parentName, undefined, onInherited, true);
+  }
+
+  /** `isCurrent` says that the owner has read its log to the end since the call arrived. */
+  private addLocally(
+    call: TaskCall<AddChild>,
+    done: Done<TaskResponse<ChildStatus>>,
+    isCurrent = false,
+  ): void {
+    const { argument: child } = call;
+    const respond = (value: ChildStatus): void => done(undefined, { presence: Presence.here, value });
+    withLiveTask(call, done, (owner, slot) => {
+      const known = owner.trees.ledgerOf(slot)?.find(child.node.mailbox, child.node.id);
+      if (known) return afterForwarded(owner, known.shard, () => respond('duplicate'));
+      if (!child.hasRoom) return respond('unknown');
+      try {
+        owner.trees.addChild(slot, child, this.clock.now());
+      } catch (error) {
+        if (isCurrent) return done(toHubError(error), undefined);
+        // A refusal is final, and this owner may have been replaced by one that knows more of the tree.
+        return waitForAllEnds([owner], (logError) =>
+          logError ? done(logError, undefined) : this.addLocally(call, done, true),
+        );
+      }
+      afterForwarded(owner, child.node.shard, () => respond('created'));
+    });
+  }
+}
+
+/** Calls back when everything that the owner has sent to that shard is in the shard's log. */
+function afterForwarded(owner: Owner, shard: number, callback: () => void): void {
+  const { journal, readBarrier, outboxRelay } = owner;
+  owner.settled(() => readBarrier.waitFor(journal.written, () => outboxRelay.afterPending(shard, callback)));
+}
+
+/** The fields in the order in which they are written here. The entry takes the rest. */
+const addChildCodec: Codec<AddChild> = {
+  write({ parent, depth, partition, hasRoom, node, entry }) {
+    const writer = new ByteWriter(entry.length + 256);
+    writeTaskName(writer, parent);
+    writer.u32(depth);
+    writer.text(partition);
+    writer.u8(hasRoom ? 1 : 0);
+    writeTaskName(writer, node);
+    writer.text(node.type);
+    writer.u8(node.detached ? 1 : 0);
+    writer.u16(node.shard);
+    writer.u32(node.cost);
+    writer.bytes(entry);
+    return writer.written();
+  },
+  read(bytes) {
+    const reader = new ByteReader(bytes);
+    return {
+      parent: readTaskName(reader),
+      depth: reader.u32(),
+      partition: reader.text(),
+      hasRoom: reader.u8() === 1,
+      node: {
+        ...readTaskName(reader),
+        type: reader.text(),
+        detached: reader.u8() === 1,
+        shard: reader.u16(),
+        cost: reader.u32(),
+      },
+      entry: bytes.subarray(reader.at),
+    };
+  },
+};
+
+const statusCodec: Codec<ChildStatus> = {
+  write: (status) => Buffer.from(status),
+  read: (bytes) => bytes.toString() as ChildStatus,
+};

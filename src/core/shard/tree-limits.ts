@@ -1,0 +1,54 @@
+import type { HubError } from '../../std/errors.ts';
+import { limitReached } from '../../std/errors.ts';
+import type { TreeLedger, TreeNode } from './tree-ledger.ts';
+import { nodeBytes } from './tree-ledger.ts';
+
+/** The cancellation of all nodes shares a log record with the root's result, which may take 6 MiB of 8. */
+const MAX_LEDGER_BYTES = 1.75 * 1024 * 1024;
+
+/** The limits on sub-tasks. Errors name the configuration key of the limit that was reached. */
+export interface TreeLimits {
+  readonly treeDepth: number;
+  readonly treeTasks: number;
+  readonly childrenPerTask: number;
+}
+
+/** The root of a tree, as far as it limits new sub-tasks. */
+export interface TreeRoot {
+  readonly ledger: TreeLedger;
+  /** The root's own estimate. */
+  readonly cost: number;
+  /** 0 means none. */
+  readonly budget: number;
+  /** How many bytes of `limits.streamBytes` the root's events leave for the ledger. */
+  readonly roomBytes: number;
+}
+
+/** Why a tree can't get a new node that has `depth` ancestors, or `undefined` if it can. */
+export function treeRefusal(
+  { ledger, cost, budget, roomBytes }: TreeRoot,
+  node: TreeNode,
+  depth: number,
+  { treeDepth, treeTasks, childrenPerTask }: TreeLimits,
+): HubError | undefined {
+  const advice = 'check the agents for a loop, or raise the limit';
+  if (depth > treeDepth)
+    return limitReached('limits.treeDepth', `sub-tasks may be nested ${treeDepth} deep; ${advice}`);
+  if (ledger.childCount(node.parent) >= childrenPerTask)
+    return limitReached('limits.childrenPerTask', `a task may have ${childrenPerTask} sub-tasks; ${advice}`);
+  if (ledger.nodes.length >= treeTasks)
+    return limitReached('limits.treeTasks', `a tree may have ${treeTasks} sub-tasks; ${advice}`);
+  const bytes = ledger.bytes + nodeBytes(node);
+  if (bytes > MAX_LEDGER_BYTES)
+    return limitReached('limits.treeTasks', 'the tree is too large; use shorter ids, mailboxes and types');
+  if (bytes > roomBytes)
+    return limitReached('limits.streamBytes', "the root's events leave no room for another sub-task");
+  // The root has not ended, so it counts with its estimate unless earlier attempts have reported more.
+  const left = budget - Math.max(cost, ledger.reportedCost ?? 0) - ledger.descendantCost;
+  // A task without an estimate must not start when the budget is used up.
+  if (budget === 0 || Math.max(node.cost, 1) <= left) return undefined;
+  return limitReached(
+    'task.budget',
+    `the sub-task has an estimated cost of ${node.cost}, and ${Math.max(left, 0)} remains of the tree's budget of ${budget}`,
+  );
+}

@@ -1,0 +1,47 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { LedgerChange } from '../../core/shard/tree-ledger.ts';
+import { decode } from '../codec/decode.ts';
+import { milliseconds } from '../codec/milliseconds.ts';
+import { TreeLedgerSchema, TreeNodeSchema } from '../gen/agenthub/v1/stream_pb.ts';
+import type { Outcome } from '../gen/agenthub/v1/task_pb.ts';
+
+/** Serializes a ledger, or a change of one, as an `agenthub.v1.TreeLedger`. */
+export function encodeLedger({ reportedCost, nodes }: LedgerChange): Uint8Array {
+  const message = create(TreeLedgerSchema, {
+    ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
+    nodes: nodes.map(({ cost, acceptedAt, startedAt, finishedAt, ...node }) =>
+      create(TreeNodeSchema, {
+        ...node,
+        outcome: node.outcome as Outcome,
+        cost: BigInt(cost),
+        acceptedAtMs: milliseconds(acceptedAt),
+        startedAtMs: milliseconds(startedAt),
+        finishedAtMs: milliseconds(finishedAt),
+      }),
+    ),
+  });
+  return toBinary(TreeLedgerSchema, message);
+}
+
+/** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
+export function decodeLedger(bytes: Uint8Array): LedgerChange {
+  const { reportedCost, nodes } = decode(TreeLedgerSchema, bytes);
+  return {
+    reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
+    nodes: nodes.map((node) => ({
+      number: node.number,
+      parent: node.parent,
+      mailbox: node.mailbox,
+      id: node.id,
+      type: node.type,
+      detached: node.detached,
+      shard: node.shard,
+      cost: Number(node.cost),
+      costReported: node.costReported,
+      outcome: node.outcome,
+      acceptedAt: Number(node.acceptedAtMs),
+      startedAt: Number(node.startedAtMs),
+      finishedAt: Number(node.finishedAtMs),
+    })),
+  };
+}
