@@ -29,6 +29,7 @@ import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
 import { roundTrips } from './measure/round-trips.ts';
 import { streams } from './measure/streams.ts';
+import { trees } from './measure/trees.ts';
 import { workers } from './measure/workers.ts';
 import { safety } from './measure/safety.ts';
 import type { RunInfo, Report, Result } from './report.ts';
@@ -46,6 +47,7 @@ const MEASUREMENTS: Readonly<
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
   keys: { title: 'Serial keys and fair turns', run: keys },
+  trees: { title: 'Cancellation of sub-task trees', run: trees },
   streams: { title: 'Output streams', run: streams },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },

@@ -1,0 +1,60 @@
+import { expect, test } from '@jest/globals';
+import { Flag, Kind } from '../../../../src/core/shard/task-table.ts';
+import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import {
+  encodeEntry,
+  entryFlags,
+  entryHead,
+  entryPriority,
+  versionOf,
+} from '../../../../src/wire/records/entry.ts';
+import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import { readTreeMessage, writeTreeMessage } from '../../../../src/wire/records/tree-message.ts';
+
+const root = { mailbox: 'a', id: 'r' };
+const task = { mailbox: 'b', id: 'c' };
+const times = { startedAt: 2, finishedAt: 4 };
+
+test.each([
+  [
+    { kind: 'ended', root, task, outcome: 3, cost: 1, costReported: true, ...times, recipient: 'x' },
+    '01 010061 010072 010062 010063 03 000000000000f03f 01 0000000000000040 0000000000001040 010078',
+  ],
+  [{ kind: 'cancel', root, tasks: [task], reason: 'x' }, '02 010061 010072 01000000 010062 010063 010078'],
+])('a tree message matches its golden bytes, and precedes its result: %j', (message, golden) => {
+  const writer = new ByteWriter();
+  writeTreeMessage(writer, message);
+  expect(writer.written().toString('hex')).toBe(golden.replaceAll(' ', ''));
+  writer.utf8('result');
+  expect(readTreeMessage(writer.written())).toEqual({ message, result: Buffer.from('result') });
+});
+
+test.each([0, 1, 2, 3, 4])('the entry of a sub-task keeps its priority %i, and has version 3', (priority) => {
+  const entry = encodeEntry({ ...entryHead(Kind.task, priority), flags: Flag.child }, Buffer.alloc(0));
+  expect([entry[9], entryPriority(entry, 0), entryFlags(entry, 0), versionOf(entry)]).toEqual([
+    priority + 8,
+    priority,
+    Flag.child,
+    3,
+  ]);
+});
+
+test('the entry of a tree message has version 3, so that an older broker stops instead of keeping it', () => {
+  expect(versionOf(encodeEntry(entryHead(Kind.treeMessage, 2), Buffer.alloc(0)))).toBe(3);
+});
+
+test('a ledger and a released slot match their golden bytes', () => {
+  const writer = {
+    session: '0000000100000002',
+    delivery: 3,
+    epoch: 4,
+    attempt: 5,
+    writes: 6,
+    isWaiting: true,
+  };
+  const extensions = { writer, ledger: Buffer.of(8, 7) };
+  const bytes = encodeExtensions(extensions);
+  const golden = '02 14000000 0100000002000000 0300 04000000 0500 06000000 07 00000000 06 02000000 0807';
+  expect(bytes.toString('hex')).toBe(golden.replaceAll(' ', ''));
+  expect(decodeExtensions(bytes)).toEqual(extensions);
+});
