@@ -41,6 +41,7 @@ import { SettleById } from './tasks/settle-by-id.ts';
 import { TaskWatch } from './tasks/watch.ts';
 import { TaskEvents } from './tasks/events.ts';
 import { TaskHistory } from './tasks/history.ts';
+import { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookSettings } from './webhooks/webhooks.ts';
 import { Webhooks } from './webhooks/webhooks.ts';
 
@@ -152,6 +153,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     localHubs: { clock, random, logger },
     events: new TaskEvents(broker, clock, options.limits.readers),
     history,
+    trees: new TaskTrees({ broker, lookup, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
     taskList: new TaskList(broker, clock),
     watch: new TaskWatch(broker),

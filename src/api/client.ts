@@ -28,6 +28,7 @@ import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts'
 import { publishTask } from './tasks/publish-task.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskWatch } from './tasks/watch.ts';
+import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
 import type { EventPage } from '../wire/native/event-page.ts';
@@ -123,8 +124,14 @@ export class Client {
     return this.#caller.names.call(request, async (qualified) => {
       const response = await this.#services.history.get(qualified, this.#caller);
       if (!response.task) throw taskNotFound(qualified);
+      if (response.wait) await this.#services.trees.explain(qualified.taskId, response.wait, this.#caller);
       return response;
     });
+  }
+
+  /** Returns a task and its descendants. Authorized like {@link getTask}. */
+  getTaskTree(request: pb.GetTaskTreeRequest): Promise<pb.GetTaskTreeResponse> {
+    return this.#caller.names.call(request, (qualified) => this.#services.trees.get(qualified, this.#caller));
   }
 
   /** Returns one page of tasks. */
@@ -245,6 +252,7 @@ export interface ClientServices {
   readonly lookup: TaskLookup;
   readonly events: TaskEvents;
   readonly history: TaskHistory;
+  readonly trees: TaskTrees;
   readonly taskTokens: TaskTokens;
   readonly taskList: TaskList;
   readonly watch: TaskWatch;

@@ -50,6 +50,7 @@ const TABLE = `
 /agenthub.v1.Broker/Connect (attach mine)               401   401    401      403    ok       ok     ok      ok           403      429
 /agenthub.v1.Broker/Publish (to mine)                   401   401    401      403    ok       ok     ok      ok           403      429
 /agenthub.v1.Broker/GetTask (in mine)                   401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/GetTaskTree (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
@@ -116,6 +117,7 @@ POST /drain                                             401   401    401      40
 DELETE /drain                                           401   401    401      403    ok       ok     403     403          403      403
 POST /v1/mailboxes/{mailbox}/tasks                      401   401    401      403    ok       ok     ok      ok           403      429
 GET /v1/mailboxes/{mailbox}/tasks/{id}                  401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/tree             401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok
@@ -367,6 +369,7 @@ const CALLS: Readonly<Record<string, Call>> = {
     }
   },
   ...unary(Broker.method.getTask, { taskId: 'any', mailbox: 'mine' }),
+  ...unary(Broker.method.getTaskTree, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.cancelTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.listTasks, { mailbox: 'mine' }),
   ...unary(Broker.method.watchTasks, { mailbox: 'mine' }),

@@ -99,6 +99,8 @@ export class TokenHolder implements TaskClient {
         taskId,
         includeResult: true,
         includeHistory: true,
+        // The wait names other tasks.
+        explain: false,
       }),
     );
     const found = identityOf(response);

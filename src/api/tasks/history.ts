@@ -116,8 +116,11 @@ export class TaskHistory {
     return page;
   }
 
-  /** The latest record of a task, without its events. The index has the latest if a plain task has reused the id. */
-  private async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
+  /**
+   * The latest record of a task, without its events, and without authorization. The index has the latest if a plain task
+   * has reused the id.
+   */
+  async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
     const { records, history, cluster } = this.broker;
     const [stored, summary] = await Promise.all([
       cluster.level < STREAMS_VERSION

@@ -119,6 +119,11 @@ export class TaskLookup {
     this.find(request, caller, (view) => maySee(permissions, view), respond);
   }
 
+  /** Finds a task in a mailbox of the caller's namespace, whether or not the caller may see it. */
+  getUnchecked(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
+    this.find(request, caller, () => true, done);
+  }
+
   /** Cancels a task. The caller must be its requester, or be allowed to manage its mailbox. */
   cancel(
     request: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
@@ -293,13 +298,14 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
   return view;
 }
 
-function maySee(permissions: Permissions, view: TaskView): boolean {
+/** Whether the caller may see more of a task than its outcome. */
+export function maySeeDetails(permissions: Permissions, view: TaskView): boolean {
   if (!permissions.limited) return true;
-  return (
-    isRequestedBy(permissions, view) ||
-    permissions.may({ verb: 'read', resource: view.mailbox }) ||
-    isKnownEnd(permissions, view)
-  );
+  return isRequestedBy(permissions, view) || permissions.may({ verb: 'read', resource: view.mailbox });
+}
+
+function maySee(permissions: Permissions, view: TaskView): boolean {
+  return maySeeDetails(permissions, view) || isKnownEnd(permissions, view);
 }
 
 function isRequestedBy(permissions: Permissions, { requester }: TaskView): boolean {

@@ -19,6 +19,7 @@ import { addPublishRoute } from './routes/publish.ts';
 import { addSearchRoute } from './routes/search.ts';
 import { addTaskRoutes } from './routes/task.ts';
 import { addTokenRoute } from './routes/tokens.ts';
+import { addTreeRoute } from './routes/tree.ts';
 
 /** The HTTP API, as the handler for all paths under `/v1/`. */
 export function httpApi({ budget, ...services }: HttpApiOptions): ExchangeHandler {
@@ -55,6 +56,7 @@ function createApp(logger: Logger): App {
   });
   addPublishRoute(app);
   addTaskRoutes(app);
+  addTreeRoute(app);
   addTokenRoute(app);
   addSearchRoute(app);
   addCardRoutes(app);

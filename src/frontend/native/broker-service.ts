@@ -25,6 +25,7 @@ export function brokerService(api: Api): Service {
     connect: streaming(api, connect),
     publish: unary(api, publish),
     getTask: unary(api, (client, request) => client.getTask(request)),
+    getTaskTree: unary(api, (client, request) => client.getTaskTree(request)),
     cancelTask: unary(api, (client, request) => client.cancelTask(request)),
     listTasks: unary(api, (client, request) => client.listTasks(request)),
     watchTasks: unary(api, (client, request) => client.watchTasks(request)),

@@ -6,8 +6,10 @@ import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.
 import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { keysDocument, keysSchema } from '../task-keys.ts';
+import { parentDocument, parentSchema } from '../task-parent.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
 import { timeOf, timeSchema } from './time.ts';
+import { waitDocument, waitSchema } from './wait.ts';
 
 /** The states in which a task ends. */
 export const END_STATES = ['succeeded', 'failed', 'cancelled', 'expired', 'delivered'] as const;
@@ -38,9 +40,11 @@ export const taskSchema = z
     context: z.string().optional(),
     ...keysSchema.shape,
     cost: z.int().optional().describe("The publisher's estimate."),
+    ...parentSchema.shape,
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
     question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
+    wait: waitSchema.optional(),
     deadLetter: z.object({ reason: z.string(), stack: z.string().optional() }).optional(),
     acceptedAt: timeSchema.optional(),
     notBefore: timeSchema.optional(),
@@ -54,7 +58,7 @@ export type TaskDocument = z.infer<typeof taskSchema>;
 
 /** The document for all that the broker and the history know about a task. The payload is included if requested. */
 export function taskDocument(
-  { task: view, result, record }: GetTaskResponse,
+  { task: view, result, record, wait }: GetTaskResponse,
   withPayload: boolean,
 ): TaskDocument {
   const live = viewDocument(view!);
@@ -66,6 +70,7 @@ export function taskDocument(
     ...stored,
     ...(isKeptWhole ? endDocument(result) : {}),
     payload: withPayload ? (live.payload ?? payload) : undefined,
+    wait: wait && waitDocument(wait),
   };
 }
 
@@ -159,20 +164,29 @@ const STATES: Readonly<Record<number, TaskDocument['state']>> = {
   [TaskState.DELIVERED]: 'delivered',
 };
 
+/** The name of any state but that of a dead letter. */
+export function stateName(state: TaskState): TaskDocument['state'] {
+  return STATES[state] ?? 'finished';
+}
+
 /** A dead letter has the state of its result, so that a task has one state in its events, its document and searches. */
 function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
-  if (state !== TaskState.DEAD) return STATES[state] ?? 'finished';
+  if (state !== TaskState.DEAD) return stateName(state);
   return deadReason === 'deadline' || deadReason === 'retention' ? 'expired' : 'failed';
 }
 
 function publishedFields(
   task: Task,
   fullBytes: number,
-): Pick<TaskDocument, 'context' | 'cost' | 'headers' | 'payload' | keyof typeof keysSchema.shape> {
+): Pick<
+  TaskDocument,
+  'context' | 'cost' | 'parent' | 'budget' | 'headers' | 'payload' | keyof typeof keysSchema.shape
+> {
   return {
     context: task.contextId || undefined,
     ...keysDocument(task),
     cost: task.cost || undefined,
+    ...parentDocument(task),
     headers: Object.keys(task.headers).length > 0 ? task.headers : undefined,
     payload: payloadDocument(task, fullBytes),
   };

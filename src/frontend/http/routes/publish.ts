@@ -29,6 +29,7 @@ import {
 } from '../parameters.ts';
 import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
 import { keyFieldsOf, keyParameters } from '../task-keys.ts';
+import { parentFieldsOf, parentParameters } from '../task-parent.ts';
 import type { TaskName } from '../wait.ts';
 import { waitForEnd } from '../wait.ts';
 
@@ -92,7 +93,7 @@ const querySchema = z.strictObject({
     .describe(
       "The agent whose permissions apply to the task's events and result. Default: the caller, under a policy.",
     ),
-  priority: keyOf(PRIORITIES).optional().describe('Default: `medium`.'),
+  priority: keyOf(PRIORITIES).optional().describe('Default: that of the `parent`, or `medium`.'),
   context: text.optional().describe('The conversation that the task belongs to.'),
   header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
   delay: milliseconds(0, 3650 * DAY_MS, 'Time before the task may be delivered.'),
@@ -104,6 +105,7 @@ const querySchema = z.strictObject({
   cost: integer(0, 0xffff_ffff)
     .optional()
     .describe('Estimated cost of an attempt, such as tokens, for throttles that count cost. Default: 0.'),
+  ...parentParameters.shape,
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
   callback: text
@@ -182,6 +184,7 @@ function taskOf(
     maxRunMs: query.maxRun ?? 0,
     ...keyFieldsOf(query),
     cost: query.cost ?? 0,
+    ...parentFieldsOf(query, mailbox),
     retain: true,
     noReply: true,
   });

@@ -24,8 +24,8 @@ import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } 
 export function addTaskRoutes(app: App): void {
   app.openapi(getRoute, async (context) => {
     const { mailbox, id: taskId } = context.req.valid('param');
-    const { payload: includeTask = false } = context.req.valid('query');
-    const request = { mailbox, taskId, includeTask, includeResult: true, includeHistory: true };
+    const { payload: includeTask = false, explain = false } = context.req.valid('query');
+    const request = { mailbox, taskId, includeTask, explain, includeResult: true, includeHistory: true };
     const response = await context.var.client.getTask(create(GetTaskRequestSchema, request));
     return json(context, 200, taskDocument(response, includeTask));
   });
@@ -84,7 +84,12 @@ const getRoute = createRoute({
   middleware: [authenticateForTask] as const,
   request: {
     params: taskPath,
-    query: tokenQuery.extend({ payload: boolean.optional().describe('Include the payload of the task.') }),
+    query: tokenQuery.extend({
+      payload: boolean.optional().describe('Include the payload of the task.'),
+      explain: boolean
+        .optional()
+        .describe('Include `wait`: what an unfinished task waits for. Not with a task token.'),
+    }),
     headers: commonHeaders,
   },
   responses: { 200: jsonResponse('The task.', taskSchema), ...PROBLEMS },

@@ -1,0 +1,140 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { taskNotFound } from '../../broker/tasks/views.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
+import { withoutPartition } from '../../core/placement/rules.ts';
+import type { Clock } from '../../std/clock.ts';
+import { retryable } from '../../std/errors.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  GetTaskRequestSchema,
+  GetTaskTreeResponseSchema,
+  TaskState,
+  WaitCause,
+  WaitStepSchema,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { TaskHistory } from '../tasks/history.ts';
+import type { TaskLookup } from '../tasks/lookup.ts';
+import { maySeeDetails } from '../tasks/lookup.ts';
+import { TreeInspector } from './inspector.ts';
+import { isUnfinished, statusOf } from './status.ts';
+import type { TaskStatus } from './tree.ts';
+import { buildTree, descendantsOf, isOpen, recordedStatus } from './tree.ts';
+import { findWaitChain } from './wait-chain.ts';
+import { VisibleWaitGraph } from './wait-graph.ts';
+
+/** How many tasks of a tree are looked up at a time. */
+const CONCURRENT_LOOKUPS = 64;
+
+/** Shows the sub-tasks of a task, and which of them it waits for, within the caller's permissions. */
+export class TaskTrees {
+  private readonly deps: TaskTreesDependencies;
+
+  constructor(deps: TaskTreesDependencies) {
+    this.deps = deps;
+  }
+
+  /** Returns a task and its descendants. Rejects like `GetTask` unless the caller may see the task. */
+  async get(request: pb.GetTaskTreeRequest, caller: Caller): Promise<pb.GetTaskTreeResponse> {
+    const { broker, lookup, history } = this.deps;
+    const { taskId: id } = request;
+    const parts = { includeTask: true, includeHistory: true, explain: true };
+    const found = await history.get(
+      create(GetTaskRequestSchema, { mailbox: request.mailbox, taskId: id, ...parts }),
+      caller,
+    );
+    const { task: view, wait } = found;
+    if (!view) throw taskNotFound(request);
+    // The view may name a partition or a dead-letter mailbox.
+    const mailbox =
+      wait?.mailbox || sourceMailbox(request.mailbox) || withoutPartition(sourceMailbox(view.mailbox));
+    if (!maySeeDetails(caller.currentPermissions(), view))
+      return create(GetTaskTreeResponseSchema, { tasks: [{ mailbox, id, state: view.state }] });
+    const isLive = isUnfinished(view);
+    // The response lacks the record if the caller may not read the task's output.
+    const record = found.record ?? (view.task ? undefined : await history.find(mailbox, id));
+    const task = view.task ?? record?.task;
+    const inspector = new TreeInspector(broker, lookup, caller);
+    const { ledger, node, number } = await inspector.positionOf({ mailbox, id }, task?.parent);
+    const reportedCost = node ? (node.costReported ? node.cost : undefined) : ledger?.reportedCost;
+    const top = {
+      mailbox,
+      id,
+      type: task?.type ?? view.type,
+      detached: task?.parent?.detached ?? false,
+      acceptedAtMs: node?.acceptedAtMs ?? (view.task ? view.acceptedAtMs : (record?.acceptedAtMs ?? 0n)),
+      cost: reportedCost ?? node?.cost ?? BigInt(task?.cost ?? 0),
+      costReported: reportedCost !== undefined,
+      ...(node && !isLive && !isOpen(node) ? recordedStatus(node) : statusOf(found, record)!),
+    };
+    const descendants = ledger && number !== undefined ? descendantsOf(ledger.nodes, number) : [];
+    const statuses = await this.lookUp(descendants.map((one) => one.node).filter(isOpen), inspector);
+    // A sub-task that no shard knows is on its way to its shard, or has ended long ago.
+    const unknown = {
+      state: isLive ? TaskState.QUEUED : TaskState.FINISHED,
+      waitsFor: WaitCause.UNSPECIFIED,
+      startedAtMs: 0n,
+      finishedAtMs: 0n,
+    };
+    const tasks = buildTree(top, descendants, (one) =>
+      isOpen(one) ? (statuses.get(one) ?? unknown) : recordedStatus(one),
+    );
+    for (const one of tasks.slice(1)) one.mailbox = inspector.qualify(one).mailbox;
+    return create(GetTaskTreeResponseSchema, { tasks, budget: task?.budget ?? 0n });
+  }
+
+  /** Adds `chain` and `cycle` to the wait of a task that the caller may see. */
+  async explain(id: string, wait: pb.TaskWait, caller: Caller): Promise<void> {
+    const { broker, lookup } = this.deps;
+    const { mailbox, cause, blockedBy } = wait;
+    // Older brokers don't report the mailbox.
+    if (mailbox === '') return;
+    const graph = new VisibleWaitGraph(
+      new TreeInspector(broker, lookup, caller),
+      caller.currentPermissions(),
+    );
+    try {
+      const { chain, cycle } = await findWaitChain({ mailbox, id, cause, blockedBy }, graph);
+      wait.chain = chain.map((step) =>
+        create(WaitStepSchema, { mailbox: step.mailbox, taskId: step.id, cause: step.cause }),
+      );
+      wait.cycle = cycle;
+    } catch (error) {
+      // The task's own wait is still useful while another shard is unavailable.
+      if (!retryable(error)) throw error;
+    }
+  }
+
+  private async lookUp(
+    nodes: readonly TreeNode[],
+    inspector: TreeInspector,
+  ): Promise<Map<TreeNode, TaskStatus | undefined>> {
+    const { broker, clock } = this.deps;
+    const statuses = new Map<TreeNode, TaskStatus | undefined>();
+    const lookUpOne = async (node: TreeNode): Promise<void> => {
+      const name = inspector.qualify(node);
+      const found = await inspector.inspect(name);
+      // Only the index: a whole record may have megabytes.
+      const summary = isUnfinished(found.task)
+        ? undefined
+        : await broker.history.index?.get(name.mailbox, name.id).catch(() => undefined);
+      statuses.set(node, statusOf(found, summary));
+    };
+    for (let at = 0; at < nodes.length; at += CONCURRENT_LOOKUPS) {
+      await Promise.all(nodes.slice(at, at + CONCURRENT_LOOKUPS).map(lookUpOne));
+      // Lookups in this broker's shards need no I/O, and would block the event loop.
+      await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+    return statuses;
+  }
+}
+
+/** The dependencies of {@link TaskTrees}. */
+export interface TaskTreesDependencies {
+  readonly broker: Broker;
+  readonly lookup: TaskLookup;
+  readonly history: TaskHistory;
+  readonly clock: Clock;
+}
