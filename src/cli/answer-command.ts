@@ -7,6 +7,12 @@ export function answerCommand({ mailbox, id }: TaskRef, question: number): strin
   return `agenthub task answer ${id.startsWith('-') ? `${options} -- ${operands}` : `${operands} ${options}`}`;
 }
 
+/** The shell command `agenthub task <verb>` for a task. */
+export function taskCommand(verb: 'why' | 'tree' | 'cancel', { mailbox, id }: TaskRef): string {
+  const option = `--mailbox ${quoted(mailbox)}`;
+  return `agenthub task ${verb} ${id.startsWith('-') ? `${option} -- ${quoted(id)}` : `${quoted(id)} ${option}`}`;
+}
+
 /** Quotes a word for a shell. Publishers choose ids and mailboxes, and the user pastes the command. */
 export function quoted(word: string): string {
   return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;

@@ -5,6 +5,7 @@ import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { withoutOpenSequence } from './output-splitter.ts';
 import { keyFields, keysView } from './task-keys.ts';
+import { parentFields, parentView } from './task-parent.ts';
 import type { HasPayload } from './views.ts';
 import { contentOf, headerText, payloadView, resultView } from './views.ts';
 
@@ -26,6 +27,7 @@ export function recordView(record: TaskRecord, result: TaskResult = record.resul
     events: record.eventCount,
     ...keysView(task),
     ...(task.cost === undefined ? {} : { cost: task.cost }),
+    ...parentView(task),
     headers: task.headers,
     contextId: task.contextId,
     ...storedView(task, record.payloadBytes),
@@ -52,6 +54,7 @@ export function recordFields(record: TaskRecord, now: number, result: TaskResult
     events: record.eventCount || undefined,
     ...keyFields(task),
     cost: task.cost,
+    ...parentFields(task),
     context: task.contextId,
     headers: headerText(task.headers),
     payload: storedText(task, record.payloadBytes),

@@ -29,7 +29,7 @@ export async function getTask(
 }
 
 /** The error of `agenthub task <verb>` for an unknown task. Tasks that have ended are only found by their mailbox. */
-export function noTask(verb: 'get' | 'why' | 'cancel', id: string, mailbox: string): HubError {
+export function noTask(verb: 'get' | 'why' | 'tree' | 'cancel', id: string, mailbox: string): HubError {
   const message =
     mailbox === ''
       ? `no unfinished task ${id}; if it has ended, name its mailbox: agenthub task ${verb} ${id} --mailbox <mailbox>`

@@ -5,6 +5,7 @@ import { eventBusContent } from '../wire/eventbus/content.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { keyFields, keysView } from './task-keys.ts';
+import { parentFields, parentView } from './task-parent.ts';
 
 /** A task, a result, a progress report, or the content of an event. */
 export interface HasPayload {
@@ -45,6 +46,7 @@ export function taskView(info: TaskInfo): object {
     ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
     ...keysView(task ?? info),
     ...(task?.cost === undefined ? {} : { cost: task.cost }),
+    ...(task && parentView(task)),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
@@ -79,6 +81,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     repeats: info.repeat && `${info.repeat.cron} ${info.repeat.timeZone}`,
     ...keyFields(task ?? info),
     cost: task?.cost,
+    ...(task && parentFields(task)),
     executor: info.executor,
     session: info.sessionId,
     'held since': heldSinceMs === undefined ? undefined : ago(heldSinceMs),

@@ -11,6 +11,8 @@ import { payloadText } from './views.ts';
 
 /** Long enough that most tasks finish before the first poll. */
 const POLL_MS = 2_000;
+/** For a task that waits for a tree, each poll makes the broker search that tree. */
+const TREE_POLL_MS = 15_000;
 
 /** Shows the progress of a task, and what it is waiting for, while the user waits for its result. */
 export class WaitReporter implements Disposable {
@@ -46,9 +48,12 @@ export class WaitReporter implements Disposable {
   /** Checks the task regularly, and prints only changes. */
   private async poll(): Promise<void> {
     const { to: mailbox, id: taskId } = this.task;
+    let pauseMs = POLL_MS;
     try {
       const { task, wait } = await this.hub.call(Broker.method.getTask, { taskId, mailbox, explain: true });
-      const cause = `${wait?.cause} ${wait?.blockedBy} ${task?.attempts} ${task?.questionNumber}`;
+      const last = wait?.chain.at(-1);
+      if (last) pauseMs = TREE_POLL_MS;
+      const cause = `${wait?.cause} ${wait?.blockedBy} ${last?.taskId} ${last?.cause} ${task?.attempts} ${task?.questionNumber}`;
       if (task && wait && cause !== this.lastCause && !this.closed) {
         this.lastCause = cause;
         const info = new TaskInfo(task);
@@ -60,7 +65,7 @@ export class WaitReporter implements Disposable {
     } catch {
       // The task may not be published yet, or the broker can't be reached; the request itself reports errors.
     }
-    if (!this.closed) this.timer = this.clock.after(POLL_MS, () => void this.poll());
+    if (!this.closed) this.timer = this.clock.after(pauseMs, () => void this.poll());
   }
 
   private print(text: string): void {

@@ -21,11 +21,13 @@ import { note, warn } from '../output.ts';
 import { publishLines } from '../publish-lines.ts';
 import type { KeyFlags } from '../task-keys.ts';
 import { addKeyOptions, keysOf } from '../task-keys.ts';
+import type { ParentFlags } from '../task-parent.ts';
+import { addParentOptions, parentOptionsOf } from '../task-parent.ts';
 import { checkPayload } from '../text-payload.ts';
 import { payloadText, readable, resultView } from '../views.ts';
 import { WaitReporter } from '../wait-reporter.ts';
 
-interface Flags extends KeyFlags {
+interface Flags extends KeyFlags, ParentFlags {
   readonly file?: string;
   readonly cost?: number;
   readonly lines?: boolean;
@@ -82,7 +84,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     )
     .addOption(
       withChoices(
-        new Option('--priority <level>', 'higher priorities go first (default: medium)'),
+        new Option('--priority <level>', 'higher priorities go first (default: medium, or that of --parent)'),
         PRIORITIES,
       ),
     )
@@ -106,12 +108,13 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .option('--header <name=value>', 'header of the task; can be repeated', collectValues)
     .option('--context <id>', 'conversation that the task belongs to');
   addKeyOptions(command);
+  command.option(
+    '--cost <number>',
+    'estimated cost of an attempt, such as tokens, for throttles that count cost',
+    integerParser(0, MAX_COST),
+  );
+  addParentOptions(command);
   command
-    .option(
-      '--cost <number>',
-      'estimated cost of an attempt, such as tokens, for throttles that count cost',
-      integerParser(0, MAX_COST),
-    )
     .addOption(
       withChoices(
         new Option('--durability <level>', 'fail if the broker is less durable than this'),
@@ -147,6 +150,10 @@ export function addTaskPublish(task: Command, cli: Cli): void {
         [
           'agenthub task publish type:ocr --file 7.png --id page-7 --keep-result --wait',
           'an idempotent step of a script: running it again does not repeat the work',
+        ],
+        [
+          `agenthub task publish type:search 'hotels' --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX" --wait`,
+          'a sub-task, in a command of agenthub work; the command keeps its slot while it waits',
         ],
       ),
     )
@@ -284,6 +291,7 @@ function taskOf(
     contextId: flags.context,
     ...keysOf(flags),
     cost: flags.cost,
+    ...parentOptionsOf(flags, mailbox),
     headers: header && Object.fromEntries(header.map(headerOf)),
   };
 }

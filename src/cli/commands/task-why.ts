@@ -6,13 +6,14 @@ import { suggestMailbox } from '../../client/mailbox-hints.ts';
 import { shortDuration } from '../../std/duration.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { answerCommand, quoted } from '../answer-command.ts';
+import { answerCommand, quoted, taskCommand } from '../answer-command.ts';
 import type { Cli } from '../cli.ts';
 import { count, time } from '../format.ts';
 import { examples } from '../options.ts';
 import type { Fields } from '../output.ts';
 import { getTask, noTask } from '../tasks.ts';
 import { taskFields, taskView } from '../views.ts';
+import { chainView, explainChain } from '../wait-chain.ts';
 
 /** `agenthub task why` */
 export function addTaskWhy(task: Command, cli: Cli): void {
@@ -51,6 +52,7 @@ function waitView(wait: TaskWait): object {
       ? { heldSince: time(Number(heldSinceMs)), holderGone }
       : { ahead, workers, willing, credit }),
     ...(wait.blockedBy === '' ? {} : { blockedBy: wait.blockedBy }),
+    ...chainView(wait),
     ...(untilMs > 0n ? { until: time(Number(untilMs)) } : {}),
     ...(error === '' ? {} : { error }),
   };
@@ -80,6 +82,7 @@ function aheadText({ ahead }: TaskWait): string {
 export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
   const { state, type } = info;
   if (wait === undefined) return explainOutcome(info, now);
+  if (wait.chain.length > 0) return explainChain(info.id, wait);
   // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
   const position = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
@@ -120,6 +123,8 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
         ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered`
         : held;
     }
+    case WaitCause.SUBTASKS:
+      return `it has given up its slot to wait for sub-tasks, and takes one again when they have ended: ${taskCommand('tree', { mailbox, id: info.id })}`;
     case WaitCause.INPUT:
       return `it waits for the answer to its question: ${answerCommand({ mailbox, id: info.id }, info.question!.number)}`;
     case WaitCause.LOG:

@@ -9,6 +9,7 @@ import { addTaskPublish } from './task-publish.ts';
 import { addTaskPurge } from './task-purge.ts';
 import { addTaskResult } from './task-result.ts';
 import { addTaskSearch } from './task-search.ts';
+import { addTaskTree } from './task-tree.ts';
 import { addTaskWhy } from './task-why.ts';
 
 /** `agenthub task` */
@@ -21,6 +22,7 @@ export function addTask(program: Command, cli: Cli): void {
   addTaskAnswer(task, cli);
   addTaskGet(task, cli);
   addTaskWhy(task, cli);
+  addTaskTree(task, cli);
   addTaskList(task, cli);
   addTaskSearch(task, cli);
   addTaskCancel(task, cli);
