@@ -33,6 +33,14 @@ const SIZE_LIMITS = new Set([
   'maxRecordBytes',
 ]);
 
+/** The limits of a tree of sub-tasks, which waiting does not lift. Clients retry a 429 by themselves. */
+const TREE_LIMITS = new Set([
+  'limits.treeDepth',
+  'limits.treeTasks',
+  'limits.childrenPerTask',
+  'task.budget',
+]);
+
 /** The retry delay for errors that name none, in milliseconds. */
 const DEFAULT_RETRY_MS = 1000;
 
@@ -65,6 +73,7 @@ export function setAdviceHeaders(
 
 /** The HTTP status for an error. */
 export function statusOf({ code, limit = '' }: HubError): number {
+  if (code === 'exhausted' && TREE_LIMITS.has(limit)) return 409;
   return code === 'exhausted' && SIZE_LIMITS.has(limit) ? 413 : STATUS[code];
 }
 
