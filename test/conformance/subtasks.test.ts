@@ -1,0 +1,35 @@
+import { describe } from '@jest/globals';
+import type { Settings } from '../support/broker.ts';
+import { freePort } from '../support/nats-server.ts';
+import { oneBroker, threeBrokers } from './deployment.ts';
+import { testCancellation } from './subtasks/cancellation.ts';
+import { LIMITS, subtasksFixture } from './subtasks/fixture.ts';
+import { testInheritance } from './subtasks/inheritance.ts';
+import { testLimits } from './subtasks/limits.ts';
+import { testRecovery, testRetries } from './subtasks/retries.ts';
+import { testSlots } from './subtasks/slots.ts';
+
+const SETTINGS: Settings = {
+  shards: 6,
+  session: { heartbeatMs: '500ms', timeoutMs: '60s', graceMs: '2s' },
+  delivery: { backoffInitialMs: '0' },
+  limits: LIMITS,
+};
+
+describe.each([
+  // With a file log and a fixed port, tasks and sessions survive a restart.
+  [
+    'one broker',
+    async () => oneBroker({ ...SETTINGS, data: { log: 'file' }, grpc: { port: await freePort() } }),
+  ],
+  ['three brokers', () => threeBrokers(SETTINGS)],
+])('%s', (_name, deploy) => {
+  const fixture = subtasksFixture(deploy);
+  describe('inheritance', () => testInheritance(fixture));
+  describe('slots', () => testSlots(fixture));
+  describe('retries', () => testRetries(fixture));
+  describe('cancellation', () => testCancellation(fixture));
+  describe('cost and limits', () => testLimits(fixture));
+  // Last, because a restart may move shards to the brokers of the clients.
+  describe('recovery', () => testRecovery(fixture));
+});
