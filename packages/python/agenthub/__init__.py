@@ -14,11 +14,12 @@ from agenthub.history import HistoryGap, TaskRecord
 from agenthub.hub import Hub
 from agenthub.job import Job
 from agenthub.keys import BusyPolicy
-from agenthub.messages import Message, Repeat, TaskFields, task
+from agenthub.messages import Message, Repeat, TaskFields, TaskParent, task
 from agenthub.publishing import PublishAck
 from agenthub.questions import InputAck
 from agenthub.request import Request
 from agenthub.stream import Stream
+from agenthub.trees import TaskTree, TreeTask
 from agenthub.watch import Watch
 from agenthub.worker import Worker
 
@@ -52,8 +53,11 @@ __all__ = [
     "TaskFailedError",
     "TaskFields",
     "TaskInfo",
+    "TaskParent",
     "TaskRecord",
+    "TaskTree",
     "Throttle",
+    "TreeTask",
     "Watch",
     "Worker",
     "task",

@@ -1,4 +1,4 @@
-"""The abort signal of a running task, and its propagation to sub-tasks."""
+"""The abort signal of a running task, and its propagation to the requests of the handler."""
 
 import threading
 from collections.abc import Callable
@@ -53,4 +53,4 @@ class Aborted(threading.Event):
 
 
 current_abort: ContextVar[Aborted | None] = ContextVar("agenthub.current_abort", default=None)
-"""The signal of the task whose handler is running. Requests made in this context are its sub-tasks."""
+"""The signal of the task whose handler is running. Requests made in this context are cancelled with it."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
 
-from agenthub import browse, cards, controls
+from agenthub import browse, cards, controls, trees
 from agenthub.abort import current_abort
 from agenthub.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
 from agenthub.cards import Card
@@ -16,17 +16,20 @@ from agenthub.controls import Throttle
 from agenthub.futures import Answer
 from agenthub.handling import Handler, PreparedHandler, Threads, is_async
 from agenthub.job import Job
-from agenthub.messages import TaskFields, checked_text, task
+from agenthub.messages import TaskFields, checked_text, single_task, task
 from agenthub.publishing import PublishAck, Publisher, log_failure
 from agenthub.questions import InputAck, OnQuestion, QuestionCallback, send_input
 from agenthub.reader_pool import ReaderPool
 from agenthub.request import OnProgress, ProgressCallback, Request
-from agenthub.requester import Requester
+from agenthub.requester import Pending, Requester
 from agenthub.schemas import Schema, typed
 from agenthub.session import Session
 from agenthub.settings import Tls, Token, resolve_settings
+from agenthub.stalls import StallDetector
 from agenthub.stream import Stream
+from agenthub.subtasks import Senders
 from agenthub.tracing import create_traces
+from agenthub.trees import TaskTree
 from agenthub.v1 import admin_pb2, broker_pb2, registry_pb2, session_pb2, task_pb2
 from agenthub.watch import Watch
 from agenthub.worker import Worker
@@ -83,7 +86,8 @@ class Hub(Session):
         self._publisher = Publisher(self, self._traces)
         self._requester = Requester(self, self._publisher, self._traces, self._agent)
         self._readers = ReaderPool(self)
-        self._workers = Workers(self, self._threads, self._traces)
+        self._workers = Workers(Senders(self, self._threads, self._publisher, self._submit_subtask), self._traces)
+        self._stalls = StallDetector(self, self._workers)
         # Reads the results of requests, even while the session is closing.
         self._replies: Worker | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -251,7 +255,7 @@ class Hub(Session):
         **fields: Unpack[TaskFields],
     ) -> Request:
         """Publishes a `task`, and returns a future of its result. In a handler, it is cancelled with the handler's
-        task.
+        task, and the handler keeps its slot; see `Job.request`.
 
         With an id and `keep_result`, repeating the request returns the same result, even after a crash.
 
@@ -264,8 +268,18 @@ class Hub(Session):
         message = single_task(mailbox, payload, fields)
         self._check_process()
         callback = None if on_progress is None else ProgressCallback(on_progress, self._threads)
-        questions = None if on_question is None else QuestionCallback(on_question, self, self._threads, message)
         request = Request(callback)
+        self._submit(message, request, on_question)
+        if handler := current_abort.get():
+            self._stalls.watch(request, handler)
+        return request
+
+    def _submit_subtask(self, message: task_pb2.Task, request: Request, on_question: OnQuestion | None) -> Answer[None]:
+        return self._requester.when_published(self._submit(message, request, on_question))
+
+    def _submit(self, message: task_pb2.Task, request: Request, on_question: OnQuestion | None) -> Pending:
+        callback = request._callback
+        questions = None if on_question is None else QuestionCallback(on_question, self, self._threads, message)
         needs_loop = (callback and callback.is_async) or (questions and questions.is_async)
         request.loop = asyncio.get_running_loop() if needs_loop else self._loop
         with self._lock:
@@ -275,7 +289,7 @@ class Hub(Session):
         pending = self._requester.submit(message, request, "questions" if questions else "")
         if questions:
             questions.start(request, self._readers, self._requester.when_published(pending))
-        return request
+        return pending
 
     def stream(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> Stream:
         """Publishes a retained `task` at once, and returns its events: `for event in hub.stream("type:chat", "Hi")`.
@@ -347,6 +361,17 @@ class Hub(Session):
             include_history=include_history,
         )
         return self._threads.submit(lambda: browse.get_task(self, query))
+
+    def task_tree(self, mailbox: str, task_id: str) -> Answer[TaskTree | None]:
+        """Looks up a task and its descendants, with their states and cost. The answer is None for an unknown task.
+
+        An empty mailbox searches all unfinished tasks, which is slow.
+        """
+        self._check_process()
+        query = broker_pb2.GetTaskTreeRequest(
+            mailbox=checked_text(mailbox, "mailbox"), task_id=checked_text(task_id, "task_id")
+        )
+        return self._threads.submit(lambda: trees.get_task_tree(self, query))
 
     def list_tasks(
         self,
@@ -497,12 +522,3 @@ class Hub(Session):
         super()._ended(error)
         self._requester.fail_all(error)
         self._readers.close()
-
-
-def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.Task:
-    """Like `task`, but raises ValueError if the task would have more than one result."""
-    if mailbox == "*":
-        raise ValueError("a broadcast has many results: publish it with a requester, and read its `results`")
-    if "repeat" in fields:
-        raise ValueError("a task that repeats has many results: publish it with a requester, and read its `results`")
-    return task(mailbox, payload, **fields)

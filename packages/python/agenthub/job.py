@@ -4,7 +4,7 @@ import contextvars
 import functools
 import threading
 from collections.abc import Callable
-from typing import NoReturn, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, NoReturn, ParamSpec, TypeVar, Unpack
 
 from agenthub.abort import Aborted, current_abort
 from agenthub.content import Content, encode_content
@@ -12,11 +12,17 @@ from agenthub.cost import MAX_COST, check_cost
 from agenthub.errors import HubError, PermanentError, Suspended
 from agenthub.futures import Answer
 from agenthub.logs import log
-from agenthub.messages import Message, checked_text
+from agenthub.messages import Message, TaskFields, checked_text, subtask
 from agenthub.output import Output
+from agenthub.publishing import PublishAck
 from agenthub.session import Session
 from agenthub.v1 import session_pb2, task_pb2
 from agenthub.values import encode
+
+if TYPE_CHECKING:
+    from agenthub.questions import OnQuestion
+    from agenthub.request import OnProgress, Request
+    from agenthub.subtasks import Subtasks
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -24,11 +30,19 @@ T = TypeVar("T")
 # Room in a frame for everything around a suspension.
 ENVELOPE_BYTES = 1024
 
+HANDLER_ENDED = "the handler has ended, so its task takes no more sub-tasks"
+
 
 class Job:
     """What a handler can do while it works on a task."""
 
-    def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
+    def __init__(
+        self,
+        session: Session,
+        delivery: session_pb2.Delivery,
+        aborted: Aborted,
+        create_subtasks: "Callable[[Output], Subtasks]",
+    ) -> None:
         self.task = Message(delivery.result if delivery.HasField("result") else delivery.task)
         """The task, for a typed handler, whose first argument is the parsed payload. For `Hub.results`, the result."""
         self.attempt: int = delivery.attempt
@@ -46,6 +60,9 @@ class Job:
         self._output = Output(session, delivery.lease, aborted)
         self._suspension: session_pb2.Suspension | None = None
         self._cost: int | None = None
+        # Created on demand, because most handlers have no sub-tasks.
+        self._subtasks: Subtasks | None = None
+        self._create_subtasks = create_subtasks
 
     @property
     def aborted(self) -> threading.Event:
@@ -60,6 +77,47 @@ class Job:
     def given_up(self) -> bool:
         """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
         return self._has_read_aborted and self._aborted.is_set()
+
+    def request(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        key: str | None = None,
+        detached: bool = False,
+        on_progress: "OnProgress | None" = None,
+        on_question: "OnQuestion | None" = None,
+        **fields: Unpack[TaskFields],
+    ) -> "Request":
+        """Like `Hub.request`, for a sub-task. It inherits this task's conversation, priority, deadline and trace.
+
+        The id derives from the mailbox and `key`, or else from the mailbox, type, payload and the number of equal calls
+        before. So a retry of this task gets the kept result. An `id` raises ValueError.
+
+        While any request is pending, the handler has no slot. It takes one again before the last request completes.
+        Cancelling a request ends only the wait. The broker cancels the sub-task when this task ends, unless it is
+        `detached`.
+        """
+        child = subtask(mailbox, payload, key, detached, fields)
+        if not child.keep_result:
+            raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
+        return self._open_subtasks().request(child, key, on_progress, on_question)
+
+    def publish(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        key: str | None = None,
+        detached: bool = False,
+        **fields: Unpack[TaskFields],
+    ) -> Answer[PublishAck]:
+        """Creates a sub-task like `request`, but the answer is the broker's ack, and the handler keeps its slot.
+
+        This task ends only after the ack. The sub-task is cancelled then, unless it is `detached`.
+        """
+        child = subtask(mailbox, payload, key, detached, fields)
+        return self._open_subtasks().publish(child, key)
 
     def emit(self, chunk: object) -> Answer[None]:
         """Appends text, bytes or a JSON-serializable value to the output of the task, which `Hub.stream` reads.
@@ -137,6 +195,31 @@ class Job:
             return context.copy().run(function, *args, **kwargs)
 
         return bound
+
+    def _open_subtasks(self) -> "Subtasks":
+        if not self._is_task:
+            raise PermanentError("a handler of results has no task to be the parent: use the hub instead of the job")
+        self._session._check_process()
+        self._session._require("sub-tasks")
+        with self._session._lock:
+            if self._output.has_ended:
+                raise RuntimeError(HANDLER_ENDED)
+            self._subtasks = self._subtasks or self._create_subtasks(self._output)
+            return self._subtasks
+
+    def _end(self) -> bool:
+        """Refuses further sub-tasks and writes. Returns whether `_finish` would block."""
+        is_writing = self._output.end() is not None
+        is_publishing = self._subtasks is not None and self._subtasks.end()
+        return is_writing or is_publishing
+
+    def _finish(self) -> None:
+        """Waits until the task may be settled. Raises if any output or state is not stored."""
+        try:
+            self._output.finish()
+        finally:
+            if self._subtasks:
+                self._subtasks.finish()
 
     def _encode(self, value: object, name: str) -> task_pb2.Content:
         """Raises PermanentError if the broker can't store the value, because a retry would fail in the same way."""

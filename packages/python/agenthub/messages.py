@@ -3,11 +3,11 @@
 import json
 import math
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Literal, NotRequired, Protocol, TypedDict, Unpack
 
 from google.protobuf import message as protobuf
 
-from agenthub.cost import check_cost
+from agenthub.cost import check_budget, check_cost
 from agenthub.keys import BusyPolicy, busy_policy_name, check_fairness_weight, check_required_keys
 from agenthub.v1 import broker_pb2, task_pb2
 from agenthub.values import encode
@@ -44,6 +44,20 @@ def parse_json(payload: bytes) -> Any:
     return json.loads(payload) if payload else None
 
 
+class TaskParent(Protocol):
+    """The place of a sub-task in its tree."""
+
+    mailbox: str
+    id: str
+    detached: bool
+    """Whether the sub-task outlives its parent."""
+    root_mailbox: str
+    root_id: str
+    """The root of the parent's tree."""
+    depth: int
+    """The number of the sub-task's ancestors."""
+
+
 class Message(Payload):
     """A task, a result, a progress report or an event, with accessors for its payload.
 
@@ -71,6 +85,10 @@ class Message(Payload):
     affinity_key: str
     cost: int
     """The estimated cost of one attempt."""
+    budget: int
+    """0 means none."""
+    parent: TaskParent | None
+    """None unless the task is a sub-task."""
     # Results and progress reports:
     task_id: str
     executor: str
@@ -180,6 +198,8 @@ class TaskFields(TypedDict, total=False):
     """Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key."""
     cost: int
     """An estimate of what one attempt costs, such as tokens, for throttles that count cost. See `Job.report_cost`."""
+    budget: int
+    """The most that the task and all its sub-tasks may cost. Not for a sub-task, unless it is detached."""
 
 
 def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> task_pb2.Task:
@@ -211,6 +231,8 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
                 check_fairness_weight(value)
             elif name == "cost":
                 check_cost(value)
+            elif name == "budget":
+                check_budget(value)
             elif name.endswith("_key"):
                 checked_text(value, "a key")
             built.MergeFrom(task_pb2.Task(**known))
@@ -219,6 +241,30 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
     if built.keep_result and not built.id:
         raise ValueError("keep_result needs an explicit id, to request the result again")
     check_required_keys(built)
+    return built
+
+
+def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.Task:
+    """Like `task`, but raises ValueError if the task would have more than one result."""
+    if mailbox == "*":
+        raise ValueError("a broadcast has many results: publish it with a requester, and read its `results`")
+    if "repeat" in fields:
+        raise ValueError("a task that repeats has many results: publish it with a requester, and read its `results`")
+    return task(mailbox, payload, **fields)
+
+
+def subtask(mailbox: str, payload: object, key: str | None, detached: bool, fields: TaskFields) -> task_pb2.Task:
+    """Like `task`, for a sub-task that still lacks its id and its parent's name. Its result is kept by default."""
+    if fields.get("id") is not None:
+        raise ValueError("the id of a sub-task is derived from its parent: pass a key instead of an id")
+    if key is not None and not checked_text(key, "key"):
+        raise ValueError("key must not be empty")
+    if mailbox == "*" or fields.get("repeat"):
+        raise ValueError("a sub-task can't be a broadcast or repeat: use `hub.publish`")
+    others = fields.copy()
+    keep_result = others.pop("keep_result", None)
+    built = task(mailbox, payload, **others)
+    built.keep_result, built.parent.detached = keep_result is not False, detached
     return built
 
 

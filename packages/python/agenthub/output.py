@@ -1,4 +1,4 @@
-"""Writes the output and the saved state of one lease."""
+"""Writes the output, the saved state and the slot changes of one lease."""
 
 import asyncio
 from collections import deque
@@ -44,7 +44,7 @@ class Output:
         # The first write is in flight.
         self._pending: deque[PendingWrite] = deque()
         self._writes = 0
-        self._has_ended = False
+        self.has_ended = False
         # Why some output is not stored.
         self._error: Exception | None = None
 
@@ -64,10 +64,17 @@ class Output:
             pending = self._add(session_pb2.Write(state=state), state.ByteSize())
         return wait_unless_on_loop(pending.acknowledged)
 
+    def change_slot(self, change: session_pb2.SlotChange) -> Answer[None]:
+        """Adds a slot change, which replaces an unsent one. The answer is done when it is acknowledged or has failed.
+
+        Called with the lock held.
+        """
+        return READY if self._error else self._add(session_pb2.Write(slot=change), 0).acknowledged
+
     def end(self) -> Answer[None] | None:
         """Refuses further writes. Returns the answer of the last one, if that is still pending."""
         with self._session._lock:
-            self._has_ended = True
+            self.has_ended = True
             return self._pending[-1].acknowledged if self._pending else None
 
     def finish(self) -> None:
@@ -78,7 +85,7 @@ class Output:
             raise self._error
 
     def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
-        if self._has_ended:
+        if self.has_ended:
             raise RuntimeError("the handler has ended, so its task takes no more output or state")
         if not self._writes:
             self._aborted.on_set(self._abort)

@@ -174,6 +174,10 @@ def item_of(
 
 def required_feature(task: task_pb2.Task) -> str:
     """What the task uses of feature level 3, or ''. An affinity key is only a preference, which a broker may ignore."""
+    if task.HasField("parent"):
+        return "sub-tasks"
+    if task.budget:
+        return "budgets"
     if task.serial_key:
         return "serial keys"
     if task.fairness_key:

@@ -14,10 +14,13 @@ from agenthub.errors import PermanentError
 from agenthub.event_loops import MustRun, call_on_loop
 from agenthub.failures import classify, describe, is_suspension, stack_of
 from agenthub.futures import Answer, running_answer
-from agenthub.handling import Handler, PreparedHandler, Threads, cancel_on_abort, result_of
+from agenthub.handling import Handler, PreparedHandler, cancel_on_abort, result_of
 from agenthub.job import Job
 from agenthub.logs import log
-from agenthub.session import CLOSE_ABORT_GRACE_S, Session, start_timer
+from agenthub.output import Output
+from agenthub.session import CLOSE_ABORT_GRACE_S, start_timer
+from agenthub.slot import LocalSlot, Slot
+from agenthub.subtasks import Senders, Subtasks
 from agenthub.tracing import Span, Traces
 from agenthub.v1 import session_pb2
 from agenthub.values import encode
@@ -41,20 +44,22 @@ class Attempt:
 class Worker:
     """Returned by `Hub.work`. Stops one worker without closing the hub."""
 
-    def __init__(
-        self, session: Session, threads: Threads, traces: Traces, handler: PreparedHandler, attach: session_pb2.Attach
-    ) -> None:
-        self._session = session
-        self._lock = session._lock
-        self._threads = threads
+    def __init__(self, senders: Senders, traces: Traces, handler: PreparedHandler, attach: session_pb2.Attach) -> None:
+        self._senders = senders
+        self._session = senders.session
+        self._lock = senders.session._lock
+        self._threads = senders.threads
         self._traces = traces
         self._handler = handler
         self._attach = attach
         self._draining = False
         self._closed: Answer[None] = running_answer()
-        # The attempts that hold a slot, and an ordered set of those that wait for one.
+        # The attempts that have started, and an ordered set of those that wait for a slot to start.
         self._running: set[Attempt] = set()
         self._waiting: dict[Attempt, None] = {}
+        # The running attempts that have given up their slot for sub-tasks, and those of them that need one again.
+        self._slotless: set[Attempt] = set()
+        self._resuming: dict[Attempt, Callable[[], None]] = {}
 
     def close(self, grace_s: float = 10) -> None:
         """Stops taking tasks, and returns when the running handlers have finished, or after `grace_s`.
@@ -107,13 +112,26 @@ class Worker:
         if self._has_free_slot():
             self._start(attempt)
         else:
-            # The broker does not count aborted handlers. The wait for them must not use up this task's time limit.
+            # The broker does not count aborted handlers. The wait for a slot must not use up this task's time limit.
             self._waiting[attempt] = None
             self._session._extend(delivery.lease, 2 * ABORT_GRACE_S)
 
     def _has_free_slot(self) -> bool:
         # A window of 0 leaves the limit to the broker.
-        return not self._attach.window or len(self._running) < self._attach.window
+        return not self._attach.window or len(self._running) - len(self._slotless) < self._attach.window
+
+    def _is_filled_by(self, handlers: set[Aborted]) -> bool:
+        """Whether the handlers with these signals hold all slots."""
+        return not self._has_free_slot() and all(each.aborted in handlers for each in self._running - self._slotless)
+
+    def _release_slot(self, attempt: Attempt) -> None:
+        self._resuming.pop(attempt, None)
+        self._slotless.add(attempt)
+        self._start_waiting()
+
+    def _acquire_slot(self, attempt: Attempt, resume: Callable[[], None]) -> None:
+        self._resuming[attempt] = resume
+        self._start_waiting()
 
     def _start(self, attempt: Attempt) -> None:
         handler, loop = self._handler, self._handler.loop
@@ -126,6 +144,10 @@ class Worker:
         self._running.add(attempt)
 
     def _start_waiting(self) -> None:
+        while self._resuming and self._has_free_slot():
+            attempt = next(iter(self._resuming))
+            self._slotless.remove(attempt)
+            self._resuming.pop(attempt)()
         while self._waiting and self._has_free_slot():
             attempt = next(iter(self._waiting))
             self._session._extend(attempt.delivery.lease, 0)
@@ -145,6 +167,9 @@ class Worker:
             if attempt.timer:
                 attempt.timer.cancel()
             self._running.discard(attempt)
+            if attempt in self._slotless:
+                self._slotless.remove(attempt)
+                self._resuming.pop(attempt, None)
             self._start_waiting()
             self._lock.notify_all()
 
@@ -171,8 +196,8 @@ class Worker:
         def ended(task: HandlerTask) -> None:
             try:
                 outcome = partial(result_of, task, attempt.aborted)
-                if job._output.end():
-                    # The loop must not wait until the output is stored.
+                if job._end():
+                    # The loop must not wait until the output and the sub-tasks are stored.
                     self._threads.run(partial(self._finish, attempt, job, span, outcome))
                 else:
                     self._finish(attempt, job, span, outcome, task)
@@ -188,8 +213,12 @@ class Worker:
         """Called in the context of the handler."""
         current_abort.set(attempt.aborted)
         delivery = attempt.delivery
-        job = Job(self._session, delivery, attempt.aborted)
-        return job, self._traces.process(delivery.task, delivery.attempt) if job._is_task else Span()
+        span = Span() if delivery.HasField("result") else self._traces.process(delivery.task, delivery.attempt)
+        return Job(self._session, delivery, attempt.aborted, partial(self._create_subtasks, attempt, span)), span
+
+    def _create_subtasks(self, attempt: Attempt, span: Span, output: Output) -> Subtasks:
+        local = LocalSlot(partial(self._release_slot, attempt), partial(self._acquire_slot, attempt))
+        return Subtasks(self._senders, attempt.delivery, attempt.aborted, Slot(local, output, attempt.aborted), span)
 
     def _abandon(self, attempt: Attempt) -> None:
         """Requeues the task without using an attempt."""
@@ -271,7 +300,7 @@ def is_interrupt(error: BaseException, ended: HandlerTask) -> bool:
 
 
 def with_stored_output(outcome: Callable[[], object], job: Job) -> object:
-    """Returns when the handler has returned or suspended its task, and its output is stored."""
+    """Returns when the handler has returned or suspended its task, and its output and sub-tasks are stored."""
     answer = None
     try:
         answer = outcome()
@@ -280,7 +309,7 @@ def with_stored_output(outcome: Callable[[], object], job: Job) -> object:
             raise
     finally:
         # Missing output overrides any other outcome.
-        job._output.finish()
+        job._finish()
     if job._suspension is not None and job._aborted.is_set():
         raise CancelledError("the task was aborted")
     return answer

@@ -4,8 +4,8 @@ from concurrent.futures import wait
 
 from agenthub import cards
 from agenthub.futures import Answer
-from agenthub.handling import PreparedHandler, Threads
-from agenthub.session import Session
+from agenthub.handling import PreparedHandler
+from agenthub.subtasks import Senders
 from agenthub.tracing import Traces
 from agenthub.v1 import registry_pb2, session_pb2
 from agenthub.worker import Worker
@@ -14,10 +14,11 @@ from agenthub.worker import Worker
 class Workers:
     """The workers of one session, whose lock guards this state."""
 
-    def __init__(self, session: Session, threads: Threads, traces: Traces) -> None:
-        self._session = session
-        self._lock = session._lock
-        self._threads = threads
+    def __init__(self, senders: Senders, traces: Traces) -> None:
+        self._senders = senders
+        self._session = senders.session
+        self._lock = senders.session._lock
+        self._threads = senders.threads
         self._traces = traces
         self.by_attachment: dict[int, Worker] = {}
         # By mailbox: the latest card that is being stored in the background.
@@ -70,7 +71,7 @@ class Workers:
                 worker._replace(handler, attach)
                 return worker
         attach.attachment = next(self._session._numbers)
-        worker = Worker(self._session, self._threads, self._traces, handler, attach)
+        worker = Worker(self._senders, self._traces, handler, attach)
         self.by_attachment[attach.attachment] = worker
         return worker
 

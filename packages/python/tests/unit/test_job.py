@@ -13,7 +13,7 @@ from agenthub.v1.task_pb2 import Content
 
 def job_with(state=None):
     session = SimpleNamespace(_require=lambda feature: None, _limits=Limits(chunk_bytes=90_000, frame_bytes=100_000))
-    return Job(session, Delivery(task={"continuation": {"state": state}}), Aborted())
+    return Job(session, Delivery(task={"continuation": {"state": state}}), Aborted(), create_subtasks=None)
 
 
 @pytest.mark.parametrize("state", [Content(text="a"), Content(json="[1]"), Content(data=b"\xff", content_type="a/b")])

@@ -47,7 +47,7 @@ async def to_thread(ask, job):
 
 
 def cancel_parent(hub, mailbox, wait, **fields):
-    """Cancels a task whose handler waits for three sub-tasks. Returns their mailbox when the handler has ended."""
+    """Cancels a task whose handler waits for three requests. Returns their mailbox when the handler has ended."""
     children, ended = f"{mailbox}-child", threading.Event()
 
     def ask(name):
@@ -79,19 +79,19 @@ def cancel_parent(hub, mailbox, wait, **fields):
 @pytest.mark.parametrize(
     "wait", [in_order, futures_wait, bound_pool, awaited_in_order, gather, asyncio_wait, as_completed, to_thread]
 )
-def test_cancelling_a_task_cancels_its_sub_tasks_however_it_waits(hub, mailbox, wait):
+def test_cancelling_a_task_cancels_its_requests_however_it_waits(hub, mailbox, wait):
     children = cancel_parent(hub, mailbox, wait)
     until(lambda: not list(hub.list_tasks(children)))
 
 
 @pytest.mark.parametrize("wait", [futures_wait, gather])
-def test_a_sub_task_with_a_kept_result_outlives_its_cancelled_parent(hub, mailbox, wait):
+def test_a_request_with_a_kept_result_outlives_its_cancelled_parent(hub, mailbox, wait):
     children = cancel_parent(hub, mailbox, wait, keep_result=True)
     round_trip(hub)
     assert [state_of(hub, children, name) for name in IDS] == ["queued"] * 3
 
 
-def test_a_sub_task_outlives_an_async_handler_that_returns_normally(hub, mailbox):
+def test_a_request_outlives_an_async_handler_that_returns_normally(hub, mailbox):
     requests = []
 
     async def handler(task, job):

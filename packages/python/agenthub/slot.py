@@ -1,0 +1,76 @@
+"""Gives up a handler's slot while it waits for sub-tasks, and takes one again."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from agenthub.abort import Aborted
+from agenthub.futures import Answer, running_answer
+from agenthub.output import READY, Output
+from agenthub.v1 import session_pb2
+
+
+@dataclass(frozen=True)
+class LocalSlot:
+    """A handler's share of its worker's concurrency."""
+
+    release: Callable[[], None]
+    """Frees the slot, or withdraws the call of `acquire`."""
+    acquire: Callable[[Callable[[], None]], None]
+    """Calls its argument when the handler has a slot again."""
+
+
+class Slot:
+    """The slot of one handler, at the broker and in its worker. Call all methods with the lock of the session held."""
+
+    def __init__(self, local: LocalSlot, output: Output, aborted: Aborted) -> None:
+        self._local = local
+        self._output = output
+        self._aborted = aborted
+        self._waits: set[object] = set()
+        # Set from the end of the last wait until the handler has a slot.
+        self._acquired: Answer[None] | None = None
+
+    def begin_wait(self, wait: object) -> None:
+        """Gives up the slot, unless another wait has done so."""
+        if self._is_over():
+            return
+        is_first = not self._waits
+        self._waits.add(wait)
+        if is_first:
+            self._output.change_slot(session_pb2.SLOT_CHANGE_RELEASE)
+            self._local.release()
+            self._continue()
+
+    def end_wait(self, wait: object) -> Answer[None]:
+        """The answer is done when the handler may continue: it has a slot, has other waits, or needs no slot anymore.
+
+        Idempotent. Callbacks of the answer run with the lock held.
+        """
+        if self._is_over():
+            return READY
+        if wait in self._waits:
+            self._waits.remove(wait)
+            if not self._waits:
+                acquired = self._acquired = running_answer()
+                written = self._output.change_slot(session_pb2.SLOT_CHANGE_ACQUIRE)
+                # If the write fails, the handler continues all the same, and `Output.finish` fails its task.
+                written._on_done(lambda _: self._acquire_locally(acquired))
+        return self._acquired or READY
+
+    def close(self) -> None:
+        """Ends all waits without taking a slot, because the handler has returned or is aborted."""
+        self._waits.clear()
+        self._continue()
+
+    def _is_over(self) -> bool:
+        return self._output.has_ended or self._aborted.is_set()
+
+    def _acquire_locally(self, acquired: Answer[None]) -> None:
+        # A new wait may have begun while the write was in flight.
+        if acquired is self._acquired and not self._is_over():
+            self._local.acquire(self._continue)
+
+    def _continue(self) -> None:
+        acquired, self._acquired = self._acquired, None
+        if acquired:
+            acquired.set_result(None)

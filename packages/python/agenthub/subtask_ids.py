@@ -1,0 +1,34 @@
+"""Derives the ids of sub-tasks, in the same way as the other SDKs."""
+
+import hashlib
+from collections import Counter
+
+from agenthub.v1 import session_pb2, task_pb2
+
+
+class SubtaskIds:
+    """The ids for one delivery. A retry of the task gets the same ids, in any order of calls. Not thread-safe."""
+
+    def __init__(self, delivery: session_pb2.Delivery) -> None:
+        self._parent = delivery.task.to, delivery.task.id, str(delivery.accepted_at_ms)
+        self._occurrences: Counter[str] = Counter()
+
+    def next(self, child: task_pb2.Task, key: str | None) -> str:
+        """The id for the key or, without one, for the next occurrence of the mailbox, type and payload."""
+        if key is not None:
+            return digest(*self._parent, child.to, "key", key)
+        parts = *self._parent, child.to, "payload", child.type, child.payload
+        # Counted by digest, so that the payload does not stay in memory.
+        content = digest(*parts)
+        occurrence = self._occurrences[content]
+        self._occurrences[content] += 1
+        return digest(*parts, str(occurrence))
+
+
+def digest(*parts: str | bytes) -> str:
+    hashed = hashlib.sha256()
+    for part in parts:
+        data = part.encode() if isinstance(part, str) else part
+        hashed.update(len(data).to_bytes(4, "big"))
+        hashed.update(data)
+    return hashed.hexdigest()[:32]

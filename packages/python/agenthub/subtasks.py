@@ -1,0 +1,133 @@
+"""Creates the sub-tasks of one delivery."""
+
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+
+from agenthub.abort import Aborted, current_abort
+from agenthub.futures import Answer
+from agenthub.handling import Threads
+from agenthub.job import HANDLER_ENDED
+from agenthub.publishing import PublishAck, Publisher
+from agenthub.questions import OnQuestion
+from agenthub.request import OnProgress, ProgressCallback, Request
+from agenthub.session import Session
+from agenthub.slot import Slot
+from agenthub.subtask_ids import SubtaskIds
+from agenthub.subtask_request import SubtaskRequest
+from agenthub.tracing import Span
+from agenthub.v1 import session_pb2, task_pb2
+
+
+@dataclass(frozen=True)
+class Senders:
+    """The parts of a hub that send sub-tasks."""
+
+    session: Session
+    threads: Threads
+    publisher: Publisher
+    submit: Callable[[task_pb2.Task, Request, OnQuestion | None], Answer[None]]
+    """Sends a request. The answer is done when the broker has answered its publish."""
+
+
+class Subtasks:
+    """The sub-tasks of a running handler. The lock of the session guards its state."""
+
+    def __init__(
+        self, senders: Senders, delivery: session_pb2.Delivery, aborted: Aborted, slot: Slot, span: Span
+    ) -> None:
+        self._senders = senders
+        self._lock = senders.session._lock
+        self._parent = task_pb2.TaskParent(mailbox=delivery.task.to, id=delivery.task.id)
+        self._ids = SubtaskIds(delivery)
+        self._aborted = aborted
+        self._slot = slot
+        self._span = span
+        self._requests: set[Request] = set()
+        self._unanswered_publishes = 0
+        self._has_ended = False
+        aborted.on_set(self._abort)
+
+    def request(
+        self,
+        child: task_pb2.Task,
+        key: str | None,
+        on_progress: OnProgress | None,
+        on_question: OnQuestion | None,
+    ) -> Request:
+        """Publishes the child, and gives up the slot until the request has ended."""
+        threads = self._senders.threads
+        with self._sending(child, key):
+            callback = None if on_progress is None else ProgressCallback(on_progress, threads)
+            request = SubtaskRequest(self._slot, self._lock, threads, callback)
+            self._hold_settlement(self._senders.submit(child, request, on_question))
+            with self._lock:
+                request._begin_wait()
+                self._requests.add(request)
+                request._on_done(lambda _: self._requests.discard(request))
+                # Another thread may have ended the handler in the meantime.
+                if self._has_ended:
+                    request.cancel()
+        return request
+
+    def publish(self, child: task_pb2.Task, key: str | None) -> Answer[PublishAck]:
+        """Publishes the child, and keeps the slot."""
+        publisher = self._senders.publisher
+        with self._sending(child, key):
+            ack = publisher.publish(child)
+            self._hold_settlement(ack)
+        return publisher.guard(ack)
+
+    def end(self) -> bool:
+        """Refuses further sub-tasks, and ends the pending requests. Returns whether `finish` would block."""
+        with self._lock:
+            self._has_ended = True
+            self._slot.close()
+            requests = self._requests.copy()
+        for request in requests:
+            # The result is kept, so this does not cancel the sub-task.
+            request.cancel()
+        return self._unanswered_publishes > 0
+
+    def finish(self) -> None:
+        """Like `end`, but waits for the answers to all publishes: the broker refuses the children of a settled task."""
+        self.end()
+        with self._lock:
+            self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
+
+    @contextmanager
+    def _sending(self, child: task_pb2.Task, key: str | None) -> Iterator[None]:
+        """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread."""
+        with self._lock:
+            if self._has_ended:
+                raise RuntimeError(HANDLER_ENDED)
+            if self._aborted.is_set():
+                raise CancelledError("the task was aborted")
+            child.id = self._ids.next(child, key)
+            self._unanswered_publishes += 1
+        child.parent.MergeFrom(self._parent)
+        # In the handler's own context, a span that the handler has started stays current.
+        traced = nullcontext() if current_abort.get() is self._aborted else self._span.activate()
+        token = current_abort.set(self._aborted)
+        try:
+            with traced:
+                yield
+        finally:
+            current_abort.reset(token)
+            self._count_publishes(-1)
+
+    def _hold_settlement(self, published: Answer[None] | Answer[PublishAck]) -> None:
+        self._count_publishes(1)
+        published._on_done(lambda _: self._count_publishes(-1))
+
+    def _count_publishes(self, change: int) -> None:
+        with self._lock:
+            self._unanswered_publishes += change
+            if self._has_ended:
+                self._lock.notify_all()
+
+    def _abort(self) -> None:
+        with self._lock:
+            self._slot.close()
+            self._lock.notify_all()

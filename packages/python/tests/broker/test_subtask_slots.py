@@ -1,0 +1,181 @@
+"""The slot of a handler that waits for sub-tasks."""
+
+import asyncio
+import threading
+import time
+from concurrent.futures import CancelledError
+from contextlib import contextmanager
+
+import pytest
+from waiting import TIMEOUT_S, state_of, until
+
+from agenthub import stalls
+
+
+class Gauge:
+    """The most handlers that were in `running` at a time."""
+
+    def __init__(self):
+        self.inside = []
+        self.peak = 0
+
+    @contextmanager
+    def running(self):
+        self.inside.append(None)
+        self.peak = max(self.peak, len(self.inside))
+        yield
+        self.inside.pop()
+
+
+def countdown_in_thread(gauge):
+    def handler(task, job):
+        with gauge.running():
+            time.sleep(0.002)
+        steps = job.request(task.to, task.json() - 1).result().json() + 1 if task.json() else 0
+        with gauge.running():
+            time.sleep(0.002)
+        return steps
+
+    return handler
+
+
+def countdown_on_loop(gauge):
+    async def handler(task, job):
+        with gauge.running():
+            await asyncio.sleep(0.002)
+        steps = (await job.request(task.to, task.json() - 1)).json() + 1 if task.json() else 0
+        with gauge.running():
+            await asyncio.sleep(0.002)
+        return steps
+
+    return handler
+
+
+def run(coroutine):
+    return asyncio.run(asyncio.wait_for(coroutine, TIMEOUT_S))
+
+
+def waits_for(hub, mailbox, task_id):
+    found = hub.get_task(mailbox, task_id).result(TIMEOUT_S)
+    return found and found.waits_for
+
+
+@pytest.mark.parametrize("countdown", [countdown_in_thread, countdown_on_loop])
+@pytest.mark.parametrize(("concurrency", "throttle"), [(1, None), (2, None), (10, 1)])
+def test_handlers_that_ask_their_own_capability_finish_within_their_limit(
+    hub, mailbox, countdown, concurrency, throttle
+):
+    gauge = Gauge()
+
+    async def main():
+        if throttle:
+            await hub.set_throttle(mailbox, throttle)
+        hub.work(mailbox, countdown(gauge), concurrency)
+        results = await asyncio.gather(*(hub.request(mailbox, 2) for _ in range(10)))
+        await hub.remove_throttle(mailbox)
+        return [result.json() for result in results]
+
+    assert run(main()) == [2] * 10
+    assert gauge.peak <= (throttle or concurrency)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_timeout_ends_only_the_wait_and_takes_a_slot_again(hub, mailbox, is_async):
+    child = f"{mailbox}-child"
+
+    def after_timeout(task):
+        cause = waits_for(hub, mailbox, task.id)
+        states = [each.state for each in hub.list_tasks(child)]
+        hub.work(child, lambda task, job: "late")
+        return [cause, states]
+
+    def in_thread(task, job):
+        request = job.request(child)
+        with pytest.raises(TimeoutError):
+            request.result(0.05)
+        until(lambda: request.accepted)
+        return [*after_timeout(task), request.result().text()]
+
+    async def on_loop(task, job):
+        request = job.request(child, key="slow")
+        await asyncio.to_thread(until, lambda: request.accepted)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(request, 0.05)
+        return [*await asyncio.to_thread(after_timeout, task), (await job.request(child, key="slow")).text()]
+
+    async def main():
+        hub.work(mailbox, on_loop if is_async else in_thread)
+        return await hub.request(mailbox, max_attempts=1)
+
+    cause, states, result = run(main()).json()
+    assert cause != "subtasks"
+    assert (states, result) == (["queued"], "late")
+
+
+def test_waiting_again_after_a_timeout_gives_up_the_slot_again(hub, mailbox):
+    def handler(task, job):
+        request = job.request(f"{mailbox}-child")
+        with pytest.raises(TimeoutError):
+            request.result(0)
+        timed_out.set()
+        return request.result().text()
+
+    timed_out = threading.Event()
+    hub.work(mailbox, handler)
+    parent = hub.request(mailbox, id="parent")
+    assert timed_out.wait(TIMEOUT_S)
+    until(lambda: waits_for(hub, mailbox, "parent") == "subtasks")
+    hub.work(f"{mailbox}-child", lambda task, job: "done")
+    assert parent.result(TIMEOUT_S).text() == "done"
+
+
+def test_a_handler_that_returns_ends_its_pending_requests_and_leaks_no_slot(hub, mailbox):
+    requests = []
+    hub.work(mailbox, lambda task, job: requests.append(job.request(f"{mailbox}-child")), concurrency=1)
+    for _ in range(3):
+        hub.request(mailbox).result(TIMEOUT_S)
+    assert [request.cancelled() for request in requests] == [True] * 3
+    until(lambda: not list(hub.list_tasks(f"{mailbox}-child")))
+
+
+def test_a_closing_worker_requeues_a_waiting_parent_and_leaves_its_child(hub, other, mailbox):
+    child, errors = f"{mailbox}-child", []
+
+    def handler(task, job):
+        try:
+            return job.request(child).result().text()
+        except CancelledError as error:
+            errors.append(error)
+            raise
+
+    worker = other.work(mailbox, handler)
+    parent = hub.request(mailbox, id="parent", max_attempts=1)
+    [waiting] = until(lambda: list(hub.list_tasks(child)))
+    worker.close(grace_s=0)
+    until(lambda: state_of(hub, mailbox, "parent") == "queued")
+    assert len(errors) == 1
+    hub.work(mailbox, handler)
+    hub.work(child, lambda task, job: task.id)
+    assert parent.result(TIMEOUT_S).text() == waiting.id
+
+
+def test_only_a_worker_whose_slots_all_wait_for_hub_requests_is_warned_and_only_once(hub, mailbox, monkeypatch, caplog):
+    monkeypatch.setattr(stalls, "STALL_S", 0.05)
+    child = f"{mailbox}-child"
+
+    def warnings():
+        return [message for message in caplog.messages if "use job.request" in message]
+
+    def stall(name, concurrency):
+        hub.work(f"{mailbox}-{name}", lambda task, job: hub.request(child).result().text(), concurrency)
+        return hub.request(f"{mailbox}-{name}")
+
+    parents = [stall("spare", 2), stall("first", 1)]
+    until(warnings)
+    parents.append(stall("second", 1))
+    until(lambda: len(warnings()) > 1)
+    hub.work(child, lambda task, job: "done")
+    assert [parent.result(TIMEOUT_S).text() for parent in parents] == ["done"] * 3
+    first, second = warnings()
+    assert f"{mailbox}-first" in first
+    assert f"{mailbox}-second" in second

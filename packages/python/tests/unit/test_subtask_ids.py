@@ -1,0 +1,20 @@
+"""The ids of sub-tasks. All SDKs have the same test vectors."""
+
+from agenthub import task
+from agenthub.subtask_ids import SubtaskIds
+from agenthub.v1.session_pb2 import Delivery
+
+DELIVERY = Delivery(task={"to": "type:plan", "id": "t1"}, accepted_at_ms=1700000000000)
+CHILD = task("type:search", b'{"x":1}', type="q")
+
+
+def test_an_id_derives_from_the_key():
+    assert SubtaskIds(DELIVERY).next(CHILD, "a") == "e6f02aafdac2e99e998af1feecf9f4b1"
+
+
+def test_the_occurrence_counts_only_equal_calls_without_a_key():
+    ids = SubtaskIds(DELIVERY)
+    ids.next(CHILD, None)
+    ids.next(CHILD, "a")
+    ids.next(task("type:search", b'{"x":2}', type="q"), None)
+    assert ids.next(CHILD, None) == "37156136050a76ecb1379425948c17df"

@@ -1,0 +1,31 @@
+import pytest
+
+from agenthub import task
+from agenthub.messages import subtask
+from agenthub.publishing import required_feature
+
+
+@pytest.mark.parametrize(
+    ("mailbox", "key", "fields", "message"),
+    [
+        ("search", None, {"id": "a"}, "pass a key instead of an id"),
+        ("search", "", {}, "key must not be empty"),
+        ("search", 7, {}, "key must be valid Unicode text"),
+        ("search", None, {"repeat": {"cron": "* * * * *"}}, "can't be a broadcast or repeat"),
+        ("*", None, {}, "can't be a broadcast or repeat"),
+    ],
+)
+def test_an_invalid_option_of_a_sub_task_is_named_in_the_error(mailbox, key, fields, message):
+    with pytest.raises(ValueError, match=message):
+        subtask(mailbox, None, key, False, fields)
+
+
+@pytest.mark.parametrize("budget", [-1, 2**53, 1.5, "2", True])
+def test_a_budget_must_be_an_integer_in_range(budget):
+    with pytest.raises(ValueError, match="a budget must be an integer from 0 to"):
+        task("plan", budget=budget)
+
+
+def test_sub_tasks_and_budgets_are_not_sent_to_an_older_broker():
+    assert required_feature(subtask("search", None, None, False, {})) == "sub-tasks"
+    assert required_feature(task("plan", budget=1)) == "budgets"
