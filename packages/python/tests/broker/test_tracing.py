@@ -2,6 +2,7 @@ import asyncio
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from opentelemetry import trace
@@ -114,3 +115,16 @@ def test_a_request_span_is_not_exported_on_the_thread_of_the_session(address, ot
     with Hub(address, tracer=tracer) as hub:
         hub.request(mailbox).result(TIMEOUT_S)
     assert threads[SpanKind.CLIENT] is not hub._thread
+
+
+def test_a_sub_task_from_another_thread_belongs_to_the_span_of_its_handler(address, mailbox, tracer, exporter):
+    def handler(task, job):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(job.request, f"{mailbox}-child", type="child").result().result()
+
+    with Hub(address, tracer=tracer) as hub:
+        hub.work(f"{mailbox}-child", lambda task, job: None)
+        hub.work(mailbox, handler)
+        hub.request(mailbox, type="parent").result(TIMEOUT_S)
+    spans = spans_by_name(exporter)
+    assert spans["request task:child"].parent.span_id == spans["process task:parent"].context.span_id
