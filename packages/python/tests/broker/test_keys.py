@@ -86,9 +86,9 @@ def released(hub, monkeypatch):
     """The leases that the hub has released. Without a release, the broker frees a key only after its grace time."""
     leases, release = [], hub._release
 
-    def record(lease):
+    def record(lease, cost=None):
         leases.append(lease)
-        release(lease)
+        release(lease, cost)
 
     monkeypatch.setattr(hub, "_release", record)
     return leases
