@@ -83,7 +83,7 @@ class Job:
         mailbox: str,
         payload: object = None,
         *,
-        key: str | None = None,
+        key: str = "",
         detached: bool = False,
         on_progress: "OnProgress | None" = None,
         on_question: "OnQuestion | None" = None,
@@ -108,7 +108,7 @@ class Job:
         mailbox: str,
         payload: object = None,
         *,
-        key: str | None = None,
+        key: str = "",
         detached: bool = False,
         **fields: Unpack[TaskFields],
     ) -> Answer[PublishAck]:

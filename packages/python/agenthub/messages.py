@@ -253,12 +253,11 @@ def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.T
     return task(mailbox, payload, **fields)
 
 
-def subtask(mailbox: str, payload: object, key: str | None, detached: bool, fields: TaskFields) -> task_pb2.Task:
+def subtask(mailbox: str, payload: object, key: str, detached: bool, fields: TaskFields) -> task_pb2.Task:
     """Like `task`, for a sub-task that still lacks its id and its parent's name. Its result is kept by default."""
     if fields.get("id") is not None:
         raise ValueError("the id of a sub-task is derived from its parent: pass a key instead of an id")
-    if key is not None and not checked_text(key, "key"):
-        raise ValueError("key must not be empty")
+    checked_text(key, "key")
     if mailbox == "*" or fields.get("repeat"):
         raise ValueError("a sub-task can't be a broadcast or repeat: use `hub.publish`")
     others = fields.copy()

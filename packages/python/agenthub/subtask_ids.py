@@ -13,9 +13,9 @@ class SubtaskIds:
         self._parent = delivery.task.to, delivery.task.id, str(delivery.accepted_at_ms)
         self._occurrences: Counter[str] = Counter()
 
-    def next(self, child: task_pb2.Task, key: str | None) -> str:
+    def next(self, child: task_pb2.Task, key: str) -> str:
         """The id for the key or, without one, for the next occurrence of the mailbox, type and payload."""
-        if key is not None:
+        if key:
             return digest(*self._parent, child.to, "key", key)
         parts = *self._parent, child.to, "payload", child.type, child.payload
         # Counted by digest, so that the payload does not stay in memory.

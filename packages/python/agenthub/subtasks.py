@@ -52,7 +52,7 @@ class Subtasks:
     def request(
         self,
         child: task_pb2.Task,
-        key: str | None,
+        key: str,
         on_progress: OnProgress | None,
         on_question: OnQuestion | None,
     ) -> Request:
@@ -71,7 +71,7 @@ class Subtasks:
                     request.cancel()
         return request
 
-    def publish(self, child: task_pb2.Task, key: str | None) -> Answer[PublishAck]:
+    def publish(self, child: task_pb2.Task, key: str) -> Answer[PublishAck]:
         """Publishes the child, and keeps the slot."""
         publisher = self._senders.publisher
         with self._sending(child, key):
@@ -97,7 +97,7 @@ class Subtasks:
             self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
 
     @contextmanager
-    def _sending(self, child: task_pb2.Task, key: str | None) -> Iterator[None]:
+    def _sending(self, child: task_pb2.Task, key: str) -> Iterator[None]:
         """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread."""
         with self._lock:
             if self._has_ended:

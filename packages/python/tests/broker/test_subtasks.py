@@ -51,7 +51,7 @@ def test_a_retried_parent_gets_the_results_of_finished_children_in_another_order
 
 def test_equal_requests_are_separate_children_unless_they_share_a_key(hub, mailbox):
     async def handler(task, job):
-        requests = [job.request(f"{mailbox}-child", "same", key=key) for key in (None, None, "k", "k")]
+        requests = [job.request(f"{mailbox}-child", "same", key=key) for key in ("", "", "k", "k")]
         return [result.text() for result in await asyncio.gather(*requests)]
 
     async def main():

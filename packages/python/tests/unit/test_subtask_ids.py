@@ -14,7 +14,7 @@ def test_an_id_derives_from_the_key():
 
 def test_the_occurrence_counts_only_equal_calls_without_a_key():
     ids = SubtaskIds(DELIVERY)
-    ids.next(CHILD, None)
+    ids.next(CHILD, "")
     ids.next(CHILD, "a")
-    ids.next(task("type:search", b'{"x":2}', type="q"), None)
-    assert ids.next(CHILD, None) == "37156136050a76ecb1379425948c17df"
+    ids.next(task("type:search", b'{"x":2}', type="q"), "")
+    assert ids.next(CHILD, "") == "37156136050a76ecb1379425948c17df"

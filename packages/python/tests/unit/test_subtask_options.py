@@ -8,11 +8,10 @@ from agenthub.publishing import required_feature
 @pytest.mark.parametrize(
     ("mailbox", "key", "fields", "message"),
     [
-        ("search", None, {"id": "a"}, "pass a key instead of an id"),
-        ("search", "", {}, "key must not be empty"),
+        ("search", "", {"id": "a"}, "pass a key instead of an id"),
         ("search", 7, {}, "key must be valid Unicode text"),
-        ("search", None, {"repeat": {"cron": "* * * * *"}}, "can't be a broadcast or repeat"),
-        ("*", None, {}, "can't be a broadcast or repeat"),
+        ("search", "", {"repeat": {"cron": "* * * * *"}}, "can't be a broadcast or repeat"),
+        ("*", "", {}, "can't be a broadcast or repeat"),
     ],
 )
 def test_an_invalid_option_of_a_sub_task_is_named_in_the_error(mailbox, key, fields, message):
@@ -27,5 +26,5 @@ def test_a_budget_must_be_an_integer_in_range(budget):
 
 
 def test_sub_tasks_and_budgets_are_not_sent_to_an_older_broker():
-    assert required_feature(subtask("search", None, None, False, {})) == "sub-tasks"
+    assert required_feature(subtask("search", None, "", False, {})) == "sub-tasks"
     assert required_feature(task("plan", budget=1)) == "budgets"
