@@ -47,7 +47,7 @@ class TaskInfo:
     """The agent that holds the task, or that made the last attempt of a dead letter."""
     held_since_ms: int | None
     waits_for: str | None
-    """Why the task waits: a `WaitCause` of broker.proto, such as `no_worker`, `backoff`, `subtasks` or `input`."""
+    """Why the task waits: a `WaitCause` of broker.proto, such as `no_worker`, `backoff`, `serial_key` or `input`."""
     repeat: Repeat | None
     dead_reason: str
     dead_error: str

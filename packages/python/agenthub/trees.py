@@ -22,7 +22,7 @@ class TreeTask:
     state: str
     """A state of `TaskInfo`."""
     waits_for: str | None
-    """Why the task waits, as in `TaskInfo`."""
+    """Why the task has not ended: a `WaitCause` of broker.proto, such as `work`, `subtasks` or `no_worker`."""
     detached: bool
     """Whether it is the root of its own sub-tasks, which are listed only if it is the requested task."""
     accepted_at_ms: int | None

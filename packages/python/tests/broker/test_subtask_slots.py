@@ -56,8 +56,7 @@ def run(coroutine):
 
 
 def waits_for(hub, mailbox, task_id):
-    found = hub.get_task(mailbox, task_id).result(TIMEOUT_S)
-    return found and found.waits_for
+    return hub.task_tree(mailbox, task_id).result(TIMEOUT_S).tasks[0].waits_for
 
 
 @pytest.mark.parametrize("countdown", [countdown_in_thread, countdown_on_loop])
@@ -108,8 +107,7 @@ def test_a_timeout_ends_only_the_wait_and_takes_a_slot_again(hub, mailbox, is_as
         return await hub.request(mailbox, max_attempts=1)
 
     cause, states, result = run(main()).json()
-    assert cause != "subtasks"
-    assert (states, result) == (["queued"], "late")
+    assert (cause, states, result) == ("work", ["queued"], "late")
 
 
 def test_waiting_again_after_a_timeout_gives_up_the_slot_again(hub, mailbox):

@@ -140,7 +140,7 @@ def test_a_task_tree_has_the_states_and_cost_of_all_descendants(hub, mailbox):
     hub.work(mailbox, handler)
     root = hub.request(mailbox, id="root", budget=100)
     until(lambda: list(hub.list_tasks(f"{mailbox}-idle")))
-    until(lambda: hub.get_task(mailbox, "root").result(TIMEOUT_S).waits_for == "subtasks")
+    until(lambda: hub.task_tree(mailbox, "root").result(TIMEOUT_S).tasks[0].waits_for == "subtasks")
     tree = hub.task_tree(mailbox, "root").result(TIMEOUT_S)
     root.cancel()
     assert [(each.depth, each.state, each.waits_for, each.cost_reported, each.total_cost) for each in tree.tasks] == [
