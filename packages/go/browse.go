@@ -205,15 +205,12 @@ func taskInfoOf(view *pb.TaskView) *TaskInfo {
 		Deadline:     optionalTime(view.DeadlineMs),
 		Executor:     view.Executor,
 		HeldSince:    optionalTime(view.HeldSinceMs),
+		WaitsFor:     waitCauseName(view.WaitsFor),
 		DeadReason:   view.DeadReason,
 		DeadError:    view.DeadError,
 		DeadStack:    view.DeadStack,
 		DeadAt:       optionalTime(view.DeadAtMs),
 		PayloadBytes: int(view.PayloadBytes),
-	}
-	if view.WaitsFor != pb.WaitCause_WAIT_CAUSE_UNSPECIFIED {
-		cause := strings.TrimPrefix(view.WaitsFor.String(), "WAIT_CAUSE_")
-		info.WaitsFor = strings.ReplaceAll(strings.ToLower(cause), "_", "-")
 	}
 	if view.State == pb.TaskState_TASK_STATE_SUSPENDED {
 		info.Question = &Question{
@@ -233,6 +230,13 @@ func taskInfoOf(view *pb.TaskView) *TaskInfo {
 		info.Task = taskOf(view.Task, view.Attempts, view.AcceptedAtMs)
 	}
 	return info
+}
+
+func waitCauseName(cause pb.WaitCause) string {
+	if cause == pb.WaitCause_WAIT_CAUSE_UNSPECIFIED {
+		return ""
+	}
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(cause.String(), "WAIT_CAUSE_")), "_", "-")
 }
 
 func agentInfoOf(view *pb.AgentView) *AgentInfo {

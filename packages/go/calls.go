@@ -84,7 +84,7 @@ func (s *session) send(number uint64) {
 		return
 	}
 	// After a reconnect, this may be another broker than when the call was started.
-	if err := checkKeysSupported(s.level, c.publish.GetTasks()); err != nil {
+	if err := checkTasksSupported(s.level, c.publish.GetTasks()); err != nil {
 		s.answered(number, answer{err: err})
 		return
 	}

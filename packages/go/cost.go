@@ -33,3 +33,10 @@ func checkCost(name string, cost int64) error {
 	}
 	return nil
 }
+
+func checkBudget(budget int64) error {
+	if budget < 0 {
+		return fmt.Errorf("agenthub: Budget must not be negative, but is %d", budget)
+	}
+	return nil
+}

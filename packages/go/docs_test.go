@@ -57,7 +57,7 @@ func TestReadmeExampleWorks(t *testing.T) {
 
 func TestManualExamplesWork(t *testing.T) {
 	shown := programs(t, "../../docs/go.md")
-	if len(shown) != 6 {
+	if len(shown) != 7 {
 		t.Fatalf("%d programs", len(shown))
 	}
 	worker := exec.Command(shown[0])
@@ -67,6 +67,7 @@ func TestManualExamplesWork(t *testing.T) {
 	}
 	outputs := []string{
 		"counting\ncounter {\"words\":3}\n",
+		"6\n",
 		"type:shout: Converts text to upper case. (online: true, queued: 0)\n",
 		"Hello, Ann!\n",
 		"counter type:count-words\n",
@@ -86,7 +87,7 @@ func TestManualExamplesWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", root+":"+os.Getenv("PATH"))
-	if output, err := exec.Command(shown[5]).CombinedOutput(); err != nil {
+	if output, err := exec.Command(shown[6]).CombinedOutput(); err != nil {
 		t.Errorf("%s, %v", output, err)
 	}
 }

@@ -6,12 +6,14 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// The lowest feature levels of a broker that support schedules, task events with the history, the registry, and keys.
+// The lowest feature levels of a broker that support schedules, task events with the history, the registry, keys,
+// and sub-task trees.
 const (
 	repeatLevel   = 2
 	eventsLevel   = 3
 	registryLevel = 3
 	keysLevel     = 3
+	treesLevel    = 3
 )
 
 func errBrokerTooOld() *Error {
@@ -31,16 +33,33 @@ func (s *session) requireEvents() error {
 	return nil
 }
 
-// checkKeysSupported refuses tasks whose serial or fairness keys a broker of this level would ignore. An affinity key is
+// checkTasksSupported refuses tasks whose keys, parent or budget a broker of this level would ignore. An affinity key is
 // only a preference, and needs no support.
-func checkKeysSupported(level uint32, tasks []*pb.Task) error {
-	if level >= keysLevel {
+func checkTasksSupported(level uint32, tasks []*pb.Task) error {
+	if level >= max(keysLevel, treesLevel) {
 		return nil
 	}
 	for _, each := range tasks {
 		if each.SerialKey != "" || each.FairnessKey != "" {
 			return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for serial and fairness keys: upgrade the broker"}
 		}
+		if each.Parent != nil || each.Budget != 0 {
+			return errNoTrees()
+		}
+	}
+	return nil
+}
+
+func errNoTrees() *Error {
+	return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for sub-tasks and budgets: upgrade the broker"}
+}
+
+// requireTrees fails if the broker that the session was last connected to is below [treesLevel].
+func (s *session) requireTrees() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.level < treesLevel {
+		return errNoTrees()
 	}
 	return nil
 }

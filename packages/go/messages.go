@@ -92,6 +92,9 @@ type TaskInput struct {
 	// Cost estimates what one attempt costs, such as tokens, for throttles that count cost. At most 4,294,967,295. See
 	// [Task.ReportCost].
 	Cost int64
+	// Budget is the most that the task and all its sub-tasks may cost. A sub-task whose Cost exceeds what remains is
+	// refused. Only for a task without a parent, or a detached one. Default: none.
+	Budget int64
 }
 
 // Repeat is the schedule of a repeating task.
@@ -145,10 +148,12 @@ func (t TaskInput) message() (*pb.Task, error) {
 		FairnessWeight: uint32(t.FairnessWeight),
 		AffinityKey:    t.AffinityKey,
 		Cost:           uint32(t.Cost),
+		Budget:         uint64(t.Budget),
 	}
 	err = cmp.Or(
 		checkText("ID", t.ID), checkText("To", t.To), checkText("Type", t.Type), checkText("Requester", t.Requester),
 		checkText("ContentType", contentType), checkText("ContextID", t.ContextID), t.checkKeys(), checkCost("Cost", t.Cost),
+		checkBudget(t.Budget),
 	)
 	if t.Repeat != nil {
 		task.Repeat = &pb.Repeat{Cron: t.Repeat.Cron, TimeZone: t.Repeat.TimeZone}
@@ -176,6 +181,10 @@ type Task struct {
 	SerialKey, FairnessKey, AffinityKey string
 	// Cost is the estimate of the [TaskInput].
 	Cost int64
+	// Budget is that of the [TaskInput], or 0.
+	Budget int64
+	// Parent is nil unless the task is a sub-task.
+	Parent *Parent
 	// Attempt is the attempt number, from 1.
 	Attempt int
 	// AcceptedAt is when the broker accepted the task.
@@ -227,6 +236,8 @@ func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
 		FairnessKey: task.GetFairnessKey(),
 		AffinityKey: task.GetAffinityKey(),
 		Cost:        int64(task.GetCost()),
+		Budget:      amountOf(task.GetBudget()),
+		Parent:      parentOf(task.GetParent()),
 		Attempt:     int(attempt),
 		AcceptedAt:  time.UnixMilli(acceptedAtMs),
 	}

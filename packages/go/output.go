@@ -101,7 +101,20 @@ func (o *output) reserve(ctx context.Context, content *pb.Content) (*pb.Write, e
 	if o.ended {
 		return nil, errHandlerEnded
 	}
-	size, count := proto.Size(content)+fieldOverhead, len(o.writes)
+	return o.extend(proto.Size(content) + fieldOverhead), nil
+}
+
+// changeSlot queues a change of the lease's slot, which replaces one that has not been sent. It returns the number of the
+// write.
+func (o *output) changeSlot(change pb.SlotChange) uint32 {
+	message := o.extend(fieldOverhead)
+	message.Slot = change
+	return message.Number
+}
+
+// extend returns the last write, or a new one if that can't take size more bytes.
+func (o *output) extend(size int) *pb.Write {
+	count := len(o.writes)
 	if count == 0 || o.writes[count-1].sent || o.writes[count-1].size+size > o.session.maxBatchBytes() {
 		message := &pb.Write{Lease: o.lease.id, Number: o.acknowledged + uint32(count) + 1}
 		o.writes = append(o.writes, &write{message: message})
@@ -112,16 +125,7 @@ func (o *output) reserve(ctx context.Context, content *pb.Content) (*pb.Write, e
 	last := o.writes[len(o.writes)-1]
 	last.size += size
 	o.bytes += size
-	return last.message, nil
-}
-
-// finish waits until all writes are acknowledged or the lease has ended. It returns the refusal of a write, if any.
-func (o *output) finish() *Error {
-	o.session.mu.Lock()
-	defer o.session.mu.Unlock()
-	o.ended = true
-	_ = o.await(o.ctx, func() bool { return len(o.writes) == 0 })
-	return o.refusal
+	return last.message
 }
 
 // await blocks until ready returns true. It fails if ctx or the handler's context is done first.
@@ -157,6 +161,11 @@ func (o *output) stored() {
 	if len(o.writes) > 0 {
 		o.session.writer.schedule(o)
 	}
+	o.notify()
+}
+
+// notify wakes the goroutines in await.
+func (o *output) notify() {
 	if o.progressed != nil {
 		close(o.progressed)
 		o.progressed = nil

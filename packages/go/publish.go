@@ -106,7 +106,7 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 		messages[i], chosen[i] = message, each.ID != ""
 	}
 	// Each batch is checked again when it is sent, but an old broker must get none of the tasks.
-	if err := checkKeysSupported(level, messages); err != nil {
+	if err := checkTasksSupported(level, messages); err != nil {
 		return nil, err
 	}
 	return c.publishWithRetry(ctx, ctx, messages, chosen), nil

@@ -19,6 +19,8 @@ import (
 // The error is a [*TaskFailedError] if the task did not succeed. If ctx is done first, the task is cancelled, unless it
 // has KeepResult and an ID. Such a task continues, and repeating the request, even after a crash or from another
 // program, returns its progress and the same result.
+//
+// A handler keeps its slot during this call. [Task.Request] gives it up, and so can't deadlock on slots.
 func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(Progress)) (*Result, error) {
 	return c.RequestWithOptions(ctx, input, RequestOptions{OnProgress: onProgress})
 }
@@ -38,7 +40,7 @@ type RequestOptions struct {
 type QuestionHandler func(ctx context.Context, question Question) (any, error)
 
 // RequestWithOptions is [Client.Request] for a task that may ask questions.
-func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, options RequestOptions) (result *Result, err error) {
+func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, options RequestOptions) (*Result, error) {
 	if input.To == "*" || input.Repeat != nil {
 		return nil, errors.New("agenthub: this task has many results: publish it with a Requester, and read its Results")
 	}
@@ -56,6 +58,22 @@ func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, option
 	if err != nil {
 		return nil, err
 	}
+	if caller, ok := ctx.Value(slotKey{}).(*slot); ok {
+		caller.countRequests(1)
+		defer caller.countRequests(-1)
+	}
+	return c.request(ctx, task, chosen, options, func(ctx, ackCtx context.Context, task *pb.Task) Receipt {
+		return c.publishWithRetry(ctx, ackCtx, []*pb.Task{task}, []bool{chosen})[0]
+	})
+}
+
+// publishFunc publishes one task, with the contexts of [Client.publishWithRetry].
+type publishFunc func(ctx, ackCtx context.Context, task *pb.Task) Receipt
+
+// request publishes a valid task and waits for its result. chosen says whether the ID may already be in use.
+func (c *Client) request(
+	ctx context.Context, task *pb.Task, chosen bool, options RequestOptions, publish publishFunc,
+) (result *Result, err error) {
 	ctx, span := startSpan(ctx, "request", trace.SpanKindClient, task)
 	defer func() {
 		if err != nil {
@@ -84,9 +102,7 @@ func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, option
 		return nil, noResult(ctx, task)
 	}
 	accepted := make(chan Receipt, 1)
-	go func() {
-		accepted <- c.publishWithRetry(ctx, context.WithoutCancel(ctx), []*pb.Task{task}, []bool{chosen})[0]
-	}()
+	go func() { accepted <- publish(ctx, context.WithoutCancel(ctx), task) }()
 	waiting := accepted
 
 	observations, questionsEnded := make(chan observation), make(chan error, 1)

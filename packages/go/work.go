@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -34,7 +33,7 @@ type Handler func(ctx context.Context, task *Task) (any, error)
 // WorkOptions configure [Client.Work]. All of them are optional.
 type WorkOptions struct {
 	// Concurrency is how many handlers run at a time. A handler whose ctx has ended counts until it returns, for ten
-	// seconds at most. Default: 10.
+	// seconds at most. One that waits in [Task.Request] does not count. Default: 10.
 	Concurrency int
 	// Types are the task types to work on. Other tasks stay in the mailbox. Default: all.
 	Types []string
@@ -77,14 +76,15 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
 		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
+		j.span = span
 		var done *pb.Settlement
-		answer, err := handler(ctx, task)
+		answer, err := handler(context.WithValue(ctx, slotKey{}, j.slot), task)
 		if err == nil {
 			done, err = c.completed(answer, headersOf(ctx))
 		} else if verdict := classify(err); verdict.kind == kindSuspend {
 			done, err = c.session.suspended(verdict.suspension)
 		}
-		if refusal := j.output.finish(); refusal != nil {
+		if refusal := j.finish(); refusal != nil {
 			err = Permanent(refusal)
 		}
 		if err == nil {
@@ -138,12 +138,16 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	if err := c.register(ctx, mailbox, options); err != nil {
 		return err
 	}
+	warn := func() {
+		c.log.Warn("all handlers of a worker are waiting in Client.Request, which may be a deadlock: "+
+			"use task.Request, which gives up the handler's slot", "mailbox", mailbox, "concurrency", concurrency)
+	}
 	// Handlers outlive ctx by the grace period.
 	w := &worker{
 		client:     c,
 		ctx:        context.WithoutCancel(ctx),
 		handle:     handle,
-		slots:      make(chan struct{}, concurrency),
+		slots:      &slotPool{size: concurrency, stallDelay: stallWarningDelay, onStall: sync.OnceFunc(warn)},
 		abortGrace: abortGrace,
 	}
 	s := c.session
@@ -179,11 +183,10 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 type handle func(context.Context, *pb.Delivery, *job) (*pb.Settlement, error)
 
 type worker struct {
-	client *Client
-	ctx    context.Context
-	handle handle
-	// A semaphore that limits the running handlers.
-	slots      chan struct{}
+	client     *Client
+	ctx        context.Context
+	handle     handle
+	slots      *slotPool
 	abortGrace time.Duration
 	running    sync.WaitGroup
 	// Guarded by the lock of the session.
@@ -204,16 +207,13 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 		defer s.mu.Unlock()
 		s.settle(held, settlement)
 	}()
-	// The broker delivers no more tasks than there are slots, but does not count aborted handlers that are still running.
-	select {
-	case w.slots <- struct{}{}:
-	default:
-		if !w.awaitSlot(ctx, held) {
-			return
-		}
+	// The broker delivers no more tasks than there are slots, but does not count aborted handlers that are still running,
+	// and a delivery may cross with a handler that resumes.
+	slot := &slot{pool: w.slots}
+	defer slot.release()
+	if granted := slot.take(&w.slots.starting); granted != nil {
+		w.awaitSlot(ctx, held, granted)
 	}
-	freeSlot := sync.OnceFunc(func() { <-w.slots })
-	defer freeSlot()
 	if ctx.Err() != nil || !held.claimed.CompareAndSwap(false, true) {
 		return
 	}
@@ -223,13 +223,14 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 			s.holdMailbox(held, settlement)
 		}
 	}()
-	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, freeSlot) })
+	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, slot.release) })
 	defer stopAbortTimer()
 	settlement = failure("the handler called runtime.Goexit", true)
-	j := &job{session: s, lease: held, attempt: delivery.Attempt, output: output{session: s, lease: held, ctx: ctx}}
+	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot}
+	j.output = output{session: s, lease: held, ctx: ctx}
 	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
 	defer func() {
-		if refusal := j.output.finish(); refusal != nil {
+		if refusal := j.finish(); refusal != nil {
 			j.log().Warn("a task has failed, because its output was refused", "error", refusal)
 			settlement = failure(refusal.Message, false)
 		}
@@ -248,52 +249,19 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	}
 }
 
-// awaitSlot waits for an aborted handler to free its slot, and reports whether one did before ctx ended. The wait does
-// not use up the task's time limit.
-func (w *worker) awaitSlot(ctx context.Context, held *lease) bool {
+// awaitSlot waits until the slot is granted or ctx ends. The wait does not use up the task's time limit.
+func (w *worker) awaitSlot(ctx context.Context, held *lease, granted <-chan struct{}) {
 	s := w.client.session
-	s.extend(held, 2*w.abortGrace)
-	select {
-	case w.slots <- struct{}{}:
-		s.extend(held, 0)
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// job connects a running task to its lease, for output, progress reports and extensions.
-type job struct {
-	session *session
-	lease   *lease
-	attempt uint32
-	output  output
-}
-
-func (j *job) log() *slog.Logger {
-	return j.session.log.With("mailbox", j.lease.attachment.spec.Mailbox, "attempt", j.attempt)
-}
-
-func (j *job) progress(percent int, message string, data any) {
-	payload, contentType, err := encode("progress", data)
-	if err != nil {
-		j.log().Warn("a progress report is not sent", "error", err)
-		return
-	}
-	update := &pb.ProgressUpdate{
-		Lease:       j.lease.id,
-		Percent:     uint32(min(max(percent, 0), 100)),
-		Message:     strings.ToValidUTF8(message, "\uFFFD"),
-		Payload:     payload,
-		ContentType: contentType,
-	}
-	s := j.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if size := len(payload) + len(message); size > s.taskBytes() {
-		j.log().Warn("a progress report is too large, and not sent", "bytes", size, "limits.taskBytes", s.taskBytes())
-	} else if s.held[string(j.lease.id)] == j.lease {
-		s.link.send(&pb.ClientFrame{Progress: []*pb.ProgressUpdate{update}})
+	for {
+		s.extend(held, 2*w.abortGrace)
+		select {
+		case <-granted:
+			s.extend(held, 0)
+			return
+		case <-ctx.Done():
+			return
+		case <-time.After(w.abortGrace):
+		}
 	}
 }
 

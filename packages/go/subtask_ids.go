@@ -1,0 +1,49 @@
+package agenthub
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"strconv"
+	"sync"
+
+	pb "agenthub/agenthubv1"
+)
+
+// childIDs derives the IDs of the sub-tasks of one delivery. All SDKs derive the same IDs, so that any worker can retry
+// the parent.
+type childIDs struct {
+	mu sync.Mutex
+	// The number of sub-tasks without a key, by the hash of their mailbox, type and payload.
+	occurrences map[string]int
+}
+
+func (c *childIDs) next(parent *pb.Delivery, child *pb.Task, key string) string {
+	prefix := []string{parent.Task.GetTo(), parent.Task.GetId(), strconv.FormatInt(parent.AcceptedAtMs, 10), child.To}
+	if key != "" {
+		return hashParts(append(prefix, "key", key))
+	}
+	parts := append(prefix, "payload", child.Type, string(child.Payload))
+	return hashParts(append(parts, strconv.Itoa(c.count(hashParts(parts)))))
+}
+
+// count returns how often it was called with this hash before.
+func (c *childIDs) count(hash string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.occurrences == nil {
+		c.occurrences = map[string]int{}
+	}
+	c.occurrences[hash]++
+	return c.occurrences[hash] - 1
+}
+
+// hashParts returns 32 hex digits of the SHA-256 of the length-prefixed parts.
+func hashParts(parts []string) string {
+	hash := sha256.New()
+	for _, part := range parts {
+		hash.Write(binary.BigEndian.AppendUint32(nil, uint32(len(part))))
+		hash.Write([]byte(part))
+	}
+	return hex.EncodeToString(hash.Sum(nil)[:16])
+}

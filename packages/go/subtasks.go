@@ -1,0 +1,170 @@
+package agenthub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.opentelemetry.io/otel/trace"
+
+	pb "agenthub/agenthubv1"
+)
+
+// SubtaskOptions configure [Task.Request] and [Task.Publish]. All of them are optional.
+type SubtaskOptions struct {
+	// Key identifies the sub-task among those of its parent for the same mailbox. Set it if the payload may differ between
+	// attempts. Default: the type, the payload, and the number of equal calls before this one.
+	Key string
+	// Detached lets the sub-task outlive its parent. It does not get the parent's deadline, and is the root of its own tree.
+	Detached bool
+	// OnProgress and OnQuestion are those of [RequestOptions]. [Task.Publish] does not call them.
+	OnProgress func(Progress)
+	OnQuestion QuestionHandler
+}
+
+// Request creates a sub-task and waits for its result, with the errors of [Client.Request]. The sub-task inherits the
+// ContextID, priority, deadline and trace, and is cancelled when this task ends. Its ID is derived, so that a retry of
+// this task gets the same sub-task, and a finished one's result at once.
+//
+// While any of its requests is pending, the handler has no slot in the worker's concurrency or in throttles. The last
+// request takes a slot again before it returns, even if ctx is done. The end of ctx ends only the wait, not the sub-task.
+//
+// Request is safe for concurrent use. It fails when the handler's context ends or the handler returns.
+func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOptions) (result *Result, err error) {
+	if options == nil {
+		options = &SubtaskOptions{}
+	}
+	child, err := t.job.newChild(input, options)
+	if err != nil {
+		return nil, err
+	}
+	j := t.job
+	child.Requester, child.KeepResult = j.client.agent, true
+	waits, err := j.beginWait()
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		// An aborted handler has no slot, so it must not go on with the result.
+		if j.endWait(); waits.Err() != nil {
+			result, err = nil, noResult(waits, child)
+		}
+	}()
+	ctx, cancel := j.callContext(ctx, waits)
+	defer cancel()
+	return j.client.request(ctx, child, true, RequestOptions{options.OnProgress, options.OnQuestion}, j.publish)
+}
+
+// Publish creates a sub-task like [Task.Request], but returns when the broker has stored it, and keeps the handler's
+// slot. Unless the sub-task is detached, it is cancelled when this task ends. To request its result later with the same
+// key, set KeepResult.
+//
+// Publish is safe for concurrent use. The task is not settled while a call is in progress.
+func (t *Task) Publish(ctx context.Context, input TaskInput, options *SubtaskOptions) (Receipt, error) {
+	if options == nil {
+		options = &SubtaskOptions{}
+	}
+	child, err := t.job.newChild(input, options)
+	if err != nil {
+		return Receipt{}, err
+	}
+	ctx, cancel := t.job.callContext(ctx, t.job.output.ctx)
+	defer cancel()
+	receipt := t.job.publish(ctx, ctx, child)
+	return receipt, receipt.Err
+}
+
+// Parent is the place of a sub-task in its tree.
+type Parent struct {
+	// Mailbox and ID name the parent.
+	Mailbox, ID string
+	// Detached is true if the sub-task outlives its parent.
+	Detached bool
+	// RootMailbox and RootID name the root of the parent's tree.
+	RootMailbox, RootID string
+	// Depth is the number of the sub-task's ancestors.
+	Depth int
+}
+
+func parentOf(parent *pb.TaskParent) *Parent {
+	if parent == nil {
+		return nil
+	}
+	return &Parent{
+		Mailbox:     parent.Mailbox,
+		ID:          parent.Id,
+		Detached:    parent.Detached,
+		RootMailbox: parent.RootMailbox,
+		RootID:      parent.RootId,
+		Depth:       int(parent.Depth),
+	}
+}
+
+// newChild validates a sub-task, and returns its message. j is nil for a task that no handler has received.
+func (j *job) newChild(input TaskInput, options *SubtaskOptions) (*pb.Task, error) {
+	switch {
+	case j == nil:
+		return nil, errors.New("agenthub: only a task that Work has passed to a handler can have sub-tasks")
+	case input.ID != "":
+		return nil, errors.New("agenthub: the ID of a sub-task is derived: set SubtaskOptions.Key instead")
+	case input.To == "*" || input.Repeat != nil:
+		return nil, errors.New("agenthub: a sub-task can't be a broadcast or a schedule")
+	}
+	if err := checkText("Key", options.Key); err != nil {
+		return nil, err
+	}
+	child, err := input.message()
+	if err != nil {
+		return nil, err
+	}
+	parent := j.delivery.Task
+	child.Parent = &pb.TaskParent{Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached}
+	child.Id = j.childIDs.next(j.delivery, child, options.Key)
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	return child, checkTasksSupported(j.session.level, []*pb.Task{child})
+}
+
+// callContext returns a context that ends with ctx or with limit. It has the handler's span unless ctx has one.
+func (j *job) callContext(ctx, limit context.Context) (context.Context, func()) {
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		ctx = trace.ContextWithSpan(ctx, j.span)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(limit, func() { cancel(context.Cause(limit)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// publish publishes a sub-task, and delays the settlement of its parent meanwhile: the broker refuses the sub-tasks of a
+// finished task.
+func (j *job) publish(ctx, ackCtx context.Context, child *pb.Task) Receipt {
+	s := j.session
+	s.mu.Lock()
+	if err := j.checkRunning(); err != nil {
+		s.mu.Unlock()
+		return Receipt{ID: child.Id, Err: err}
+	}
+	j.publishes++
+	s.mu.Unlock()
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		j.publishes--
+		j.output.notify()
+	}()
+	return j.client.publishWithRetry(ctx, ackCtx, []*pb.Task{child}, []bool{true})[0]
+}
+
+// checkRunning fails if the handler has returned or was aborted. The caller holds the lock of the session.
+func (j *job) checkRunning() error {
+	if j.output.ended {
+		return fmt.Errorf("agenthub: no more sub-tasks: %w", errHandlerReturned)
+	}
+	if cause := context.Cause(j.output.ctx); cause != nil {
+		return fmt.Errorf("agenthub: no more sub-tasks: %w", cause)
+	}
+	return nil
+}
