@@ -3,11 +3,12 @@ import type { Settings } from '../support/broker.ts';
 import { freePort } from '../support/nats-server.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
 import { testCancellation } from './subtasks/cancellation.ts';
+import type { SubtasksFixture } from './subtasks/fixture.ts';
 import { LIMITS, subtasksFixture } from './subtasks/fixture.ts';
 import { testInheritance } from './subtasks/inheritance.ts';
 import { testLimits } from './subtasks/limits.ts';
 import { testRecovery, testRetries } from './subtasks/retries.ts';
-import { testSlots } from './subtasks/slots.ts';
+import { testDeadlockWarning, testSlots } from './subtasks/slots.ts';
 
 const SETTINGS: Settings = {
   shards: 6,
@@ -16,15 +17,18 @@ const SETTINGS: Settings = {
   limits: LIMITS,
 };
 
-describe.each([
+describe('one broker', () => {
   // With a file log and a fixed port, tasks and sessions survive a restart.
-  [
-    'one broker',
-    async () => oneBroker({ ...SETTINGS, data: { log: 'file' }, grpc: { port: await freePort() } }),
-  ],
-  ['three brokers', () => threeBrokers(SETTINGS)],
-])('%s', (_name, deploy) => {
-  const fixture = subtasksFixture(deploy);
+  const fixture = subtasksFixture(async () =>
+    oneBroker({ ...SETTINGS, data: { log: 'file' }, grpc: { port: await freePort() } }),
+  );
+  describe('deadlocks', () => testDeadlockWarning(fixture));
+  describeSubtasks(fixture);
+});
+
+describe('three brokers', () => describeSubtasks(subtasksFixture(() => threeBrokers(SETTINGS))));
+
+function describeSubtasks(fixture: SubtasksFixture): void {
   describe('inheritance', () => testInheritance(fixture));
   describe('slots', () => testSlots(fixture));
   describe('retries', () => testRetries(fixture));
@@ -32,4 +36,4 @@ describe.each([
   describe('cost and limits', () => testLimits(fixture));
   // Last, because a restart may move shards to the brokers of the clients.
   describe('recovery', () => testRecovery(fixture));
-});
+}

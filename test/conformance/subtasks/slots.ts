@@ -1,7 +1,8 @@
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import type { Handler } from '../../../src/client/index.ts';
-import { until } from '../../support/inbox.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { Inbox, until } from '../../support/inbox.ts';
 import type { SubtasksFixture } from './fixture.ts';
 import { heldHandler, untilState } from './fixture.ts';
 
@@ -90,5 +91,22 @@ export function testSlots(fixture: SubtasksFixture): void {
     const explain = async () => (await requester.getTask({ mailbox: parent, id, explain: true }))?.wait;
     await until(async () => (await explain())?.cycle === true);
     expect((await explain())?.chain).toMatchObject([{ cause: 'serial-key' }, { id }]);
+  });
+}
+
+/** Tests the warning about handlers that keep their slots, because they wait for the hub's own requests. */
+export function testDeadlockWarning(fixture: SubtasksFixture): void {
+  test('a worker that is deadlocked by hub.request logs a warning that names context.request', async () => {
+    const { requester, parent } = await fixture.scene();
+    const warnings = new Inbox<object>();
+    const warn = (fields: object, message: string): void => warnings.push({ ...fields, message });
+    const hub = await fixture.connect({ logger: { ...silent, warn } });
+    await requester.publishBatch([{ to: parent }, { to: parent }]);
+    await hub.work(parent, () => hub.request({ to: parent }), { concurrency: 2 });
+    expect(await warnings.next()).toEqual({
+      mailbox: parent,
+      concurrency: 2,
+      message: expect.stringContaining('use context.request()'),
+    });
   });
 }
