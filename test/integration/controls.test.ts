@@ -3,6 +3,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { ConnectOptions, Hub } from '../../src/client/index.ts';
 import { Admin, connect } from '../../src/client/index.ts';
+import type { Logger } from '../../src/std/logger.ts';
+import { silent } from '../../src/std/logger.ts';
 import type { TestBroker } from '../support/broker.ts';
 import { brokers } from '../support/broker.ts';
 import { clusters } from '../support/cluster.ts';
@@ -14,6 +16,13 @@ const { start } = brokers();
 
 function hubOf(broker: TestBroker, options: ConnectOptions = {}): Promise<Hub> {
   return connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, env: {}, logger: false, ...options });
+}
+
+/** Starts a broker whose only policy rule gives these grants to local callers. */
+async function startWithGrants(grants: string, logger?: Logger): Promise<TestBroker> {
+  const policyFile = join((await start()).dir, 'policy.yaml');
+  writeFileSync(policyFile, `rules: [{ who: [loopback], ${grants} }]`);
+  return start({ auth: { policyFile } }, logger);
 }
 
 /** Starts a worker, and returns the ids of the tasks that it has run. */
@@ -83,15 +92,49 @@ describe('pauses and throttles on one broker', () => {
     expect(mailboxes).toMatchObject([{ mailbox: 'echo', paused: true, limits: ['0'] }]);
   });
 
-  test('the grant manage allows pausing and throttling its mailboxes, but no glob', async () => {
-    const policyFile = join((await start()).dir, 'policy.yaml');
-    writeFileSync(policyFile, "rules: [{ who: [loopback], manage: ['type:?'] }]");
-    await using hub = await hubOf(await start({ auth: { policyFile } }));
+  test('the grant manage allows pausing and throttling its mailboxes, but no glob and no shared limit', async () => {
+    await using hub = await hubOf(await startWithGrants("manage: ['type:?']"));
     expect(await hub.pause('type:a')).toBe(true);
     expect(await hub.setThrottle('type:a', 1)).toEqual({ mailboxes: 'type:a', limits: ['1'] });
     await expect(hub.pause('type:ab')).rejects.toMatchObject({ code: 'permission' });
     await expect(hub.setThrottle('type:*', 1)).rejects.toMatchObject({ code: 'permission' });
     await expect(hub.removeThrottle('type:*')).rejects.toMatchObject({ code: 'permission' });
+    await expect(hub.setThrottle('type:a', [1, '9 shared gpu'])).rejects.toMatchObject({
+      code: 'permission',
+    });
+    expect([await hub.resume('type:a'), await hub.removeThrottle('type:a')]).toEqual([true, true]);
+  });
+
+  test('an agent may not pause, resume or throttle its own mailbox', async () => {
+    await using hub = await hubOf(await startWithGrants('be: [planner]'), { agent: 'planner' });
+    const refusal = { code: 'permission' };
+    await expect(hub.pause('planner')).rejects.toMatchObject(refusal);
+    await expect(hub.resume('planner')).rejects.toMatchObject(refusal);
+    await expect(hub.setThrottle('planner', 9)).rejects.toMatchObject(refusal);
+    await expect(hub.removeThrottle('planner')).rejects.toMatchObject(refusal);
+  });
+
+  test('changes of pauses and throttles are audited, also those that fail or are refused', async () => {
+    const lines: object[] = [];
+    const write = (fields: object): void => void lines.push(fields);
+    const audit: Logger = { ...silent, info: write, warn: write };
+    const logger: Logger = { ...silent, child: (fields) => ('audit' in fields ? audit : logger) };
+    const broker = await startWithGrants('manage: [ocr], admin: [setThrottle]', logger);
+    await using hub = await hubOf(broker);
+    await hub.pause('ocr');
+    await hub.resume('ocr');
+    await hub.setThrottle('ocr', [5, '60/1m shared model']);
+    await hub.removeThrottle('ocr');
+    await expect(hub.setThrottle('ocr', 'many')).rejects.toMatchObject({ code: 'invalid' });
+    await expect(hub.pause('other')).rejects.toMatchObject({ code: 'permission' });
+    expect(lines).toMatchObject([
+      { who: 'loopback', action: 'pauseMailbox', on: 'ocr', result: 'done' },
+      { who: 'loopback', action: 'resumeMailbox', on: 'ocr', result: 'done' },
+      { who: 'loopback', action: 'setThrottle', on: 'ocr=5,60/1m shared model', result: 'done' },
+      { who: 'loopback', action: 'removeThrottle', on: 'ocr', result: 'done' },
+      { who: 'loopback', action: 'setThrottle', on: 'ocr=many', result: 'invalid' },
+      { who: 'loopback', result: 'permission', error: expect.stringContaining('pauseMailbox') },
+    ]);
   });
 
   test('the command line pauses, throttles, and shows both', async () => {

@@ -9,6 +9,7 @@ import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import { configSchema } from '../../src/config/schema.ts';
 import type { RunningServer } from '../../src/server/server.ts';
 import { startServer } from '../../src/server/server.ts';
+import type { Logger } from '../../src/std/logger.ts';
 import { silent } from '../../src/std/logger.ts';
 import { identityMethod, pathOf, serviceDefinition } from '../../src/wire/native/service.ts';
 import { Inbox } from './inbox.ts';
@@ -21,14 +22,14 @@ export type Settings = Readonly<
 const MEMORY = 8 * 2 ** 30;
 
 /** Starts brokers that are removed after each test. */
-export function brokers(): { start(settings?: Settings): Promise<TestBroker> } {
+export function brokers(): { start(settings?: Settings, logger?: Logger): Promise<TestBroker> } {
   const open: TestBroker[] = [];
   afterEach(async () => {
     await Promise.all(open.splice(0).map((broker) => broker.remove()));
   });
   return {
-    async start(settings = {}) {
-      const broker = new TestBroker(settings);
+    async start(settings = {}, logger = silent) {
+      const broker = new TestBroker(settings, logger);
       open.push(broker);
       await broker.start();
       return broker;
@@ -56,10 +57,12 @@ export function sharedBroker(): { readonly broker: TestBroker } {
 export class TestBroker {
   readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-test-'));
   private readonly settings: Settings;
+  private readonly logger: Logger;
   private running: RunningServer | undefined;
   private connection: Client | undefined;
 
-  constructor(settings: Settings) {
+  constructor(settings: Settings, logger: Logger = silent) {
+    this.logger = logger;
     this.settings = settings;
   }
 
@@ -99,7 +102,7 @@ export class TestBroker {
       session: { timeoutMs: '10m', ...section('session') },
       stop: { deadlineMs: '300ms', ...section('stop') },
     });
-    this.running = await startServer(config, silent);
+    this.running = await startServer(config, this.logger);
   }
 
   async stop(): Promise<void> {

@@ -20,6 +20,7 @@ import {
   ThrottleSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { readRules, writeRules } from '../../wire/native/placement.ts';
+import { isSharedLimit } from '../controls/checks.ts';
 import type { MailboxControls } from '../controls/mailbox-controls.ts';
 import type { AgentList } from './agent-list.ts';
 import type { BulkOperations } from './bulk.ts';
@@ -80,14 +81,14 @@ export class AdminClient {
   }
 
   pauseMailbox(request: pb.PauseMailboxRequest): Promise<pb.PauseMailboxResponse> {
-    return this.#mailboxCommand('pauseMailbox', request, async ({ mailbox }) =>
-      create(PauseMailboxResponseSchema, { changed: await this.#setPaused(mailbox, true) }),
+    return this.#caller.names.call(request, async ({ mailbox }) =>
+      create(PauseMailboxResponseSchema, { changed: await this.#setPaused('pauseMailbox', mailbox) }),
     );
   }
 
   resumeMailbox(request: pb.ResumeMailboxRequest): Promise<pb.ResumeMailboxResponse> {
-    return this.#mailboxCommand('resumeMailbox', request, async ({ mailbox }) =>
-      create(ResumeMailboxResponseSchema, { changed: await this.#setPaused(mailbox, false) }),
+    return this.#caller.names.call(request, async ({ mailbox }) =>
+      create(ResumeMailboxResponseSchema, { changed: await this.#setPaused('resumeMailbox', mailbox) }),
     );
   }
 
@@ -182,24 +183,33 @@ export class AdminClient {
     });
   }
 
-  /** Like a mailbox command, but `manage` is not sufficient for a glob, which may match more than the rule does. */
+  /** A `manage` rule is not sufficient for a glob or a shared limit, which may affect more mailboxes than it matches. */
   #throttleCommand<Response extends Message>(
     operation: Operation,
-    request: Message & { readonly mailboxes: string },
+    request: Message & { readonly mailboxes: string; readonly limits?: readonly string[] },
     target: string,
     run: (namespace: string) => Promise<Response>,
   ): Promise<Response> {
     const { names } = this.#caller;
-    return names.call(request, ({ mailboxes }) => {
-      if (hasWildcard(mailboxes) || !this.#manages(names.qualify(mailboxes, 'mailboxes')))
-        this.#require(operation);
+    return names.call(request, ({ mailboxes, limits = [] }) => {
+      if (hasWildcard(mailboxes) || limits.some(isSharedLimit)) this.#require(operation);
+      else this.#requireControl(operation, names.qualify(mailboxes, 'mailboxes'));
       return this.#caller.audited(operation, truncateMessage(target), () => run(names.namespace));
     });
   }
 
-  #setPaused(qualifiedMailbox: string, isPaused: boolean): Promise<boolean> {
+  #setPaused(operation: 'pauseMailbox' | 'resumeMailbox', qualifiedMailbox: string): Promise<boolean> {
+    this.#requireControl(operation, qualifiedMailbox);
     const { names } = this.#caller;
-    return this.#services.controls.setPaused(names.namespace, names.unqualify(qualifiedMailbox), isPaused);
+    const mailbox = names.unqualify(qualifiedMailbox);
+    return this.#caller.audited(operation, mailbox, () =>
+      this.#services.controls.setPaused(names.namespace, mailbox, operation === 'pauseMailbox'),
+    );
+  }
+
+  /** Acting as the agent of the mailbox is not sufficient, or an agent could lift what an operator has imposed on it. */
+  #requireControl(operation: Operation, mailbox: string): void {
+    if (!this.#caller.permissions.hasManageRule(mailbox)) this.#require(operation);
   }
 
   #manages(mailbox: string): boolean {

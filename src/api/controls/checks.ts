@@ -25,7 +25,7 @@ export function normalizeLimits(limits: readonly string[]): string[] {
   if (limits.length === 0 || limits.length > MAX_LIMITS)
     throw invalid('limits', `must have 1 to ${MAX_LIMITS} entries; ${LIMIT_ADVICE}`);
   const normalized = limits.map((text) => {
-    const limit = text.length <= MAX_LIMIT_LENGTH ? parseLimit(text) : undefined;
+    const limit = parseBounded(text);
     if (limit) return formatLimit(limit);
     throw invalid(
       'limits',
@@ -33,6 +33,15 @@ export function normalizeLimits(limits: readonly string[]): string[] {
     );
   });
   return [...new Set(normalized)];
+}
+
+/** Whether the text is a limit that {@link normalizeLimits} accepts, and that mailboxes share. */
+export function isSharedLimit(text: string): boolean {
+  return parseBounded(text)?.shared !== undefined;
+}
+
+function parseBounded(text: string): ReturnType<typeof parseLimit> {
+  return text.length <= MAX_LIMIT_LENGTH ? parseLimit(text) : undefined;
 }
 
 function checkTaskMailbox(name: string, field: string): void {

@@ -179,6 +179,12 @@ export class Permissions {
     return name !== undefined && (!this.limited || this.ownerRule(name) !== undefined);
   }
 
+  /** Whether a rule grants `manage` on a mailbox. Acting as its agent is not sufficient. */
+  hasManageRule(mailbox: string): boolean {
+    const name = this.unqualify(mailbox);
+    return name !== undefined && this.manageRule(name) !== undefined;
+  }
+
   /** Whether the principal may do everything, in all namespaces. */
   private get unbounded(): boolean {
     return this.blanket === 'everything' && this.namespace === DEFAULT_NAMESPACE;
@@ -218,10 +224,7 @@ export class Permissions {
       case 'read':
         return this.ownerRule(resource) ?? this.ruleGranting('read', withoutPartition(resource));
       case 'manage':
-        return (
-          this.agentOwnerRule(resource) ??
-          this.ruleGranting('manage', withoutPartition(sourceMailbox(resource)))
-        );
+        return this.agentOwnerRule(resource) ?? this.manageRule(resource);
       case 'admin':
         return this.ruleGranting('admin', resource);
     }
@@ -234,6 +237,10 @@ export class Permissions {
       this.agentOwnerRule(mailbox) ??
       (mailbox.startsWith('type:') ? this.ruleGranting('work', mailbox) : undefined)
     );
+  }
+
+  private manageRule(mailbox: string): Rule | undefined {
+    return this.ruleGranting('manage', withoutPartition(sourceMailbox(mailbox)));
   }
 
   private agentOwnerRule(mailbox: string): Rule | undefined {
