@@ -1,4 +1,4 @@
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { fromBinary } from '@bufbuild/protobuf';
 import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { PublishWriter, SettleWriter } from '../../../src/wire/native/client-batch.ts';
@@ -11,7 +11,7 @@ import type {
   SettleAck,
   Welcome,
 } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { ClientFrameSchema, SettlementSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { ClientFrameSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { leaseHashOf } from '../../../src/wire/native/lease.ts';
 import { textContent } from '../event-text.ts';
 import type { SeededRandom } from '../random.ts';
@@ -33,8 +33,6 @@ export interface Subscription {
 export interface GeneratedTask {
   readonly fields: TaskFields;
   readonly nonce: string;
-  /** Its estimate. Only a unary call to a cluster sends it. */
-  readonly cost?: number;
 }
 
 /** How a client behaves. */
@@ -518,12 +516,9 @@ export class SimClient implements ClientEnd {
     writer.open(batch);
     for (const { lease, verdict, text, retryAfterMs, suspension, cost } of items) {
       const bytes = leaseBytes(lease);
-      if (cost !== undefined) {
-        const serialized = toBinary(SettlementSchema, create(SettlementSchema, { lease: bytes, cost }));
-        writer.addSerialized(serialized, 0, serialized.length);
-      } else if (verdict === 'completed') {
+      if (verdict === 'completed') {
         const answer = { payload: Buffer.from(text), contentType: '', headers: undefined };
-        writer.completed(bytes, 0, text === '' ? undefined : answer);
+        writer.completed(bytes, 0, text === '' ? undefined : answer, cost);
       } else if (suspension) writer.suspended(bytes, 0, suspension);
       else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs);
       else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs);

@@ -1,4 +1,3 @@
-import { create, toBinary } from '@bufbuild/protobuf';
 import type { Broker } from '../../../src/broker/broker.ts';
 import type { Audience } from '../../../src/broker/owner/audience.ts';
 import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
@@ -18,7 +17,6 @@ import { DURABILITY } from '../../../src/log/log.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { ByteWriter } from '../../../src/wire/codec/bytes.ts';
-import { TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Ranges } from '../../../src/wire/native/client-frame.ts';
 import { readOwnerHead } from '../../../src/wire/records/owner-record.ts';
 import { refusalOf } from '../../../src/wire/native/status.ts';
@@ -926,11 +924,10 @@ export class ClusterWorld implements StreamEnvironment {
       if (!node?.ready || node.processClock.paused) return;
       const writer = new ByteWriter(1024);
       const ranges = new Ranges();
-      for (const { fields, nonce, cost } of tasks) {
+      for (const { fields, nonce } of tasks) {
         this.ledger.receivedTask(nonce);
         const start = writer.length;
         writeTask(writer, fields);
-        if (cost) writer.bytes(toBinary(TaskSchema, create(TaskSchema, { cost })));
         ranges.add(start, writer.length);
       }
       const ack = new BatchAck(tasks.length, ({ refused }) => {

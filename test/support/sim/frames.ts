@@ -17,7 +17,7 @@ export interface SimSettlement {
   readonly text: string;
   readonly retryAfterMs: number;
   readonly suspension?: Suspension;
-  /** The real cost of a task that is completed without a result. */
+  /** The real cost of a task that is completed. */
   readonly cost?: number;
   /** Called when the client learns that the broker has accepted the settlement. */
   readonly accepted?: () => void;

@@ -6,7 +6,7 @@ import { replace } from './planted.ts';
 
 /** The bugs, by description. */
 export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
-  'the reservation of a task that has ended is never returned': {
+  'a reservation is never returned, although its task has ended': {
     plant: () => replace(Gate, 'ended', () => {}),
     simulation: 'shared-overload',
     hint: 1,

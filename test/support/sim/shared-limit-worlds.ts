@@ -125,10 +125,10 @@ function publishBacklog(world: ClusterWorld, { estimate, realCost }: Scenario): 
     const nonce = `n${index}`;
     const cost = estimate();
     const to = MAILBOXES[index % MAILBOXES.length]!;
-    const fields = taskFields({ id: `t${index}`, to, payload: `${nonce} ${realCost(cost)}` });
+    const fields = taskFields({ id: `t${index}`, to, cost, payload: `${nonce} ${realCost(cost)}` });
     total += Math.min(realCost(cost), RATE.max);
     world.ledger.publishing(fields, nonce);
-    world.publish([{ fields, nonce, cost }]);
+    world.publish([{ fields, nonce }]);
   }
 }
 
