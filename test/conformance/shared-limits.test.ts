@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect, RetryLater } from '../../src/client/index.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { until } from '../support/inbox.ts';
 import type { Deployment } from './deployment.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
@@ -15,6 +16,7 @@ describe.each([
   let hub: Hub;
   beforeAll(async () => {
     deployment = await deploy(SETTINGS);
+    await until(() => deployment.brokers.every(({ broker }) => broker.cluster.level === FEATURE_LEVEL));
     hub = await connect({ address: `127.0.0.1:${deployment.far.embedded.grpcPort}`, env: {}, logger: false });
   });
   afterAll(async () => {
@@ -23,14 +25,39 @@ describe.each([
   });
 
   /** Names that are spread over all shards. */
-  const mailboxesOf = (prefix: string): string[] => Array.from({ length: 6 }, (_, index) => `${prefix}-${index}`);
+  const mailboxesOf = (prefix: string): string[] =>
+    Array.from({ length: 6 }, (_, index) => `${prefix}-${index}`);
+
+  const untilWaiting = (mailbox: string, id: string, cause: string): Promise<void> =>
+    until(async () => (await hub.getTask({ mailbox, id }))?.waitsFor === cause);
+
+  test('a limit on cost reserves estimates, counts reported costs, and lets no smaller task overtake', async () => {
+    const to = deployment.name('chat');
+    await hub.setThrottle(to, '100 cost/1h');
+    const started: string[] = [];
+    await hub.work(to, ({ id }, context) => {
+      started.push(id);
+      context.reportCost(30);
+    });
+    await hub.request({ to, id: 'less', cost: 100 });
+    await hub.request({ to, id: 'more', cost: 10 });
+    await hub.publishBatch([
+      { to, id: 'large', cost: 41 },
+      { to, id: 'small', cost: 1 },
+    ]);
+    await untilWaiting(to, 'large', 'throttle');
+    expect(started).toEqual(['less', 'more']);
+    await hub.setThrottle(to, '102 cost/1h');
+    await until(() => started.length === 4);
+    expect(started).toEqual(['less', 'more', 'large', 'small']);
+  });
 
   test('mailboxes with a shared concurrency limit run that many tasks together, and all are served', async () => {
     await hub.setThrottle('gpu-*', '2 shared gpu');
     let [running, peak] = [0, 0];
     const finishers: (() => void)[] = [];
     for (const mailbox of mailboxesOf('gpu')) {
-      await hub.work({ mailbox, concurrency: 4 }, async () => {
+      await hub.work(mailbox, async () => {
         peak = Math.max(peak, ++running);
         await new Promise<void>((finish) => finishers.push(finish));
         running--;
@@ -48,25 +75,46 @@ describe.each([
   test('mailboxes with a shared cost limit get back what a handler has not used', async () => {
     await hub.setThrottle('llm-*', '100 cost/1h shared llm');
     const mailboxes = mailboxesOf('llm');
-    for (const mailbox of mailboxes) await hub.work(mailbox, (_task, context) => context.reportCost(10));
+    let started = 0;
+    for (const mailbox of mailboxes) {
+      await hub.work(mailbox, (_task, context) => {
+        started++;
+        context.reportCost(10);
+      });
+    }
     // Together the estimates are more than the limit.
     await Promise.all(mailboxes.map((to) => hub.request({ to, cost: 50 })));
     await hub.request({ to: 'llm-0', cost: 40 });
     await hub.publish({ to: 'llm-1', id: 'over', cost: 31 });
-    await until(async () => (await hub.getTask({ mailbox: 'llm-1', id: 'over' }))?.waitsFor === 'throttle');
+    await untilWaiting('llm-1', 'over', 'throttle');
+    expect(started).toBe(7);
     await hub.removeThrottle('llm-*');
-    await until(async () => (await hub.getTask({ mailbox: 'llm-1', id: 'over' }))?.state === 'succeeded');
+    await until(() => started === 8);
   });
 
   test('a handler that holds its mailbox keeps the other tasks from starting', async () => {
     const mailbox = deployment.name('refused');
     await hub.publishBatch(['a', 'b', 'c'].map((id) => ({ to: mailbox, id })));
     const started: string[] = [];
-    await hub.work(mailbox, ({ id }) => {
+    const refuse = ({ id }: { readonly id: string }): never => {
       started.push(id);
       throw new RetryLater(3_600_000, { holdMailbox: true });
-    });
-    await until(async () => (await hub.getTask({ mailbox, id: 'c' }))?.waitsFor === 'throttle');
+    };
+    await hub.work(mailbox, refuse, { window: 1 });
+    await untilWaiting(mailbox, 'c', 'throttle');
     expect(started).toEqual(['a']);
+  });
+
+  test('a paused mailbox accepts tasks, and delivers them in order when it is resumed', async () => {
+    const mailbox = deployment.name('paused');
+    const started: string[] = [];
+    await hub.work(mailbox, ({ id }) => void started.push(id));
+    await hub.pause(mailbox);
+    await hub.publishBatch(['a', 'b'].map((id) => ({ to: mailbox, id })));
+    await untilWaiting(mailbox, 'a', 'paused');
+    expect(started).toEqual([]);
+    await hub.resume(mailbox);
+    await until(() => started.length === 2);
+    expect(started).toEqual(['a', 'b']);
   });
 });
