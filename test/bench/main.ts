@@ -13,6 +13,7 @@ import { attacks } from './measure/attacks.ts';
 import { broadcast } from './measure/broadcast.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
+import { costLimit } from './measure/cost-limit.ts';
 import { crowd } from './measure/crowd.ts';
 import { durable } from './measure/durable.ts';
 import { elections } from './measure/elections.ts';
@@ -48,6 +49,7 @@ const MEASUREMENTS: Readonly<
   rate: { title: 'Latency under load', run: rate },
   keys: { title: 'Serial keys and fair turns', run: keys },
   trees: { title: 'Cancellation of sub-task trees', run: trees },
+  'cost-limit': { title: 'Use of a limit on cost under overload', run: costLimit },
   streams: { title: 'Output streams', run: streams },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },

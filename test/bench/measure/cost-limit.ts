@@ -45,8 +45,13 @@ export async function costLimit(rig: Rig): Promise<Report> {
   const rows = figures.map(({ name, use, peak }) => [name, percent(use), percent(peak)]);
   return {
     text: method(periods),
-    results: rows.map(([name, use, peak]) => ({ name: `Use of a limit: ${name}`, value: `${use}, peak ${peak}` })),
-    tables: [{ title: 'Share of the limit', columns: ['', 'use (goal ≥ 95 %)', 'peak (goal ≤ 100 %)'], rows }],
+    results: rows.map(([name, use, peak]) => ({
+      name: `Use of a limit: ${name}`,
+      value: `${use}, peak ${peak}`,
+    })),
+    tables: [
+      { title: 'Share of the limit', columns: ['', 'use (goal ≥ 95 %)', 'peak (goal ≤ 100 %)'], rows },
+    ],
     charts: [],
     raw: figures,
   };
@@ -62,12 +67,11 @@ async function overload(port: number, count: number, limit: string, periods: num
   }));
   await hub.publishBatch(backlog);
   const starts: Start[] = [];
-  for (const mailbox of mailboxes) {
-    await hub.work({ mailbox, concurrency: 200 }, async ({ cost }) => {
-      starts.push({ atMs: performance.now(), cost });
-      await sleep(100);
-    });
-  }
+  const handler = async ({ cost }: { readonly cost: number }): Promise<void> => {
+    starts.push({ atMs: performance.now(), cost });
+    await sleep(100);
+  };
+  for (const mailbox of mailboxes) await hub.work(mailbox, handler, { concurrency: 200 });
   await sleep(periods * PERIOD_MS);
   return starts;
 }
