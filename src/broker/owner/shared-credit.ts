@@ -4,6 +4,8 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 
 const ERROR_RETRY_MS = 250;
+/** Much shorter than the timeout of an RPC: a member must reach a new divider within {@link GRANT_MS}, despite a lost report. */
+const RESPONSE_TIMEOUT_MS = 1000;
 
 /** The amounts in a {@link UsageReport}. */
 export type Amounts = Pick<UsageReport, 'held' | 'needs' | 'wants'>;
@@ -93,7 +95,7 @@ export class SharedCredit {
   }
 
   private report(): void {
-    const { clock, used, expiresIn, send, poll } = this.options;
+    const { clock, used, expiresIn, poll } = this.options;
     const sentAt = clock.elapsed();
     this.dueAt = Infinity;
     this.isReporting = true;
@@ -101,16 +103,14 @@ export class SharedCredit {
     this.credit = this.covers(this.needs) ? this.needs : 0;
     const usage = used();
     const amounts = { held: usage + this.credit, needs: this.needs - this.credit, wants: this.wants };
-    this.reported = amounts;
-    send(amounts, (error, grant) => {
-      if (this.isClosed) return;
-      if (!error) {
+    this.send(amounts, (grant) => {
+      if (grant) {
         this.credit += grant.credit;
         if (grant.credit > 0) this.grantedAt = clock.elapsed();
         this.validUntil = sentAt + GRANT_MS;
       }
       this.isWaiting = amounts.needs > 0 && !grant?.credit;
-      if (error) this.reportIn(ERROR_RETRY_MS);
+      if (!grant) this.reportIn(ERROR_RETRY_MS);
       else if (this.isWaiting) this.reportIn(grant.retryMs);
       else if (this.credit > 0) this.reportIn(reportDelay(0, clock.elapsed() - this.grantedAt));
       if (usage + used() > 0) this.reportIn(Math.min(MAX_REPORT_MS, Math.max(MIN_REPORT_MS, expiresIn())));
@@ -120,5 +120,18 @@ export class SharedCredit {
       this.schedule();
       poll();
     });
+  }
+
+  /** Calls `done` without a grant after an error or a timeout. A late grant is void, because the next report replaces it. */
+  private send(amounts: Amounts, done: (grant?: Grant) => void): void {
+    const { clock, send } = this.options;
+    const finish = (grant?: Grant): void => {
+      if (this.isClosed || !this.isReporting || this.reported !== amounts) return;
+      this.timer?.cancel();
+      done(grant);
+    };
+    this.reported = amounts;
+    this.timer = clock.after(RESPONSE_TIMEOUT_MS, () => finish());
+    send(amounts, (_error, grant) => finish(grant));
   }
 }

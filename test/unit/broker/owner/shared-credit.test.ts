@@ -1,5 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { Gate } from '../../../../src/broker/owner/gate.ts';
+import { SharedCredit } from '../../../../src/broker/owner/shared-credit.ts';
 import { parseLimit } from '../../../../src/config/throttle.ts';
 import { MAX_REPORT_MS, SharedLimit } from '../../../../src/core/shared-limit.ts';
 import { sharedName } from '../../../../src/core/throttles.ts';
@@ -63,6 +64,21 @@ test.each([
   leaving.gate.configure({ paused: false, limits: [] });
   clock.advance(100);
   expect(waiting.counts.started).toBe(started);
+});
+
+test('a report without a response is followed by another, and its late grant is void', () => {
+  const clock = new VirtualClock();
+  const responders: (() => void)[] = [];
+  const credit = new SharedCredit({
+    clock,
+    used: () => 0,
+    expiresIn: () => Infinity,
+    send: (_amounts, done) => responders.push(() => done(undefined, { credit: 1, retryMs: 0 })),
+    poll: () => credit.request(1, 1),
+  });
+  credit.request(1, 1);
+  clock.advance(1500);
+  expect(responders.map((respond) => (respond(), credit.request(1, 1)))).toEqual([false, true]);
 });
 
 test('a closed gate returns its credit, and its running tasks still count', () => {
