@@ -72,21 +72,18 @@ export function runSharedOverload(seed: number, trace?: Trace): void {
     estimate: () => 10 + random.below(30),
     realCost,
   });
-  for (let period = 0; period < PERIODS; period++) {
-    const from = starts[0]!.at + period * RATE.perMs;
-    checkPeriod(
-      starts.filter(({ at }) => at >= from && at < from + RATE.perMs),
-      realCost,
-    );
-  }
+  for (let period = 0; period < PERIODS; period++)
+    checkPeriod(starts, starts[0]!.at + period * RATE.perMs, realCost);
 }
 
-function checkPeriod(starts: readonly Start[], realCost: Scenario['realCost']): void {
+function checkPeriod(all: readonly Start[], from: number, realCost: Scenario['realCost']): void {
+  const remaining = all.filter(({ at }) => at >= from);
+  const starts = remaining.filter(({ at }) => at < from + RATE.perMs);
   const used = starts.reduce((sum, { estimate }) => sum + realCost(estimate), 0);
   if (used < MIN_UTILIZATION * RATE.max)
     throw new InvariantViolation(`only ${used} of the rate limit of ${RATE.max} is used in a period`);
-  const starved = MAILBOXES.find((name) => !starts.some(({ mailbox }) => mailbox === name));
-  if (starved) throw new InvariantViolation(`${starved} starts no task for a whole period`);
+  const starved = remaining.find((later) => !starts.some(({ mailbox }) => mailbox === later.mailbox));
+  if (starved) throw new InvariantViolation(`${starved.mailbox} starts no task for a whole period`);
 }
 
 function weightsOf(weight: (fault: Fault) => number): ClusterPlan['weights'] {
