@@ -145,7 +145,7 @@ describe('pauses and throttles on one broker', () => {
     expect(await output('throttle', 'set', 'type:ocr=5')).toMatch(/limits +5/);
     expect(await output('throttle', 'set', 'type:ocr', '2', '60/1m')).toMatch(/limits +2, 60\/1m/);
     expect(await output('throttle', 'list')).toMatch(/^MAILBOXES +LIMITS\ntype:ocr +2, 60\/1m\n$/);
-    expect(await output('mailboxes')).toMatch(/LIMITS\ntype:ocr .* paused, 2, 9\/1s, 60\/1m\n$/);
+    expect(await output('mailboxes')).toMatch(/LIMITS\ntype:ocr .* paused, 9\/1s, 2, 60\/1m\n$/);
     await run('task', 'publish', 'type:ocr', 'x', '--id', 'a');
     expect(await output('task', 'why', 'a')).toMatch(/type:ocr is paused.*agenthub resume type:ocr/);
     expect(await output('resume', 'type:ocr')).toMatch(/state +resumed/);
