@@ -5,8 +5,8 @@ import type { Rig } from '../rig.ts';
 
 const MAX = 100_000;
 const PERIOD_MS = 1000;
-/** How much the delay between a delivery and its handler may vary, in milliseconds. */
-const JITTER_MS = 50;
+/** The precision of the time between two task events, in milliseconds. */
+const ROUNDING_MS = 2;
 const COSTS = [200, 3000, 700, 1500, 400];
 
 const CONTENDERS = [
@@ -16,11 +16,12 @@ const CONTENDERS = [
 
 const method = (periods: number): string => `
 One broker has a limit of ${MAX.toLocaleString('en')} cost per second. Its mailboxes have a backlog of tasks that cost ${Math.min(...COSTS)} to
-${Math.max(...COSTS).toLocaleString('en')}, with exact estimates. Each handler notes its start, and takes 100 ms. The run lasts ${periods} s after a warm-up of 1.5 s.
+${Math.max(...COSTS).toLocaleString('en')}, with exact estimates. Each handler takes 100 ms. The run lasts ${periods} s after a warm-up of 1.5 s.
 
 - **Use** is the cost of the started tasks, relative to the limit.
-- **Peak** is the highest cost in any ${PERIOD_MS - JITTER_MS} ms. That is less than the period, because the handlers see each delivery with a
-  varying delay. The simulation checks the whole period at the broker.
+- **Peak** is the highest cost in any ${PERIOD_MS - ROUNDING_MS} ms, which is the period less the rounding of two times.
+
+The times are those of the deliveries, as the broker reports them to a watcher.
 `;
 
 interface Start {
@@ -38,7 +39,7 @@ export async function costLimit(rig: Rig): Promise<Report> {
     const starts = await rig.broker({}, ({ port }) => overload(port, mailboxes, limit, periods + 3));
     const fromMs = starts[0]!.atMs + 1.5 * PERIOD_MS;
     const use = costIn(starts, fromMs, periods * PERIOD_MS) / (periods * MAX);
-    const peak = Math.max(...starts.map(({ atMs }) => costIn(starts, atMs, PERIOD_MS - JITTER_MS))) / MAX;
+    const peak = Math.max(...starts.map(({ atMs }) => costIn(starts, atMs, PERIOD_MS - ROUNDING_MS))) / MAX;
     figures.push({ name, use, peak });
   }
   const percent = (share: number): string => `${(100 * share).toFixed(1)} %`;
@@ -62,18 +63,20 @@ async function overload(port: number, count: number, limit: string, periods: num
   await hub.setThrottle('model-*', limit);
   const mailboxes = Array.from({ length: count }, (_, index) => `model-${index}`);
   const backlog = Array.from({ length: 200 * periods }, (_, index) => ({
+    id: String(index),
     to: mailboxes[index % count]!,
     cost: COSTS[index % COSTS.length]!,
   }));
   await hub.publishBatch(backlog);
   const starts: Start[] = [];
-  const handler = async ({ cost }: { readonly cost: number }): Promise<void> => {
-    starts.push({ atMs: performance.now(), cost });
-    await sleep(100);
-  };
-  for (const mailbox of mailboxes) await hub.work(mailbox, handler, { concurrency: 200 });
+  for (const mailbox of mailboxes) {
+    await hub.watch(mailbox, ({ id, state, atMs }) => {
+      if (state === 'running') starts.push({ atMs, cost: backlog[Number(id)]!.cost });
+    });
+  }
+  for (const mailbox of mailboxes) await hub.work(mailbox, () => sleep(100), { concurrency: 200 });
   await sleep(periods * PERIOD_MS);
-  return starts;
+  return starts.toSorted((a, b) => a.atMs - b.atMs);
 }
 
 function costIn(starts: readonly Start[], fromMs: number, ms: number): number {
