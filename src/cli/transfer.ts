@@ -3,7 +3,8 @@ import { PendingTransition } from '../broker/owner/uncommitted.ts';
 import { exportTask } from '../broker/ingress/import-export.ts';
 import type { Owner } from '../broker/owner/owner.ts';
 import type { ShardState } from '../core/shard/state.ts';
-import { Kind, NONE, State } from '../core/shard/task-table.ts';
+import { TREE_MESSAGES_MAILBOX } from '../core/namespace.ts';
+import { Flag, Kind, NONE, State } from '../core/shard/task-table.ts';
 import type { Clock } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
@@ -71,12 +72,22 @@ export class Transfer {
 
   /** Whether there are tasks to move, or results in transit between shards. */
   private isBusy(): boolean {
+    if (this.hasTreeMessages()) return true;
     return this.broker.owners.some((owner) => {
       const { tasks, outbox } = owner.state;
       if (outbox.size > 0) return true;
       for (const slot of tasks.slots()) if (this.shouldMove(owner, slot)) return true;
       return false;
     });
+  }
+
+  /** Whether the end or the cancellation of a sub-task is still in transit. */
+  private hasTreeMessages(): boolean {
+    return this.broker.owners.some(
+      ({ state: { mailboxes, outbox } }) =>
+        mailboxes.find(TREE_MESSAGES_MAILBOX) >= 0 ||
+        outbox.has(({ mailbox }) => mailbox === TREE_MESSAGES_MAILBOX),
+    );
   }
 
   /** Whether to move a task. Tree messages end by themselves, as do broadcasts, whose receivers are not connected here. */
@@ -89,8 +100,14 @@ export class Transfer {
   private async moveShard(owner: Owner, signal: AbortSignal): Promise<void> {
     const { state, uncommitted } = owner;
     const { tasks } = state;
+    // A tree message reaches only the tasks that are still here.
+    const holdsTrees = this.hasTreeMessages();
+    const isInTree = (slot: number): boolean =>
+      (tasks.flags[slot]! & Flag.child) !== 0 || owner.trees.ledgerOf(slot) !== undefined;
     const free = (slot: number): boolean =>
-      tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none;
+      tasks.state[slot] !== State.leased &&
+      uncommitted.transition[slot] === PendingTransition.none &&
+      !(holdsTrees && isInTree(slot));
     const orders = Float64Array.from(
       [...tasks.slots()].filter((slot) => this.shouldMove(owner, slot)),
       (slot) => tasks.order[slot]!,

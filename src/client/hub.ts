@@ -338,9 +338,12 @@ export class Hub implements AsyncDisposable {
    * A task and its sub-tasks, with their states and costs; undefined if the task is unknown. A task that has ended is
    * only found with its mailbox.
    */
-  async taskTree(id: string, mailbox?: Mailbox): Promise<TaskTree | undefined> {
+  async taskTree(task: {
+    readonly mailbox?: string | undefined;
+    readonly id: string;
+  }): Promise<TaskTree | undefined> {
     checkStreamsLevel(this.featureLevel, 'sub-tasks');
-    const request = { taskId: name(id, 'id'), mailbox: nameOf(mailbox ?? '') };
+    const request = { taskId: name(task.id, 'id'), mailbox: task.mailbox ?? '' };
     try {
       return taskTreeOf(await this.call(Broker.method.getTaskTree, request));
     } catch (error) {

@@ -209,6 +209,26 @@ test('suspended tasks are imported with their events and state, even if those ex
   expect(end?.kind === 'end' && end.result.json()).toEqual(['drafted', 'yes']);
 }, 180_000);
 
+test('an imported tree keeps its budget, and its root cancels its descendants in fewer shards', async () => {
+  const old = await serve(inFolder('tree', 8));
+  const planner = await hubOf(old.grpc, 'planner', ACME);
+  const root = { mailbox: 'root', id: 'r' };
+  await planner.publish({ to: root.mailbox, id: root.id, budget: 100 });
+  const children = ['a', 'b', 'c', 'd'].map((mailbox) => ({ mailbox, id: 'child' }));
+  for (const { mailbox, id } of children) await planner.publish({ to: mailbox, id, parent: root, cost: 20 });
+  await old.end('SIGTERM');
+
+  const next = await serve(inFolder('tree-again', 2));
+  expect(await move(inFolder('tree', 8), next)).toMatchObject({ tasks: 5, left: 0 });
+  const resumed = await hubOf(next.grpc, 'planner', ACME);
+  await expect(resumed.publish({ to: 'e', parent: children[0], cost: 21 })).rejects.toMatchObject({
+    limit: 'task.budget',
+  });
+  await resumed.cancel(root);
+  for (const child of children)
+    await until(async () => (await resumed.getTask(child))?.state === 'cancelled');
+}, 180_000);
+
 test('a cluster with NATS memory storage can be imported, and a wrong stream prefix is refused', async () => {
   const cluster = await serve([...onNats('small', 3), '--nats-storage', 'memory']);
   const planner = await hubOf(cluster.grpc, 'planner', ACME);

@@ -1,4 +1,5 @@
 import type { Owner } from '../../broker/owner/owner.ts';
+import { TREE_MESSAGES_MAILBOX } from '../../core/namespace.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 
@@ -62,7 +63,9 @@ function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner
   sum.mailboxes += mailboxes.size;
   sum.deadLetters += state.deadLetters.size;
   sum.queued -= state.deadLetters.size;
+  const treeMessages = mailboxes.find(TREE_MESSAGES_MAILBOX);
   for (let id = 0; id < mailboxes.end; id++) {
+    if (id === treeMessages) continue;
     sum.queued += mailboxes.queued[id]! - mailboxes.suspended[id]!;
     sum.suspended += mailboxes.suspended[id]!;
     sum.active += mailboxes.leased[id]!;

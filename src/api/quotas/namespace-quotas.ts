@@ -3,7 +3,12 @@ import type { PublishContext } from '../../broker/ingress/ingress.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
 import type { NamespaceLoad } from '../../cluster/cluster.ts';
-import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, namespaceOf } from '../../core/namespace.ts';
+import {
+  DEFAULT_NAMESPACE,
+  DEFAULT_NAMESPACE_NAME,
+  namespaceOf,
+  TREE_MESSAGES_MAILBOX,
+} from '../../core/namespace.ts';
 import type { NamespaceMetrics } from '../../obs/metrics.ts';
 import { Rate } from '../../obs/instruments.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -177,6 +182,7 @@ export class NamespaceQuotas {
     for (const { state } of broker.owners) {
       const { mailboxes } = state;
       for (const [name, id] of mailboxes.entries()) {
+        if (name === TREE_MESSAGES_MAILBOX) continue;
         const usage = usageOf(mailboxUsage, namespaceOf(name));
         usage.queued += mailboxes.queued[id]!;
         usage.running += mailboxes.leased[id]!;

@@ -193,7 +193,8 @@ function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Arr
   if (bytes.length === 0) return undefined;
   try {
     const { events, state, isSuspended, ledger } = decodeExtensions(bytes);
-    const last = checkEvents(events ?? new Uint8Array(0));
+    // A task with a ledger or with the flags of a serial key may have no events.
+    const last = events?.length ? checkEvents(events) : undefined;
     if (isSuspended && (last !== 'question' || deadReason !== ''))
       throw new RangeError('the task has no open question');
     if (state) checkContent(state, 0, state.length, 'state', Infinity);

@@ -43,6 +43,8 @@ export interface EventWriterOptions {
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
   readonly metrics: Metrics;
+  /** The size of the task's ledger, which shares `limits.streamBytes` with its events. */
+  readonly ledgerBytes: (slot: number) => number;
 }
 
 /**
@@ -64,6 +66,12 @@ export class EventWriter {
   /** The number of events of the task, including uncommitted ones. */
   count(slot: number): number {
     return this.tailOf(slot).count;
+  }
+
+  /** The size of the task's events and saved state, including uncommitted ones. */
+  contentBytes(slot: number): number {
+    const { eventBytes, stateBytes } = this.tailOf(slot);
+    return eventBytes + stateBytes;
   }
 
   /** The number of the holder's last write, or 0. */
@@ -95,8 +103,10 @@ export class EventWriter {
       this.kinds.push(EventKind.output);
     }
     if (state) checkContent(state, 0, state.length, 'state', quota.limits.chunkBytes);
-    this.checkSize(slot, state);
-    quota.checkRoom(slot);
+    // A full quota must not keep a handler that has no output from changing its slot.
+    const hasContent = chunks.count > 0 || state !== undefined;
+    if (hasContent || this.kinds.length > 0) this.checkSize(slot, state);
+    if (hasContent) quota.checkRoom(slot);
     this.append(slot, writer, state);
   }
 
@@ -188,7 +198,7 @@ export class EventWriter {
   private checkSize(slot: number, state: Uint8Array | undefined): void {
     const { streamBytes } = this.options.quota.limits;
     const { eventBytes, stateBytes } = this.tailOf(slot);
-    const ledgerBytes = this.options.state.streams.get(slot)?.ledger?.bytes ?? 0;
+    const ledgerBytes = this.options.ledgerBytes(slot);
     if (eventBytes + this.events.length + (state?.length ?? stateBytes) + ledgerBytes <= streamBytes) return;
     throw limitReached(
       'limits.streamBytes',

@@ -247,10 +247,11 @@ export class Owner implements StateListener {
     const watchBuffer = (this.watchBuffer = new WatchBuffer({ ...parts, leaseTable }));
     const outbox = new OutboxWriter(parts);
     const quota = (this.quota = new StreamQuota(parts));
-    const events = (this.events = new EventWriter({ ...parts, leaseTable, quota }));
+    const ledgerBytes = (slot: number): number => this.trees.ledgerOf(slot)?.bytes ?? 0;
+    const events = (this.events = new EventWriter({ ...parts, leaseTable, quota, ledgerBytes }));
     const waiters = (this.waiters = new EventWaiters(clock));
     const summaries = (this.summaries = new SummaryBatcher(parts));
-    const trees = (this.trees = new TreeWriter({ ...parts, leaseTable, outbox, quota }));
+    const trees = (this.trees = new TreeWriter({ ...parts, leaseTable, outbox, quota, events }));
     const endedTasks = new EndedTasks({ ...parts, leaseTable, events, waiters, summaries, trees });
     const transitions = (this.transitions = new Transitions({
       ...parts,

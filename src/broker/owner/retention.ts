@@ -78,7 +78,7 @@ export class RetentionSweeper {
     const { streams, deadLetters } = state;
     if (streams.bytes <= quota.deadLetterBytes) return;
     const oldestFirst = [...deadLetters]
-      .filter(([slot]) => streams.get(slot))
+      .filter(([slot]) => (streams.get(slot)?.bytes ?? 0) > 0)
       .sort(([, a], [, b]) => a.at - b.at);
     let excess = oldestFirst.reduce((sum, [slot]) => sum + streams.get(slot)!.bytes, -quota.deadLetterBytes);
     for (const [slot] of oldestFirst) {

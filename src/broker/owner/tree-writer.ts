@@ -13,6 +13,7 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { encodeLedger } from '../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { TaskEnded } from '../../wire/records/tree-message.ts';
+import type { EventWriter } from './event-writer.ts';
 import type { Journal } from './journal.ts';
 import type { LeaseTable } from './lease-table.ts';
 import type { OutboxWriter, TreeReport } from './outbox-writer.ts';
@@ -39,6 +40,7 @@ export interface TreeWriterOptions {
   readonly outbox: OutboxWriter;
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
+  readonly events: EventWriter;
   readonly treeLimits: TreeLimits;
   /** The feature level of the cluster. */
   readonly level: () => number;
@@ -88,7 +90,7 @@ export class TreeWriter {
    * @throws HubError `precondition` if its parent has ended, or `exhausted` for a limit or the budget.
    */
   addChild(slot: number, child: NewChild, now: number): void {
-    const { state, outbox, quota, treeLimits } = this.options;
+    const { state, outbox, quota, events, treeLimits } = this.options;
     const ledger = this.ledgerOf(slot) ?? new TreeLedger();
     const node = {
       ...child.node,
@@ -100,7 +102,7 @@ export class TreeWriter {
       startedAt: 0,
       finishedAt: 0,
     };
-    const roomBytes = quota.limits.streamBytes - (state.streams.get(slot)?.contentBytes ?? 0);
+    const roomBytes = quota.limits.streamBytes - events.contentBytes(slot);
     const root = { ...fieldsOf(state, slot), ledger, roomBytes };
     const refusal = treeRefusal(root, node, child.depth, treeLimits);
     if (refusal) throw refusal;

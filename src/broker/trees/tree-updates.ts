@@ -76,7 +76,12 @@ export class TreeUpdates {
 
   private applyLocally(call: TaskCall<TreeMessage>, done: Done<TaskResponse<undefined>>): void {
     const { argument: message } = call;
-    withLiveTask(call, done, (owner, slot) => {
+    // An ended task needs no search in other shards, which every descendant of an ended root would repeat.
+    const notLive: Done<TaskResponse<undefined>> = (error, response) => {
+      if (error) done(error, undefined);
+      else done(undefined, response.presence === Presence.ended ? { presence: Presence.here } : response);
+    };
+    withLiveTask(call, notLive, (owner, slot) => {
       const now = this.clock.now();
       if (message.kind === 'ended') owner.trees.descendantEnded(slot, message, now);
       else {

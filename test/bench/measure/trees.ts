@@ -73,7 +73,7 @@ async function measure(rig: Rig, port: number, rounds: number) {
       const createMs = await timed(() => createTree(hub, size, name));
       if ((await queued(hub)) !== size) throw new Error('the tree is incomplete');
       const cancelMs = await timed(async () => {
-        await hub.cancel(name(0).mailbox, name(0).id);
+        await hub.cancel(name(0));
         while ((await queued(hub)) > 0) await sleep(POLL_MS);
       });
       if (round > 0) runs.push({ size, createMs, cancelMs });

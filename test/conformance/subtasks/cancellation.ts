@@ -52,7 +52,7 @@ export function testCancellation(fixture: SubtasksFixture): void {
     );
     const result = requester.request({ to: parent, id: 'root' });
     const held = await runs.take(2);
-    const { tasks } = (await requester.taskTree('root', parent))!;
+    const { tasks } = (await requester.taskTree({ mailbox: parent, id: 'root' }))!;
     const find = (type: string): TaskRef => tasks.find((task) => task.type === type)!;
     await requester.cancel(find('branch'));
     await held.find(({ id }) => id === find('leaf').id)!.aborted;
@@ -73,7 +73,7 @@ export function testCancellation(fixture: SubtasksFixture): void {
     await workers.work(parent, startTwo);
     const root = await requester.publish({ to: parent });
     await untilState(requester, root, state as 'succeeded' | 'dead');
-    const { tasks } = (await requester.taskTree(root.id, parent))!;
+    const { tasks } = (await requester.taskTree({ mailbox: parent, id: root.id }))!;
     const find = (type: string): TaskRef => tasks.find((task) => task.type === type)!;
     expect(find('detached')).toMatchObject({ depth: 1, detached: true });
     await untilState(requester, find('attached'), 'cancelled');

@@ -96,7 +96,7 @@ export function untilTree(
   ...states: readonly TaskState[]
 ): Promise<void> {
   return until(async () => {
-    const tree = await hub.taskTree(id, mailbox).catch(() => undefined);
+    const tree = await hub.taskTree({ mailbox, id }).catch(() => undefined);
     return tree?.tasks.map(({ state }) => state).join() === states.join();
   });
 }

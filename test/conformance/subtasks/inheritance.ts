@@ -85,13 +85,13 @@ export function testInheritance(fixture: SubtasksFixture): void {
     await requester.publish({ to: parent, id: root.id });
     const run = await runs.next();
     expect((await seen.next()).parent).toMatchObject({ ...root, root });
-    expect((await requester.taskTree(root.id, parent))?.tasks).toMatchObject([
+    expect((await requester.taskTree({ mailbox: parent, id: root.id }))?.tasks).toMatchObject([
       root,
       { mailbox: child, id: run.id },
     ]);
 
     const outsider = await fixture.connect();
-    expect(await outsider.taskTree(root.id, parent)).toBeUndefined();
+    expect(await outsider.taskTree({ mailbox: parent, id: root.id })).toBeUndefined();
     await expect(outsider.publish({ to: child, parent: root })).rejects.toMatchObject({
       code: 'precondition',
       field: 'task.parent',

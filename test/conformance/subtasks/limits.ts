@@ -33,7 +33,7 @@ export function testLimits(fixture: SubtasksFixture): void {
         'succeeded',
         'succeeded',
       );
-      expect(await requester.taskTree(`r${own}`, parent)).toMatchObject({
+      expect(await requester.taskTree({ mailbox: parent, id: `r${own}` })).toMatchObject({
         budget: 9_000,
         tasks: [
           { depth: 0, cost: own, costReported: true, totalCost: 4_320 + own },

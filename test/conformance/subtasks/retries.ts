@@ -111,7 +111,7 @@ export function testRecovery(fixture: SubtasksFixture): void {
     await workers.work(child, () => 'done');
     expect((await result).text()).toBe('done');
     await untilState(requester, kept, 'succeeded');
-    expect((await requester.taskTree(kept.id, parent))?.tasks[0]?.totalCost).toBe(5);
+    expect((await requester.taskTree({ mailbox: parent, id: kept.id }))?.tasks[0]?.totalCost).toBe(5);
     expect(finished).toHaveLength(3);
   });
 }

@@ -163,7 +163,7 @@ describe('context.request', () => {
       field: 'task.parent',
     });
     await expect(worker.hub.publish({ ...CHILD, budget: 5 })).rejects.toMatchObject({ field: 'task.budget' });
-    await expect(worker.hub.taskTree('t1')).rejects.toMatchObject({ code: 'precondition' });
+    await expect(worker.hub.taskTree({ id: 't1' })).rejects.toMatchObject({ code: 'precondition' });
   });
 
   test('sub-tasks are refused after the handler has ended', async () => {

@@ -104,12 +104,16 @@ describe('retention', () => {
     shard.publish({ id: 'a' }, { id: 'b' }, { id: 'live' });
     for (const slot of shard.tasks.values())
       shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
+    shard.publish({ id: 'only-cost', to: 'other' });
+    shard.owner.trees.addCost(shard.tasks.get('only-cost')!, 5);
+    shard.deadLetter('only-cost');
+    shard.maintain();
     shard.deadLetter('b');
     shard.maintain();
-    expect([...shard.tasks.keys()]).toEqual(['a', 'b', 'live']);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'b', 'live', 'only-cost']);
     shard.deadLetter('a');
     shard.maintain(2);
-    expect([...shard.tasks.keys()]).toEqual(['a', 'live']);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'live', 'only-cost']);
     expect(shard.discarded).toEqual({ 'limits.shardStreamBytes': 1 });
   });
 });

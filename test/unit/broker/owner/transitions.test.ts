@@ -90,6 +90,7 @@ class TransitionsFixture {
     outbox: this.outbox,
     events: {} as EventWriter,
     endedTasks: { add() {} } as unknown as EndedTasks,
+    trees: { end() {} },
     uncommitted: this.uncommitted,
     leaseTable: this.leaseTable,
     poisonDetector: new PoisonDetector(1000),
