@@ -83,6 +83,8 @@ e2e-sim:
 	@$(MAKE) sim SIM=keys SEEDS=61-1000
 	@$(MAKE) sim SIM=cluster-keys SEEDS=25-400
 	@$(MAKE) sim SIM=shared-limits SEEDS=21-200
+	@$(MAKE) sim SIM=trees SEEDS=41-300
+	@$(MAKE) sim SIM=cluster-trees SEEDS=21-200
 
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go

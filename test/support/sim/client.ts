@@ -79,6 +79,9 @@ export interface Job {
   timer: Timer | undefined;
 }
 
+/** Gets the broker's answer for the task at this index of a batch. */
+type Answered = (index: number, refusal: Refusal | undefined) => void;
+
 interface Batch {
   readonly part: Buffer;
   readonly op: ClientOp;
@@ -112,7 +115,11 @@ export class SimClient implements ClientEnd {
   private readonly attachments = new Map<number, ClientAttachment>();
   private readonly publishes = new Map<
     number,
-    Batch & { readonly nonces: readonly string[]; readonly named: boolean }
+    Batch & {
+      readonly nonces: readonly string[];
+      readonly named: boolean;
+      readonly answered: Answered | undefined;
+    }
   >();
   private readonly settles = new Map<number, Batch & { readonly items: readonly SimSettlement[] }>();
   private readonly cancels = new Map<number, Batch>();
@@ -389,10 +396,9 @@ export class SimClient implements ClientEnd {
     if (!known) return;
     this.publishes.delete(Number(batch));
     known.nonces.forEach((nonce, index) => {
-      this.world.ledger.answered(
-        nonce,
-        refused.find((refusal) => refusal.index === index),
-      );
+      const refusal = refused.find((one) => one.index === index);
+      this.world.ledger.answered(nonce, refusal);
+      known.answered?.(index, refusal);
     });
   }
 
@@ -475,12 +481,13 @@ export class SimClient implements ClientEnd {
   /** Sends a write, and again on each new connection until the broker answers. */
   protected write(write: SimWrite, answered: (refusal: Refusal | undefined) => void): void {
     const batch = ++this.numbers;
-    const { lease, number, chunks, state } = write;
+    const { lease, number, chunks, state, slot } = write;
     const fields = {
       lease: leaseBytes(lease),
       number,
       chunks: chunks.map(textContent),
       state: state === undefined ? undefined : textContent(state),
+      ...(slot && { slot }),
     };
     const part = encodeFrame({ write: [{ batch: BigInt(batch), writes: [fields] }] });
     const op: ClientOp = { kind: 'write', batch, write };
@@ -520,8 +527,8 @@ export class SimClient implements ClientEnd {
         const answer = { payload: Buffer.from(text), contentType: '', headers: undefined };
         writer.completed(bytes, 0, text === '' ? undefined : answer, cost);
       } else if (suspension) writer.suspended(bytes, 0, suspension);
-      else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs);
-      else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs);
+      else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs, false, cost);
+      else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs, '', cost);
     }
     const part = writer.take();
     const op: ClientOp = { kind: 'settle', batch, items };
@@ -557,22 +564,26 @@ export class SimClient implements ClientEnd {
 
   private publish(): void {
     const { random, ledger } = this.world;
+    const tasks = Array.from({ length: 1 + random.below(5) }, () => {
+      const task = this.world.generateTask();
+      ledger.publishing(task.fields, task.nonce);
+      return task;
+    });
+    this.publishBatch(tasks);
+  }
+
+  /** Sends tasks that the ledger knows, and again on each new connection until the broker answers. */
+  protected publishBatch(tasks: readonly GeneratedTask[], answered?: Answered): void {
     const batch = ++this.numbers;
     const writer = publications;
     writer.open(batch, 0);
-    const nonces: string[] = [];
+    for (const { fields } of tasks) writer.add(fields);
+    const nonces = tasks.map(({ nonce }) => nonce);
     // A task without an id would be accepted again if it were repeated.
-    let named = true;
-    for (let count = 1 + random.below(5); count > 0; count--) {
-      const { fields, nonce } = this.world.generateTask();
-      ledger.publishing(fields, nonce);
-      nonces.push(nonce);
-      named &&= fields.id !== '';
-      writer.add(fields);
-    }
+    const named = tasks.every(({ fields }) => fields.id !== '');
     const part = this.behavior.checksDuplicates ? withDuplicateChecks(writer.take()) : writer.take();
     const op: ClientOp = { kind: 'publish', batch, nonces };
-    this.publishes.set(batch, { part, op, nonces, named });
+    this.publishes.set(batch, { part, op, nonces, named, answered });
     this.send(part, op);
   }
 

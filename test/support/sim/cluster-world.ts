@@ -139,7 +139,7 @@ export class ClusterWorld implements StreamEnvironment {
     this.random = new SeededRandom(seed);
     const { random } = this;
     const fullLogs = options.fullLogs ?? false;
-    const draw = fullLogs ? drawFullLogs : options.streams ? drawStreaming : drawCluster;
+    const draw = fullLogs ? drawFullLogs : options.streams || options.workload ? drawStreaming : drawCluster;
     this.plan = { ...draw(random), ...options.plan };
     const { plan } = this;
     this.clock = new VirtualClock({ random: () => random.float() });
@@ -153,7 +153,7 @@ export class ClusterWorld implements StreamEnvironment {
       maxBytesPerShard: plan.maxBytesPerShard,
       stored: (by, shard, sequence, subject, bytes) => this.stored(by, shard, sequence, subject, bytes),
     });
-    this.shadows = new Shadows(plan.shards, plan.dedupCapacity);
+    this.shadows = new Shadows(plan.shards, plan.dedupCapacity, options.workload?.observe);
     this.owners = Array.from({ length: plan.shards }, () => ({
       by: '',
       revision: 0,
@@ -332,7 +332,7 @@ export class ClusterWorld implements StreamEnvironment {
       store,
       log,
       affinity: plan.affinity,
-      history: (processClock) => this.streamTraffic?.store.open(processClock),
+      history: (processClock) => (this.streamTraffic ?? this.options.workload)?.store.open(processClock),
       logDelayMs: () => random.float() * (random.chance(0.02) ? 10 * plan.logMs : plan.logMs),
       logLoss: () => !this.faultsStopped && plan.logLoss > 0 && random.chance(plan.logLoss),
       applied: (node, shard, sequence) => this.applied(node, shard, sequence),
@@ -347,6 +347,7 @@ export class ClusterWorld implements StreamEnvironment {
           mailboxBytes: 1024 * 1024,
           memoryHighWaterBytes: Infinity,
           ...this.streamTraffic?.limits,
+          ...this.options.workload?.limits,
         },
         delivery: {
           maxAttempts: MAX_ATTEMPTS,
@@ -354,7 +355,7 @@ export class ClusterWorld implements StreamEnvironment {
           maxRunMs: 0,
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
-        throttles: () => plan.throttles,
+        throttles: () => this.options.workload?.throttles ?? plan.throttles,
         abortGraceMs: ABORT_GRACE_MS,
         retention: {
           taskMs: LONG_MS,
@@ -874,9 +875,11 @@ export class ClusterWorld implements StreamEnvironment {
 
   private addClient(name: string, behavior: ClientBehavior): void {
     const streams = this.streamTraffic?.streams;
-    this.clients.push(
-      streams ? new StreamingClient(name, behavior, this, streams) : new SimClient(name, behavior, this),
-    );
+    if (streams) this.clients.push(new StreamingClient(name, behavior, this, streams));
+    else
+      this.clients.push(
+        this.options.workload?.createClient(name, behavior, this) ?? new SimClient(name, behavior, this),
+      );
   }
 
   // The environment of clients

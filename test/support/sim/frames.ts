@@ -1,5 +1,10 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { PublishAck, ServerFrame, SettleAck } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import type {
+  PublishAck,
+  ServerFrame,
+  SettleAck,
+  SlotChange,
+} from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../../../src/wire/native/client-batch.ts';
@@ -17,7 +22,7 @@ export interface SimSettlement {
   readonly text: string;
   readonly retryAfterMs: number;
   readonly suspension?: Suspension;
-  /** The real cost of a task that is completed. */
+  /** The real cost of the delivery. */
   readonly cost?: number;
   /** Called when the client learns that the broker has accepted the settlement. */
   readonly accepted?: () => void;
@@ -25,12 +30,13 @@ export interface SimSettlement {
   readonly deferred?: (ms: number) => void;
 }
 
-/** Output or a state that a holder writes. */
+/** Output, a state or a change of its slot that a holder writes. */
 export interface SimWrite {
   readonly lease: string;
   readonly number: number;
   readonly chunks: readonly string[];
   readonly state: string | undefined;
+  readonly slot?: SlotChange;
 }
 
 /** The meaning of a part of a client's frame, for the ledger. */

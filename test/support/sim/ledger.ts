@@ -218,6 +218,8 @@ export class Ledger implements Observer {
   private readonly issued = new Set<string>();
   /** The leases for which a settlement has reached a broker. */
   readonly settledLeases = new Set<string>();
+  /** The leases whose handlers have ever released their slots. `SlotChecker` checks their credit. */
+  private readonly slotless = new Set<string>();
   /** The nonces of publishes that began after their task was acknowledged. */
   private readonly republished = new Set<string>();
   /** Tasks by their names in the log; for results, the tasks that they belong to. */
@@ -310,7 +312,8 @@ export class Ledger implements Observer {
 
   private duplicate(history: TaskHistory): void {
     this.count('duplicates');
-    if (history.receipts < 2)
+    // A broker repeats the RPC that creates a sub-task if it gets no response, and then finds the sub-task in its tree.
+    if (history.receipts < 2 && !history.fields.parent)
       throw new InvariantViolation(`${history.id} was published once, and acknowledged as a duplicate`);
   }
 
@@ -351,6 +354,7 @@ export class Ledger implements Observer {
     // Counts even if the client never gets an answer.
     for (const op of frame.ops) {
       if (op.kind === 'cancel') this.cancelled(op).cancelRequested = true;
+      if (op.kind === 'write' && op.write.slot) this.slotless.add(op.write.lease);
       if (op.kind === 'publish') for (const nonce of op.nonces) this.receivedTask(nonce);
     }
     const first = this.hellos.get(connection);
@@ -820,6 +824,7 @@ export class Ledger implements Observer {
     if (window === 0) return;
     let held = 0;
     for (const heldLease of this.heldLeases.values()) {
+      if (this.slotless.has(heldLease.lease)) continue;
       if (heldLease.session === session && heldLease.attachment === attachment && heldLease.connection?.open)
         held++;
     }
@@ -1270,7 +1275,7 @@ function describe(op: ClientOp): string {
     case 'settle':
       return `settle ${op.batch} [${op.items.map(({ lease, verdict }) => `${verdict} ${leaseName(lease)}`).join(', ')}]`;
     case 'write':
-      return `write ${op.batch} ${leaseName(op.write.lease)} #${op.write.number} [${op.write.chunks.join()}] ${op.write.state ?? ''}`;
+      return `write ${op.batch} ${leaseName(op.write.lease)} #${op.write.number} [${op.write.chunks.join()}] ${op.write.state ?? ''}${op.write.slot ? ` slot ${op.write.slot}` : ''}`;
     case 'cancel':
       return `cancel ${op.call} ${op.to} ${op.id}`;
     case 'inFlight':

@@ -1,3 +1,5 @@
+import type { SIMULATIONS } from './simulations.ts';
+
 type Method = (...args: never[]) => unknown;
 
 /** Restores a class. */
@@ -6,8 +8,7 @@ export type Remove = () => void;
 /** A bug that a simulation must detect. */
 export interface PlantedBug {
   readonly plant: () => Remove;
-  readonly simulation:
-    'streams' | 'cluster-streams' | 'keys' | 'cluster-keys' | 'shared-limits' | 'shared-overload';
+  readonly simulation: keyof typeof SIMULATIONS;
   /** A seed that detects the bug. */
   readonly hint: number;
   /** The violations that this bug explains. */

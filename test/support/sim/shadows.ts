@@ -1,4 +1,5 @@
 import { Replayer } from '../../../src/broker/owner/replay.ts';
+import type { StateListener } from '../../../src/broker/owner/state-machine.ts';
 import { NO_LISTENER } from '../../../src/broker/owner/state-machine.ts';
 import { idKey } from '../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../src/core/shard/state.ts';
@@ -22,6 +23,9 @@ import { difference, snapshot } from './snapshot.ts';
 /** Any key will do, as only the broker uses the hashes of ids. */
 const KEY = idKey('');
 
+/** Returns the listener for the reference state of a shard, which sees each committed change once. */
+export type ObserveShard = (shard: number, state: ShardState) => StateListener;
+
 interface Stored {
   readonly subject: Subject;
   readonly bytes: Uint8Array;
@@ -34,11 +38,11 @@ class Shadow {
   private readonly shard: number;
   private readonly replayer: Replayer;
 
-  constructor(shard: number, shards: number, dedupCapacity: number, texts: TextCache) {
+  constructor(shard: number, shards: number, dedupCapacity: number, texts: TextCache, observe: ObserveShard) {
     this.shard = shard;
     this.state = new ShardState(shards, dedupCapacity);
     this.replayer = new Replayer(this.state, texts, KEY);
-    this.replayer.goLive(NO_LISTENER);
+    this.replayer.goLive(observe(shard, this.state));
   }
 
   /** Call when a reader of the log has received this record. */
@@ -63,13 +67,15 @@ export class Shadows {
   private readonly shards: number;
   private readonly dedupCapacity: number;
   private readonly texts = new TextCache(1024);
+  private readonly observe: ObserveShard;
 
-  constructor(shards: number, dedupCapacity: number) {
+  constructor(shards: number, dedupCapacity: number, observe: ObserveShard = () => NO_LISTENER) {
+    this.observe = observe;
     this.shards = shards;
     this.dedupCapacity = dedupCapacity;
     this.shadows = Array.from(
       { length: shards },
-      (_, shard) => new Shadow(shard, shards, dedupCapacity, this.texts),
+      (_, shard) => new Shadow(shard, shards, dedupCapacity, this.texts, observe),
     );
   }
 
@@ -80,7 +86,13 @@ export class Shadows {
   /** The log has lost all records after `last`. */
   lose(shard: number, last: number): void {
     const { records } = this.shadows[shard]!;
-    const shadow = (this.shadows[shard] = new Shadow(shard, this.shards, this.dedupCapacity, this.texts));
+    const shadow = (this.shadows[shard] = new Shadow(
+      shard,
+      this.shards,
+      this.dedupCapacity,
+      this.texts,
+      this.observe,
+    ));
     for (const [sequence, { subject, bytes }] of records)
       if (sequence <= last) shadow.record(sequence, subject, bytes);
   }

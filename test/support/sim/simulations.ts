@@ -123,6 +123,18 @@ export const SIMULATIONS = {
     chunk: 200,
     load: async () => (await import('./key-worlds.ts')).runClusterKeys,
   },
+  trees: {
+    title: 'one broker with faults, whose tasks have sub-tasks',
+    defaultSeeds: 40,
+    chunk: 500,
+    load: async () => (await import('./tree-worlds.ts')).runTrees,
+  },
+  'cluster-trees': {
+    title: 'a cluster with faults, whose tasks have sub-tasks',
+    defaultSeeds: 20,
+    chunk: 200,
+    load: async () => (await import('./tree-worlds.ts')).runClusterTrees,
+  },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
     defaultSeeds: 100,

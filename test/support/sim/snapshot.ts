@@ -2,6 +2,7 @@ import { crc32 } from 'node:zlib';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import type { TaskStream } from '../../../src/core/shard/task-streams.ts';
 import { NONE, State } from '../../../src/core/shard/task-table.ts';
+import { encodeLedger } from '../../../src/wire/records/tree-ledger.ts';
 
 /**
  * All state of a shard that is derived from its log, as sorted lines of text. Two states from the same log have the
@@ -76,13 +77,24 @@ export function snapshot(state: ShardState): string[] {
   return lines.sort();
 }
 
-/** The events, the saved state and the last writer of a task; empty if it has none. */
+/** The events, the saved state, the last writer and the ledger of a task; empty if it has none. */
 export function describeStream(stream: TaskStream | undefined): string {
   if (!stream) return '';
-  const { count, lastKind, inputs, state, writer } = stream;
+  const { count, lastKind, inputs, state, writer, ledger } = stream;
   const by =
-    writer && [writer.session, writer.delivery, writer.epoch, writer.attempt, writer.writes].join('/');
-  return `events ${count} ${lastKind} ${crc32(stream.slice())} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by}`;
+    writer &&
+    [
+      writer.session,
+      writer.delivery,
+      writer.epoch,
+      writer.attempt,
+      writer.writes,
+      writer.isWaiting === true,
+    ].join('/');
+  const tree =
+    ledger &&
+    [ledger.reportedCost, ledger.descendantCost, ledger.nodes.length, crc32(encodeLedger(ledger))].join('/');
+  return `events ${count} ${lastKind} ${crc32(stream.slice())} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by} ledger ${tree}`;
 }
 
 /** The first lines in which two snapshots differ; `undefined` if they are equal. */

@@ -56,9 +56,9 @@ export class Traffic {
     const padding = large ? random.below(2000) : random.below(60);
     const payload = `${nonce} ${'.'.repeat(padding)}`;
     const known = random.chance(0.1) ? this.pick() : undefined;
-    // The runs of a task that repeats are published by brokers alone.
+    // The runs of a task that repeats are published by brokers alone, and other prefixes belong to a workload.
     if (
-      known &&
+      known?.id.startsWith('t') &&
       !known.copy &&
       !known.fields.repeat &&
       !known.id.includes('@') &&

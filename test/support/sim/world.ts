@@ -1,10 +1,11 @@
-import type { Broker } from '../../../src/broker/broker.ts';
+import type { Broker, BrokerLimits } from '../../../src/broker/broker.ts';
 import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../src/broker/tasks/views.ts';
 import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
 import { sourceMailbox } from '../../../src/core/mailbox-name.ts';
 import { State } from '../../../src/core/shard/task-table.ts';
+import { Throttles } from '../../../src/core/throttles.ts';
 import { FileLog } from '../../../src/log/file/file-log.ts';
 import type { Durability, Log, Subject } from '../../../src/log/log.ts';
 import { DURABILITY } from '../../../src/log/log.ts';
@@ -18,7 +19,7 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import { SimStorage } from '../sim-storage.ts';
-import type { ClientBehavior, GeneratedTask } from './client.ts';
+import type { ClientBehavior, ClientEnvironment, GeneratedTask } from './client.ts';
 import { SimClient } from './client.ts';
 import { type ConnectionOptions, SimConnection } from './connection.ts';
 import { watchGrants } from './grants.ts';
@@ -29,7 +30,8 @@ import type { Plan } from './plan.ts';
 import { draw } from './plan.ts';
 import type { ProcessOptions } from './process.ts';
 import { Process } from './process.ts';
-import type { Tap } from './shadows.ts';
+import type { SimRecordStore } from './record-store.ts';
+import type { ObserveShard, Tap } from './shadows.ts';
 import { Shadows } from './shadows.ts';
 import type { StreamEnvironment } from './stream-traffic.ts';
 import { StreamTraffic } from './stream-traffic.ts';
@@ -52,6 +54,15 @@ const SKEW_MS = 300;
 /** More callbacks than this at one instant count as a livelock. */
 const MAX_CALLS_PER_INSTANT = 50_000;
 
+/** What a simulation of one feature adds to a world. */
+export interface Workload {
+  readonly limits: Partial<BrokerLimits>;
+  readonly throttles: Throttles;
+  readonly store: SimRecordStore;
+  readonly observe: ObserveShard;
+  readonly createClient: (name: string, behavior: ClientBehavior, world: ClientEnvironment) => SimClient;
+}
+
 /** Options that a seed does not decide. */
 export interface WorldOptions {
   /** Gets a line for everything that happens. */
@@ -62,6 +73,7 @@ export interface WorldOptions {
   readonly slices?: boolean;
   /** Whether most tasks have serial, fairness or affinity keys. Such a world must run in `watchKeys`. */
   readonly keys?: boolean;
+  readonly workload?: Workload;
   /** Called after each step, with all owners that serve. */
   readonly stepped?: (owners: readonly Owner[]) => void;
 }
@@ -100,7 +112,7 @@ export class World implements StreamEnvironment, Tap {
       delayMs: () => (plan.diskMs === 0 || random.chance(0.3) ? 0 : random.float() * plan.diskMs),
     });
     if (plan.log === 'memory') this.memory = new MemoryLog({ clock, shards: plan.shards });
-    this.shadows = new Shadows(plan.shards, DEDUP_CAPACITY);
+    this.shadows = new Shadows(plan.shards, DEDUP_CAPACITY, options.workload?.observe);
     this.ledger = new Ledger({
       clock,
       maxAttempts: MAX_ATTEMPTS,
@@ -199,7 +211,7 @@ export class World implements StreamEnvironment, Tap {
       random,
       logger: this.logger,
       tap: this,
-      history: (processClock) => this.streamTraffic?.store.open(processClock),
+      history: (processClock) => (this.streamTraffic ?? this.options.workload)?.store.open(processClock),
       broker: {
         limits: {
           taskBytes: 64 * 1024,
@@ -209,6 +221,7 @@ export class World implements StreamEnvironment, Tap {
           mailboxBytes: 1024 * 1024,
           memoryHighWaterBytes: 1,
           ...this.streamTraffic?.limits,
+          ...this.options.workload?.limits,
         },
         delivery: {
           maxAttempts: MAX_ATTEMPTS,
@@ -216,6 +229,7 @@ export class World implements StreamEnvironment, Tap {
           maxRunMs: 0,
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
+        throttles: () => this.options.workload?.throttles ?? Throttles.none,
         abortGraceMs: ABORT_GRACE_MS,
         retention: {
           taskMs: kept,
@@ -390,9 +404,11 @@ export class World implements StreamEnvironment, Tap {
 
   private addClient(name: string, behavior: ClientBehavior): void {
     const streams = this.streamTraffic?.streams;
-    this.clients.push(
-      streams ? new StreamingClient(name, behavior, this, streams) : new SimClient(name, behavior, this),
-    );
+    if (streams) this.clients.push(new StreamingClient(name, behavior, this, streams));
+    else
+      this.clients.push(
+        this.options.workload?.createClient(name, behavior, this) ?? new SimClient(name, behavior, this),
+      );
   }
 
   // The environment of clients
