@@ -946,6 +946,7 @@ export class ClusterWorld implements StreamEnvironment {
         origin: '',
         namespace: '',
         guard: () => undefined,
+        requireParent: () => {},
         ack,
         assigned: () => {},
         recipients: () => {},

@@ -227,6 +227,7 @@ export class ScheduleWorld implements Tap {
       origin: '',
       namespace: '',
       guard: () => undefined,
+      requireParent: () => {},
       ack,
       assigned() {},
       recipients() {},

@@ -96,6 +96,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements ClientEnvi
       origin: '',
       namespace: '',
       guard: () => undefined,
+      requireParent: () => {},
       ack: new BatchAck(1, () => ledger.answered(id, undefined)),
       assigned: () => {},
       recipients: () => {},

@@ -470,6 +470,7 @@ export class World implements StreamEnvironment, Tap {
         origin: '',
         namespace: '',
         guard: () => undefined,
+        requireParent: () => {},
         ack,
         assigned: () => {},
         recipients: () => {},
