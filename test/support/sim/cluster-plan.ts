@@ -64,6 +64,8 @@ export interface ClusterPlan {
   readonly dedupCapacity: number;
   /** Whether clients ask which of their tasks are duplicates. */
   readonly checksDuplicates: boolean;
+  /** How much longer than usual the last tasks may make no progress, in milliseconds. */
+  readonly stallMs?: number;
 }
 
 /** Draws a plan: most clusters have some kinds of faults, a few have all of them or none. */

@@ -1028,7 +1028,7 @@ export class ClusterWorld implements StreamEnvironment {
       this.cancelSchedules(since);
       return this.convergenceProblems().next().done === true;
     };
-    this.until('all is done', done, CONVERGENCE_MS, left);
+    this.until('all is done', done, CONVERGENCE_MS + (this.plan.stallMs ?? 0), left);
     this.check();
   }
 

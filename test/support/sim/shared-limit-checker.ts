@@ -2,6 +2,8 @@ import { Broker } from '../../../src/broker/broker.ts';
 import { LeaseTable } from '../../../src/broker/owner/lease-table.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
 import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
+import { SharedLimits } from '../../../src/broker/shared-limits.ts';
+import type { UsageReport } from '../../../src/core/shared-limit.ts';
 import { GRANT_MS } from '../../../src/core/shared-limit.ts';
 import type { Limit } from '../../../src/core/throttles.ts';
 import { sharedName } from '../../../src/core/throttles.ts';
@@ -35,15 +37,23 @@ export interface Start {
   readonly at: number;
 }
 
+/** The owner of a shard, and since when it serves. */
+interface Serving {
+  readonly owner: Owner;
+  readonly since: number;
+  /** The owners that it has heard of in time, if it is a divider, as `shard/epoch`. */
+  readonly heard: Set<string>;
+}
+
 /** Checks every delivery of a cluster against two shared limits. A violation is left in the ledger. */
 export class SharedLimitChecker {
   readonly starts: Start[] = [];
   private readonly options: SharedLimitCheckerOptions;
   private readonly owners = new Map<LeaseTable, Owner>();
-  /** The owner with the latest epoch, by shard, and since when it serves. */
-  private readonly latest = new Map<number, { readonly owner: Owner; readonly since: number }>();
-  /** The slots that each owner has leased. Leases that a returning worker has reclaimed may exceed the limit. */
-  private readonly leased = new Map<LeaseTable, Set<number>>();
+  /** The owner with the latest epoch, by shard. */
+  private readonly latest = new Map<number, Serving>();
+  /** The starts of each owner, by slot. Leases that a returning worker has reclaimed may exceed the limit. */
+  private readonly leased = new Map<LeaseTable, Map<number, Start>>();
 
   constructor(options: SharedLimitCheckerOptions) {
     this.options = options;
@@ -55,6 +65,10 @@ export class SharedLimitChecker {
       replace<Broker, [Owner]>(Broker, 'onShardServed', (_, original, [owner]) => {
         this.served(owner);
         return original(owner);
+      }),
+      replace<SharedLimits, [Owner, UsageReport]>(SharedLimits, 'divide', (_, original, args) => {
+        this.reported(...args);
+        return original(...args);
       }),
       replace<LeaseTable, [number]>(LeaseTable, 'grant', (self, original, args) => {
         const lease = original(...args);
@@ -70,30 +84,49 @@ export class SharedLimitChecker {
 
   private served(owner: Owner): void {
     this.owners.set(owner.leaseTable, owner);
-    this.leased.set(owner.leaseTable, new Set());
+    this.leased.set(owner.leaseTable, new Map());
     if (owner.currentEpoch.counter > (this.latest.get(owner.shard)?.owner.currentEpoch.counter ?? -1))
-      this.latest.set(owner.shard, { owner, since: this.options.clock.now() });
+      this.latest.set(owner.shard, { owner, since: this.options.clock.now(), heard: new Set() });
+  }
+
+  private reported(divider: Owner, { member, epoch }: UsageReport): void {
+    const { owner, since, heard } = this.latest.get(divider.shard)!;
+    if (owner === divider && this.options.clock.now() < since + GRANT_MS)
+      heard.add(`${parseInt(member)}/${epoch}`);
+  }
+
+  private dividerOf(limit: Limit): Serving {
+    return this.latest.get(fnv1aText(sharedName(limit)) % this.options.shards)!;
+  }
+
+  /** Whether the start was under a former divider, and its owner has not reached the new one in time. */
+  private isMissed(limit: Limit, { owner, at }: Start): boolean {
+    const { since, heard } = this.dividerOf(limit);
+    const isBefore = at < since + GRANT_MS && since + GRANT_MS <= this.options.clock.now();
+    return isBefore && !heard.has(`${owner.shard}/${owner.currentEpoch.counter}`);
   }
 
   private granted(owner: Owner, slot: number): void {
     const { to: mailbox, cost: estimate } = fieldsOf(owner.state, slot);
     const start = { owner, mailbox, estimate, at: this.options.clock.now() };
-    this.leased.get(owner.leaseTable)!.add(slot);
+    this.leased.get(owner.leaseTable)!.set(slot, start);
     this.checkRate(start);
     this.checkConcurrency();
     this.starts.push(start);
   }
 
   private checkRate(start: Start): void {
-    const { rate, realCost, shards } = this.options;
+    const { rate, realCost } = this.options;
     const from = start.at - rate.perMs;
     // The grants of a former divider outlive it.
-    const isDividerNew = this.latest.get(fnv1aText(sharedName(rate)) % shards)!.since + GRANT_MS > from;
+    const isDividerNew = this.dividerOf(rate).since + GRANT_MS > from;
     const isKnown = ({ owner }: Start): boolean =>
       !isDividerNew || this.latest.get(owner.shard)!.owner === owner;
     if (!isKnown(start)) return;
     const used = this.starts
-      .filter((earlier) => earlier.at > from + ROUNDING_MS && isKnown(earlier))
+      .filter(
+        (earlier) => earlier.at > from + ROUNDING_MS && isKnown(earlier) && !this.isMissed(rate, earlier),
+      )
       .reduce((sum, { estimate }) => sum + realCost(estimate), 0);
     // A task that costs more than the limit may start when nothing else counts.
     if (used > 0 && used + start.estimate > rate.max)
@@ -103,9 +136,12 @@ export class SharedLimitChecker {
   }
 
   private checkConcurrency(): void {
-    const { max } = this.options.concurrency;
+    const { concurrency } = this.options;
+    const { max } = concurrency;
     const running = [...this.latest.values()].flatMap(({ owner: { leaseTable } }) =>
-      [...this.leased.get(leaseTable)!].filter((slot) => leaseTable.isHeld(slot)),
+      [...this.leased.get(leaseTable)!].filter(
+        ([slot, start]) => leaseTable.isHeld(slot) && !this.isMissed(concurrency, start),
+      ),
     ).length;
     if (running > max) this.fail(`the concurrency limit of ${max} is exceeded: ${running} tasks run`);
   }

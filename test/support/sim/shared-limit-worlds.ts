@@ -21,6 +21,8 @@ const WORKERS = 3;
 const WARM_UP_MS = 6000;
 /** For how many periods there is more work than the rate limit allows. */
 const PERIODS = 3;
+/** How long the last report of a former owner may keep capacity unused, in milliseconds. */
+const STALL_MS = 18_000;
 const MIN_UTILIZATION = 0.95;
 const INJECTED: readonly Fault[] = [
   'crash',
@@ -50,7 +52,7 @@ export function runSharedLimits(seed: number, trace?: Trace): void {
   const random = new SeededRandom(~seed);
   const weights = weightsOf((fault) => (INJECTED.includes(fault) ? random.below(4) : 0));
   run(seed, trace, {
-    plan: { weights, faultMs: 700 + random.below(3000) },
+    plan: { weights, faultMs: 700 + random.below(3000), stallMs: STALL_MS },
     concurrency: 1 + random.below(4),
     workMs: [20, 200, 1000][random.below(3)]!,
     estimate: () => (random.chance(0.02) ? 2 * RATE.max : 20 + random.below(150)),
