@@ -9,7 +9,7 @@ import { SerialKeys } from '../../../src/core/shard/serial-keys.ts';
 import { NONE, State } from '../../../src/core/shard/task-table.ts';
 import type { Done } from '../../../src/std/done.ts';
 import { BusyPolicy } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { PlantedBug } from './planted.ts';
+import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
 
 /** The bugs, by description. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { InvariantViolation } from './ledger.ts';
-import type { PlantedBug } from './planted.ts';
+import type { PlantedBug } from './planted-bug.ts';
 import type { RunSeed } from './simulations.ts';
 import { SIMULATIONS } from './simulations.ts';
 

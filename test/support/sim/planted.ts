@@ -1,19 +1,7 @@
-import type { SIMULATIONS } from './simulations.ts';
-
 type Method = (...args: never[]) => unknown;
 
 /** Restores a class. */
 export type Remove = () => void;
-
-/** A bug that a simulation must detect. */
-export interface PlantedBug {
-  readonly plant: () => Remove;
-  readonly simulation: keyof typeof SIMULATIONS;
-  /** A seed that detects the bug. */
-  readonly hint: number;
-  /** The violations that this bug explains. */
-  readonly symptom: RegExp;
-}
 
 /**
  * Plants a bug: replaces a method or getter of a class by a function that gets the object, the original and the

@@ -1,7 +1,7 @@
 import { Gate } from '../../../src/broker/owner/gate.ts';
 import type { UsageReport } from '../../../src/core/shared-limit.ts';
 import { SharedLimit } from '../../../src/core/shared-limit.ts';
-import type { PlantedBug } from './planted.ts';
+import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
 
 /** The bugs, by description. */

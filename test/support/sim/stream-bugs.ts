@@ -9,7 +9,8 @@ import { EventKind, TaskStream } from '../../../src/core/shard/task-streams.ts';
 import { SettlementScan, Verdict } from '../../../src/wire/native/client-frame.ts';
 import type { LeaseId } from '../../../src/wire/native/lease.ts';
 import { WriteScan } from '../../../src/wire/native/write-scan.ts';
-import type { PlantedBug, Remove } from './planted.ts';
+import type { PlantedBug } from './planted-bug.ts';
+import type { Remove } from './planted.ts';
 import { replace, together } from './planted.ts';
 
 /** The bugs, by description. */

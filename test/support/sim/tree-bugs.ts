@@ -10,7 +10,8 @@ import type { CopiedTask } from '../../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../../src/wire/records/owner-record.ts';
 import { decodeExtensions, encodeExtensions } from '../../../src/wire/records/task-snapshot.ts';
 import type { TaskEnded, TreeMessage } from '../../../src/wire/records/tree-message.ts';
-import type { PlantedBug, Remove } from './planted.ts';
+import type { PlantedBug } from './planted-bug.ts';
+import type { Remove } from './planted.ts';
 import { replace } from './planted.ts';
 
 /** The bugs, by description. */
