@@ -20,6 +20,9 @@ import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 import { childEntry, inheritedFrom } from './inheritance.ts';
 import { withLiveTask } from './live-task.ts';
 
+/** How many creations begin in one turn of the event loop. Each takes about 0.1 ms, and a batch may have 10,000. */
+const MAX_PER_TICK = 100;
+
 type AddChild = NewChild & Pick<PublishedChild, 'hasRoom'>;
 
 /**
@@ -30,6 +33,8 @@ export class ChildCreator {
   private readonly clock: Clock;
   private readonly getInherited: TaskRpc<undefined, Task>;
   private readonly addChild: TaskRpc<AddChild, ChildStatus>;
+  /** The creations that have not begun, in order of arrival. */
+  private readonly waiting: (() => void)[] = [];
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
@@ -51,7 +56,17 @@ export class ChildCreator {
   }
 
   /** Calls `done` when the sub-task is in the log of its shard, or is refused. */
-  create({ task, head, partition, shard, hasRoom }: PublishedChild, done: Done<ChildStatus>): void {
+  create(child: PublishedChild, done: Done<ChildStatus>): void {
+    if (this.waiting.push(() => this.begin(child, done)) === 1) this.clock.soon(() => this.beginSome());
+  }
+
+  private beginSome(): void {
+    const some = this.waiting.splice(0, MAX_PER_TICK);
+    if (this.waiting.length > 0) this.clock.soon(() => this.beginSome());
+    for (const begin of some) begin();
+  }
+
+  private begin({ task, head, partition, shard, hasRoom }: PublishedChild, done: Done<ChildStatus>): void {
     const { to, id, type, cost } = task;
     const parent = task.parent!;
     const namespace = namespaceOf(to);
