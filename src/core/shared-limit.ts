@@ -1,7 +1,7 @@
 /** How long a member may use a grant, counted from when it sent its report, in milliseconds. */
 export const GRANT_MS = 3000;
 /** The shortest interval between periodic reports, in milliseconds. */
-export const MIN_REPORT_MS = 20;
+export const MIN_REPORT_MS = 10;
 /** The longest one, in milliseconds. It is well below {@link GRANT_MS}, after which a member loses its place in the line. */
 export const MAX_REPORT_MS = 1000;
 

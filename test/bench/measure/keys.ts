@@ -51,7 +51,7 @@ processes, in reverse order in every other turn. A ratio is the median of the ra
 
 /** Measures what serial and fairness keys cost, for the tasks that have them and for those that don't. */
 export async function keys(rig: Rig): Promise<Report> {
-  const turns = rig.quick ? 1 : 3;
+  const turns = rig.quick ? 1 : 5;
   const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2000, measureMs: 1500 };
   const backlog = rig.quick ? 100_000 : 1_000_000;
   const script = extractBaseline();
