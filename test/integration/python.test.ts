@@ -41,9 +41,10 @@ describe('the Python SDK', () => {
     expect((await python.evaluate(programs[4]!)).stdout).toBe("{'euros': 3.5}\nTrue ['prices']\n");
     expect((await python.evaluate(programs[5]!)).stdout).toBe("A\nAB\nABC\n{'letters': 3}\n");
     expect((await python.evaluate(programs[6]!)).stdout).toBe('approved: 40 euros\n');
-    expect((await python.evaluate(programs[7]!)).stdout).toContain('counter type:count-words\n');
-    expect(programs).toHaveLength(9);
-    await python.evaluate(programs[8]!.replace('"agenthub"', '"./agenthub"'));
+    expect((await python.evaluate(programs[7]!)).stdout).toBe('10\n');
+    expect((await python.evaluate(programs[8]!)).stdout).toContain('counter type:count-words\n');
+    expect(programs).toHaveLength(10);
+    await python.evaluate(programs[9]!.replace('"agenthub"', '"./agenthub"'));
     const hub = await connect({ address, agent: 'asker' });
     expect((await hub.request({ capability: 'review', payload: 'two words' })).text()).toBe(
       '2 words, well chosen',
