@@ -34,6 +34,8 @@ func (j *job) finish() *Error {
 	if j.waits.cancel != nil {
 		j.waits.cancel(errHandlerReturned)
 	}
+	// A settlement needs no slot.
+	o.withdrawAcquire()
 	_ = o.await(o.ctx, func() bool { return len(o.writes) == 0 && j.publishes == 0 })
 	return o.refusal
 }

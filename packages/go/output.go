@@ -67,7 +67,7 @@ type output struct {
 type write struct {
 	message *pb.Write
 	size    int
-	// A write that was sent must not change, because the broker may have stored it.
+	// The content of a write that was sent must not change, because the broker may have stored it.
 	sent bool
 }
 
@@ -110,6 +110,18 @@ func (o *output) changeSlot(change pb.SlotChange) uint32 {
 	message := o.extend(fieldOverhead)
 	message.Slot = change
 	return message.Number
+}
+
+// withdrawAcquire turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse. The write can't
+// be dropped, because output may share it or follow it. The broker may store either version.
+func (o *output) withdrawAcquire() {
+	for _, each := range o.writes {
+		if each.message.Slot == pb.SlotChange_SLOT_CHANGE_ACQUIRE {
+			// A copy, because the connection may be encoding the message.
+			each.message = proto.Clone(each.message).(*pb.Write)
+			each.message.Slot = pb.SlotChange_SLOT_CHANGE_RELEASE
+		}
+	}
 }
 
 // extend returns the last write, or a new one if that can't take size more bytes.

@@ -10,8 +10,8 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// childIDs derives the IDs of the sub-tasks of one delivery. All SDKs derive the same IDs, so that any worker can retry
-// the parent.
+// childIDs derives the IDs of the sub-tasks of one delivery. The same key, or the same encoded payload, gives the same ID
+// in every delivery and SDK. SDKs may encode equal values differently.
 type childIDs struct {
 	mu sync.Mutex
 	// The number of sub-tasks without a key, by the hash of their mailbox, type and payload.

@@ -132,6 +132,28 @@ func TestHandlerThatReturnsEndsItsRequestsWithoutAcquiring(t *testing.T) {
 	}
 }
 
+func TestHandlerThatReturnsWhileAThrottleRefusesItsSlotIsSettledWithoutIt(t *testing.T) {
+	b, client := startScripted(t)
+	handler := b.deliver(client, 1)[0]
+	stop, _ := handler.startRequest()
+	b.expectRelease()
+	stop()
+	acquire := b.nextAcquire()
+	handler.mustEmit(t, "last")
+	handler.end <- nil
+	untilSession(t, client, "the handler has returned", func(*session) bool { return handler.job.output.ended })
+	b.answerWrite(acquire, &pb.Refusal{Code: uint32(codes.ResourceExhausted), RetryAfterMs: 1})
+	b.answerWrite(b.expectSlot(b.nextWrite(), pb.SlotChange_SLOT_CHANGE_RELEASE))
+	last := b.nextWrite()
+	if got := last.Writes[0]; got.Number != 3 || !slices.Equal(textsOf(got), []string{"last"}) {
+		t.Fatal(got)
+	}
+	b.answerWrite(last)
+	if got := b.nextSettlement(); got.GetCompleted() == nil {
+		t.Error(got)
+	}
+}
+
 func TestParentIsSettledAfterItsSubtasksAreAcknowledged(t *testing.T) {
 	b, client := startScripted(t)
 	handlers := b.deliver(client, 2)

@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,8 +13,8 @@ import (
 
 // SubtaskOptions configure [Task.Request] and [Task.Publish]. All of them are optional.
 type SubtaskOptions struct {
-	// Key identifies the sub-task among those of its parent for the same mailbox. Set it if the payload may differ between
-	// attempts. Default: the type, the payload, and the number of equal calls before this one.
+	// Key identifies the sub-task among those of its parent for the same mailbox. Set it if the encoded payload may differ
+	// between attempts. Default: the type, the encoded payload, and the number of equal calls before this one.
 	Key string
 	// Detached lets the sub-task outlive its parent. It does not get the parent's deadline, and is the root of its own tree.
 	Detached bool
@@ -57,7 +58,7 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 
 // Publish creates a sub-task like [Task.Request], but returns when the broker has stored it, and keeps the handler's
 // slot. Unless the sub-task is detached, it is cancelled when this task ends. To request its result later with the same
-// key, set KeepResult.
+// key, set KeepResult. Only then does Requester default to the client's agent.
 //
 // Publish is safe for concurrent use. The task is not settled while a call is in progress.
 func (t *Task) Publish(ctx context.Context, input TaskInput, options *SubtaskOptions) (Receipt, error) {
@@ -67,6 +68,10 @@ func (t *Task) Publish(ctx context.Context, input TaskInput, options *SubtaskOpt
 	child, err := t.job.newChild(input, options)
 	if err != nil {
 		return Receipt{}, err
+	}
+	if child.KeepResult {
+		// The broker keeps a result only for a requester.
+		child.Requester = cmp.Or(child.Requester, t.job.client.agent)
 	}
 	ctx, cancel := t.job.callContext(ctx, t.job.output.ctx)
 	defer cancel()

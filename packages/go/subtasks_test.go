@@ -47,6 +47,27 @@ func TestInvalidSubtasksAreRefusedWithTheCause(t *testing.T) {
 	}
 }
 
+func TestRequestGetsTheKeptResultOfAPublishedSubtask(t *testing.T) {
+	m := newKeyedMailbox(t)
+	startWorker(t, m.client, m.name, func(ctx context.Context, task *Task) (any, error) {
+		if task.Parent != nil {
+			return task.Payload, nil
+		}
+		options := &SubtaskOptions{Key: "early"}
+		if _, err := task.Publish(ctx, TaskInput{To: m.name, Payload: "published", KeepResult: true}, options); err != nil {
+			return nil, err
+		}
+		result, err := task.Request(ctx, TaskInput{To: m.name, Payload: "requested"}, options)
+		if err != nil {
+			return nil, Permanent(err)
+		}
+		return result.Payload, nil
+	}, nil)
+	if result := mustRequest(t, m.client, TaskInput{To: m.name}); string(result.Payload) != "published" {
+		t.Error(result)
+	}
+}
+
 func TestHandlersThatAskTheirOwnCapabilityFinishWithinTheLimit(t *testing.T) {
 	for _, each := range []struct {
 		concurrency, limit int

@@ -90,7 +90,8 @@ export interface TaskContext {
   ) => Promise<TaskResult>;
   /**
    * Starts a sub-task like {@link request}, but keeps the slot and does not wait for a result. Unless it is `detached`,
-   * the sub-task is cancelled when this task ends. It has no requester by default.
+   * the sub-task is cancelled when this task ends. To request its result later with the same key, set
+   * `keepResult`. Only then does the requester default to that of {@link request}.
    */
   readonly publish: (task: SubtaskInput, options?: SubtaskPublishOptions) => Promise<TaskHandle>;
 }
@@ -229,6 +230,8 @@ export class Job implements TaskContext {
   end(): Promise<void> | undefined {
     this.hasEnded = true;
     if (this.subtasks === undefined) return this.writer?.whenAcknowledged();
+    // A settlement needs no slot.
+    this.writer?.withdrawAcquire();
     return this.subtasks.end().then(() => this.writer?.whenAcknowledged());
   }
 

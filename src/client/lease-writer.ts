@@ -1,4 +1,4 @@
-import type { SlotChange } from '../wire/gen/agenthub/v1/session_pb.ts';
+import { SlotChange } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { ContentValue, Write } from '../wire/native/client-batch.ts';
 import type { Delivery } from './delivery.ts';
 
@@ -69,6 +69,16 @@ export class LeaseWriter {
     return this.store({ slot, bytes: 0 });
   }
 
+  /**
+   * Turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse. The write can't be dropped,
+   * because output may share it or follow it. The broker may store either version.
+   */
+  withdrawAcquire(): void {
+    this.items = this.items.map((item) =>
+      item.slot === SlotChange.ACQUIRE ? { ...item, slot: SlotChange.RELEASE } : item,
+    );
+  }
+
   /** Resolves when everything is acknowledged. Rejects if writing has stopped. */
   whenAcknowledged(): Promise<void> {
     return this.stopped ?? (this.items.length === 0 ? RESOLVED : (this.idle ??= ignorable()).promise);
@@ -85,8 +95,8 @@ export class LeaseWriter {
   }
 
   /**
-   * The write to send. It stays the same until it is {@link acknowledged}, and has at most `maxBytes` unless its first
-   * item is larger.
+   * The write to send. Its content stays the same until it is {@link acknowledged}. It has at most `maxBytes` unless its
+   * first item is larger.
    */
   currentWrite(maxBytes: number): Write & { readonly bytes: number } {
     this.inFlight ||= this.countWithin(maxBytes);

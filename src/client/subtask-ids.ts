@@ -6,8 +6,8 @@ const ID_DIGITS = 32;
 type Part = string | Uint8Array;
 
 /**
- * Derives the ids of the sub-tasks of one delivery. Every delivery of the parent derives the same ids, in every SDK, so
- * that a retry finds the sub-tasks of earlier attempts.
+ * Derives the ids of the sub-tasks of one delivery. The same key, or the same encoded payload, gives the same id in every
+ * delivery and SDK, so that a retry finds the sub-tasks of earlier attempts. SDKs may encode equal values differently.
  */
 export class SubtaskIds {
   private readonly parent: readonly Part[];

@@ -20,8 +20,8 @@ export type SubtaskInput = Omit<TaskInput, 'id' | 'parent' | 'repeat'>;
 /** The options that `context.request` and `context.publish` add to those of the hub. */
 export interface SubtaskOptions {
   /**
-   * Identifies the sub-task among those of its parent in the same mailbox. Set it if the payload may differ between
-   * attempts. Default: the type and the payload identify it, and equal calls are numbered.
+   * Identifies the sub-task among those of its parent in the same mailbox. Set it if the encoded payload may differ
+   * between attempts. Default: the type and the encoded payload identify it, and equal calls are numbered.
    */
   readonly key?: string | undefined;
   /** The sub-task outlives its parent, does not get its deadline, and is the root of its own sub-tasks. */
@@ -44,7 +44,7 @@ export type IdDerivation = (task: OutgoingTask) => string;
 export interface SubtaskSender {
   /** Validates a task that is only published, and gives it the id that `idOf` returns. */
   prepare(task: TaskInput, idOf: IdDerivation): OutgoingTask;
-  /** The same for a request, whose options are validated, too. */
+  /** The same for a task whose result is wanted, so that it gets a requester. The options are validated, too. */
   prepareRequest(task: TaskInput, options: RequestOptions, idOf: IdDerivation): OutgoingTask;
   publish(
     task: OutgoingTask,
@@ -152,7 +152,10 @@ export class Subtasks {
     const { retry = true } = options;
     const durability = durabilityNumber(options.durability);
     const { input, idOf } = this.childOf(task, options);
-    const child = this.sender.prepare({ ...input, requester: input.requester ?? '' }, idOf);
+    // The broker keeps a result only for a requester.
+    const child = input.keepResult
+      ? this.sender.prepareRequest(input, {}, idOf)
+      : this.sender.prepare({ ...input, requester: input.requester ?? '' }, idOf);
     const published = this.sender.publish(child, durability, () => retry && !this.isAborted, this.job.trace);
     this.track(published);
     return published;

@@ -6,6 +6,8 @@ export class WaitingHandlers {
   private readonly waiting = new Set<Delivery>();
   /** Those that can continue as soon as they have a slot, oldest first. */
   private readonly ready = new Map<Delivery, () => void>();
+  /** Those that have got a slot again, and still hold it. */
+  private readonly resumed = new Set<Delivery>();
 
   /** @param assignSlots gives the worker's free slots to ready handlers, and then to new tasks */
   constructor(assignSlots: () => void) {
@@ -16,6 +18,11 @@ export class WaitingHandlers {
     return this.waiting.size;
   }
 
+  /** Whether a handler holds a slot that the broker may have counted as free when it delivered a task. */
+  get hasResumed(): boolean {
+    return this.resumed.size > 0;
+  }
+
   has(delivery: Delivery): boolean {
     return this.waiting.has(delivery);
   }
@@ -24,6 +31,7 @@ export class WaitingHandlers {
   add(delivery: Delivery): void {
     this.waiting.add(delivery);
     this.ready.delete(delivery);
+    this.resumed.delete(delivery);
     // The next handler must not start inside the call of this one.
     void Promise.resolve().then(this.assignSlots);
   }
@@ -39,6 +47,7 @@ export class WaitingHandlers {
     if (this.ready.size === 0) return false;
     const [delivery, resume] = this.ready.entries().next().value!;
     this.remove(delivery);
+    this.resumed.add(delivery);
     resume();
     return true;
   }
@@ -46,5 +55,6 @@ export class WaitingHandlers {
   /** Removes a handler. Unless it has ended, it counts against the concurrency again, even if no slot is free. */
   remove(delivery: Delivery): void {
     if (this.waiting.size > 0 && this.waiting.delete(delivery)) this.ready.delete(delivery);
+    if (this.hasResumed) this.resumed.delete(delivery);
   }
 }

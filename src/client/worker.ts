@@ -148,7 +148,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   private readonly queue: Delivery[] = [];
   private readonly gate: StartGate;
   private readonly hold: MailboxHold;
-  /** Queued tasks that wait for an aborted handler or a probe. That wait must not use up their time limits. */
+  /** Queued tasks that wait for an aborted or resumed handler, or a probe. That wait must not use up their time limits. */
   private readonly deferred = new WeakSet<Delivery>();
   /** Number of tasks started so far. */
   private startedCount = 0;
@@ -282,6 +282,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     const { queue, gate, waitingHandlers } = this;
     while (!this.isFull && waitingHandlers.resumeNext());
     while (queue.length > 0 && !this.isFull && gate.admit()) this.begin(queue.shift()!);
+    if (waitingHandlers.hasResumed && this.isFull) this.deferQueued();
   }
 
   private releaseQueue(): void {

@@ -86,7 +86,8 @@ class Hub(Session):
         self._publisher = Publisher(self, self._traces)
         self._requester = Requester(self, self._publisher, self._traces, self._agent)
         self._readers = ReaderPool(self)
-        self._workers = Workers(Senders(self, self._threads, self._publisher, self._submit_subtask), self._traces)
+        senders = Senders(self, self._threads, self._publisher, self._agent, self._submit_subtask)
+        self._workers = Workers(senders, self._traces)
         self._stalls = StallDetector(self, self._workers)
         # Reads the results of requests, even while the session is closing.
         self._replies: Worker | None = None

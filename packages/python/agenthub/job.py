@@ -91,16 +91,17 @@ class Job:
     ) -> "Request":
         """Like `Hub.request`, for a sub-task. It inherits this task's conversation, priority, deadline and trace.
 
-        The id derives from the mailbox and `key`, or else from the mailbox, type, payload and the number of equal calls
-        before. So a retry of this task gets the kept result. An `id` raises ValueError.
+        The id derives from the mailbox and `key`, or else from the mailbox, type, encoded payload and the number of
+        equal calls before. So a retry of this task gets the kept result. An `id` raises ValueError.
 
         While any request is pending, the handler has no slot. It takes one again before the last request completes.
         Cancelling a request ends only the wait. The broker cancels the sub-task when this task ends, unless it is
         `detached`.
         """
         child = subtask(mailbox, payload, key, detached, fields)
-        if not child.keep_result:
+        if fields.get("keep_result") is False:
             raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
+        child.keep_result = True
         return self._open_subtasks().request(child, key, on_progress, on_question)
 
     def publish(
@@ -114,7 +115,8 @@ class Job:
     ) -> Answer[PublishAck]:
         """Creates a sub-task like `request`, but the answer is the broker's ack, and the handler keeps its slot.
 
-        This task ends only after the ack. The sub-task is cancelled then, unless it is `detached`.
+        This task ends only after the ack. The sub-task is cancelled then, unless it is `detached`. To request its
+        result later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
         """
         child = subtask(mailbox, payload, key, detached, fields)
         return self._open_subtasks().publish(child, key)

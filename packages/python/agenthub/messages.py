@@ -254,7 +254,7 @@ def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.T
 
 
 def subtask(mailbox: str, payload: object, key: str, detached: bool, fields: TaskFields) -> task_pb2.Task:
-    """Like `task`, for a sub-task that still lacks its id and its parent's name. Its result is kept by default."""
+    """Like `task`, for a sub-task that still lacks its id and its parent's name."""
     if fields.get("id") is not None:
         raise ValueError("the id of a sub-task is derived from its parent: pass a key instead of an id")
     checked_text(key, "key")
@@ -263,7 +263,7 @@ def subtask(mailbox: str, payload: object, key: str, detached: bool, fields: Tas
     others = fields.copy()
     keep_result = others.pop("keep_result", None)
     built = task(mailbox, payload, **others)
-    built.keep_result, built.parent.detached = keep_result is not False, detached
+    built.keep_result, built.parent.detached = bool(keep_result), detached
     return built
 
 

@@ -31,6 +31,8 @@ class PendingWrite:
 
     write: session_pb2.Write
     size: int = 0
+    # Set once the write is in flight.
+    item: Item | None = None
     acknowledged: Answer[None] = field(default_factory=running_answer)
 
 
@@ -75,6 +77,8 @@ class Output:
         """Refuses further writes. Returns the answer of the last one, if that is still pending."""
         with self._session._lock:
             self.has_ended = True
+            # A settlement needs no slot.
+            self._withdraw_acquire()
             return self._pending[-1].acknowledged if self._pending else None
 
     def finish(self) -> None:
@@ -83,6 +87,17 @@ class Output:
             last.result()
         if self._error:
             raise self._error
+
+    def _withdraw_acquire(self) -> None:
+        """Turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse.
+
+        The write can't be dropped, because output may share it or follow it. The broker may store either version.
+        """
+        for pending in self._pending:
+            if pending.write.slot == session_pb2.SLOT_CHANGE_ACQUIRE:
+                pending.write.slot = session_pb2.SLOT_CHANGE_RELEASE
+                if pending.item:
+                    pending.item.data = pending.write.SerializeToString()
 
     def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
         if self.has_ended:
@@ -105,8 +120,9 @@ class Output:
         return pending
 
     def _send(self) -> None:
-        data = self._pending[0].write.SerializeToString()
-        self._session._send_reliably(Item("write", data, self._answered, feature="output and saved state"))
+        first = self._pending[0]
+        first.item = Item("write", first.write.SerializeToString(), self._answered, feature="output and saved state")
+        self._session._send_reliably(first.item)
 
     def _answered(self, item: Item) -> None:
         if self._error:

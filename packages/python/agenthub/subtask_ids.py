@@ -1,4 +1,4 @@
-"""Derives the ids of sub-tasks, in the same way as the other SDKs."""
+"""Derives the ids of sub-tasks, with the same hash as the other SDKs."""
 
 import hashlib
 from collections import Counter
@@ -7,7 +7,11 @@ from agenthub.v1 import session_pb2, task_pb2
 
 
 class SubtaskIds:
-    """The ids for one delivery. A retry of the task gets the same ids, in any order of calls. Not thread-safe."""
+    """The ids for one delivery. Not thread-safe.
+
+    The same key, or the same encoded payload, gives the same id in a retry, in any order of calls. Equal values may be
+    encoded differently by another SDK or, if they are unordered, by another process.
+    """
 
     def __init__(self, delivery: session_pb2.Delivery) -> None:
         self._parent = delivery.task.to, delivery.task.id, str(delivery.accepted_at_ms)

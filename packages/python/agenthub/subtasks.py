@@ -27,6 +27,7 @@ class Senders:
     session: Session
     threads: Threads
     publisher: Publisher
+    agent: str
     submit: Callable[[task_pb2.Task, Request, OnQuestion | None], Answer[None]]
     """Sends a request. The answer is done when the broker has answered its publish."""
 
@@ -74,6 +75,9 @@ class Subtasks:
     def publish(self, child: task_pb2.Task, key: str) -> Answer[PublishAck]:
         """Publishes the child, and keeps the slot."""
         publisher = self._senders.publisher
+        if child.keep_result:
+            # The broker keeps a result only for a requester.
+            child.requester = child.requester or self._senders.agent
         with self._sending(child, key):
             ack = publisher.publish(child)
             self._hold_settlement(ack)

@@ -112,9 +112,15 @@ class Worker:
         if self._has_free_slot():
             self._start(attempt)
         else:
-            # The broker does not count aborted handlers. The wait for a slot must not use up this task's time limit.
+            # The broker does not count aborted handlers, and a delivery may cross with a handler that resumes.
             self._waiting[attempt] = None
-            self._session._extend(delivery.lease, 2 * ABORT_GRACE_S)
+            self._extend_while_waiting(attempt)
+
+    def _extend_while_waiting(self, attempt: Attempt) -> None:
+        """Keeps the wait for a slot from using up the task's time limit."""
+        if attempt in self._waiting:
+            self._session._extend(attempt.delivery.lease, 2 * ABORT_GRACE_S)
+            self._session._later(ABORT_GRACE_S * 1000, partial(self._extend_while_waiting, attempt))
 
     def _has_free_slot(self) -> bool:
         # A window of 0 leaves the limit to the broker.

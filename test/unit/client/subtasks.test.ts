@@ -146,7 +146,7 @@ describe('context.request', () => {
     [{ ...CHILD, parent: { mailbox: 'a', id: 'b' } }, {}, 'task.parent'],
     [{ ...CHILD, repeat: { cron: '* * * * *' } }, {}, 'task.repeat'],
     [{ ...CHILD, budget: 1.5 }, {}, 'task.budget'],
-    ['child' as TaskInput, {}, 'task'],
+    ['child' as unknown as TaskInput, {}, 'task'],
     [CHILD, { key: 5 }, 'key'],
     [CHILD, { detach: true }, 'detach'],
   ])('%j with the options %j is refused, and the handler keeps its slot', async (task, options, field) => {
@@ -261,6 +261,49 @@ describe('the slot of a waiting handler', () => {
     expect(worker.started).toEqual(['t1', 't2']);
   });
 
+  test.each([false, true])(
+    'a handler that ends while a throttle refuses its slot is settled without it (with output: %s)',
+    async (hasOutput) => {
+      const worker = await TestWorker.start();
+      await worker.wait();
+      await worker.succeed(0);
+      await worker.ackWrite(NO_SLOT);
+      if (hasOutput) void worker.context.emit('last');
+      await worker.finish(0);
+      await worker.broker.pass(50);
+      await worker.ackWrite();
+      if (hasOutput) await worker.ackWrite();
+      expect(worker.writes).toEqual([
+        '1 release',
+        '2 acquire',
+        '2 release',
+        ...(hasOutput ? ['3 output'] : []),
+      ]);
+      expect(worker.verdicts).toEqual(['completed']);
+    },
+  );
+
+  test.each(['before', 'after'])(
+    'a task that arrives %s a handler resumes does not use its time limit while it waits',
+    async (when) => {
+      const worker = await TestWorker.start();
+      const extensions = (): number[] =>
+        worker.broker.link.frames.flatMap(({ extend }) => extend).map(({ runMs }) => runMs);
+      await worker.wait();
+      await worker.deliver(2);
+      if (when === 'before') await worker.deliver(3);
+      await worker.succeed(0);
+      await worker.ackWrite();
+      const earlier = extensions().length;
+      await worker.finish(1);
+      if (when === 'after') await worker.deliver(3);
+      expect([worker.started, extensions().slice(earlier)]).toEqual([['t1', 't2'], [86_400_000]]);
+      await worker.finish(0);
+      expect(worker.started).toEqual(['t1', 't2', 't3']);
+      expect(extensions().slice(earlier)).toEqual([86_400_000, 0]);
+    },
+  );
+
   test('a request fails if the slot cannot be released because the broker has refused output', async () => {
     const worker = await TestWorker.start();
     void worker.context.emit('chunk');
@@ -301,6 +344,19 @@ describe('publishes in flight', () => {
     expect(worker.children).toMatchObject([{ requester: '', keepResult: false, parent: { id: 't1' } }]);
     expect([worker.started, worker.writes]).toEqual([['t1'], []]);
   });
+
+  test.each([
+    [undefined, 'planner'],
+    ['archive', 'archive'],
+  ])(
+    'context.publish with keepResult and the requester %s keeps the result for %s',
+    async (given, requester) => {
+      const worker = await TestWorker.start();
+      void worker.context.publish({ ...CHILD, keepResult: true, requester: given });
+      await worker.broker.settle();
+      expect(worker.children).toMatchObject([{ requester, keepResult: true }]);
+    },
+  );
 });
 
 describe('the warning about blocked workers', () => {

@@ -136,6 +136,30 @@ def test_a_handler_that_returns_ends_its_pending_requests_and_leaks_no_slot(hub,
     until(lambda: not list(hub.list_tasks(f"{mailbox}-child")))
 
 
+@pytest.mark.parametrize("chunks", [[], ["last"]])
+def test_a_handler_that_returns_while_a_throttle_refuses_its_slot_is_settled(hub, mailbox, chunks):
+    child_runs, parent_ended = threading.Event(), threading.Event()
+
+    def handler(task, job):
+        if task.parent:
+            child_runs.set()
+            return parent_ended.wait()
+        request = job.request(mailbox, detached=True)
+        child_runs.wait(TIMEOUT_S)
+        request.cancel()
+        for chunk in chunks:
+            job.emit(chunk)
+        return "done"
+
+    hub.set_throttle(mailbox, 1).result(TIMEOUT_S)
+    hub.work(mailbox, handler, concurrency=2)
+    try:
+        assert hub.request(mailbox).result(TIMEOUT_S).text() == "done"
+    finally:
+        parent_ended.set()
+        hub.remove_throttle(mailbox).result(TIMEOUT_S)
+
+
 def test_a_closing_worker_requeues_a_waiting_parent_and_leaves_its_child(hub, other, mailbox):
     child, errors = f"{mailbox}-child", []
 

@@ -64,6 +64,25 @@ def test_equal_requests_are_separate_children_unless_they_share_a_key(hub, mailb
     assert keyed == again
 
 
+def test_a_request_gets_the_kept_result_of_a_published_child(hub, mailbox):
+    child, requesters = f"{mailbox}-child", {}
+
+    def echo(task, job):
+        requesters[task.text()] = task.requester
+        return task.text()
+
+    def handler(task, job):
+        job.publish(child, "unread")
+        job.publish(child, "published", key="early", keep_result=True).result()
+        until(lambda: len(requesters) == 2)
+        return job.request(child, "requested", key="early").result().text()
+
+    hub.work(child, echo)
+    hub.work(mailbox, handler)
+    assert hub.request(mailbox, max_attempts=1).result(TIMEOUT_S).text() == "published"
+    assert requesters["unread"] == ""
+
+
 def test_a_request_passes_on_the_questions_of_its_child(hub, mailbox):
     hub.work(f"{mailbox}-child", lambda task, job: job.inputs[0].text() if job.inputs else job.suspend("Sure?"))
     hub.work(mailbox, lambda task, job: job.request(f"{mailbox}-child", on_question=lambda _: "yes").result().text())
