@@ -48,12 +48,13 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
 }
 
 /**
- * Waits until NATS has a stream per shard, the bucket and the two streams of the history, with one reader per shard, and one of the bucket per broker.
+ * Waits until NATS has a stream per shard, the bucket and the two streams of the history, with one reader per shard.
+ * Each broker has two of the bucket: for the membership, and for pauses and throttles.
  */
 async function waitForExpectedResources(): Promise<void> {
   await until(async () => {
     const streams = await streamsOf(jsm);
-    return streams.length === SHARDS + 3 && consumerCount(streams) === SHARDS + BROKERS;
+    return streams.length === SHARDS + 3 && consumerCount(streams) === SHARDS + 2 * BROKERS;
   });
 }
 

@@ -43,11 +43,14 @@ export async function mainJob(near: TestBroker, far = near, options: ConnectOpti
   expect(await reported.promise).toBe(50);
 
   const results = requester.results();
+  // Results from different shards arrive in any order.
+  const outcomes = new Map<string, string>();
   const outcomeOf = async (id: string): Promise<string> => {
-    for (;;) {
+    while (!outcomes.has(id)) {
       const { value } = (await results.next()) as { value: TaskResult };
-      if (value.taskId === id) return value.outcome;
+      outcomes.set(value.taskId, value.outcome);
     }
+    return outcomes.get(id)!;
   };
   const batch = await requester.publishBatch([{ to: 'clerk' }, { capability: 'file' }]);
   for (const { id } of batch.outcomes) expect(await outcomeOf(id)).toBe('succeeded');

@@ -34,6 +34,7 @@ describe('a batch of tasks', () => {
               notBeforeMs: Number(notBeforeMs),
               delayMs: Number(delayMs),
               ttlMs: Number(ttlMs),
+              budget: Number(one.budget),
             });
           }
           expect(writer.count).toBe(tasks.length);
@@ -62,7 +63,7 @@ test('an item that fails to encode is omitted, and the rest of its batch is inta
   tasks.open(1);
   const fields = fc
     .sample(task, 1)
-    .map((one) => ({ ...one, deadlineMs: 0, notBeforeMs: 0, delayMs: 0, ttlMs: 0 }))[0]!;
+    .map((one) => ({ ...one, deadlineMs: 0, notBeforeMs: 0, delayMs: 0, ttlMs: 0, budget: 0 }))[0]!;
   tasks.add(fields);
   expect(() => tasks.add({ ...fields, headers: wrong.headers })).toThrow(TypeError);
   expect(read(tasks.take()).publish[0]!.tasks).toHaveLength(1);
