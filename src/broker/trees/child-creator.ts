@@ -20,7 +20,7 @@ import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 import { childEntry, inheritedFrom } from './inheritance.ts';
 import { withLiveTask } from './live-task.ts';
 
-/** How many creations begin in one turn of the event loop. Each takes about 0.1 ms, and a batch may have 10,000. */
+/** How many creations begin in one turn of the event loop. A whole batch of 10,000 would delay heartbeats. */
 const MAX_PER_TICK = 100;
 
 type AddChild = NewChild & Pick<PublishedChild, 'hasRoom'>;
