@@ -476,12 +476,15 @@ async def main():
     hub.work("type:think", think)
 
 asyncio.run(main())
+print("the loop has ended", flush=True)
 print(said.get(timeout=20).getMessage())
 hub.close()
 `);
+    // An earlier task could still run on the loop.
+    await once(worker.child.stdout!, 'data');
     const hub = await connect({ address, agent: 'asker' });
     const thought = hub.request({ capability: 'think' });
-    expect((await worker).stdout).toMatch(/^can't work on type:think, /);
+    expect((await worker).stdout).toMatch(/^the loop has ended\ncan't work on type:think, /);
     await hub.work({ capability: 'think' }, () => 'thought');
     expect(await thought).toMatchObject({ attempts: 1, executor: 'asker' });
     await hub.close();
