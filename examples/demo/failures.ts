@@ -1,0 +1,12 @@
+import { HubError, TaskFailedError } from '../../src/client/index.ts';
+
+/** For `catch` on a sub-task that its parent can do without: undefined if it failed, expired or was cancelled. */
+export function ignoreFailedTask(error: unknown): undefined {
+  if (error instanceof TaskFailedError) return undefined;
+  throw error;
+}
+
+/** For `catch` on simulated traffic, which continues after a failure, a timeout or a refusal. Bugs still escape. */
+export function ignoreHubError(error: unknown): void {
+  if (!(error instanceof HubError) && (error as Error).name !== 'AbortError') throw error;
+}
