@@ -1,12 +1,34 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { brotliCompressSync, gzipSync } from 'node:zlib';
+import type { Plugin } from 'vite';
 import { defineConfig } from 'vite';
 
 export default defineConfig({
   // Relative URLs let a proxy serve the console under any path prefix.
   base: './',
+  plugins: [precompress()],
   build: {
     // The Content Security Policy allows no `data:` URLs.
     assetsInlineLimit: 0,
+    // Packages build into the broker's dist/, which Vite would not empty by default.
+    emptyOutDir: true,
     license: { fileName: 'licenses.md' },
   },
   server: { proxy: { '/v1': 'http://127.0.0.1:8080' } },
 });
+
+/** Writes a `.br` and a `.gz` file beside each text file, so that the broker spends no time on compression. */
+function precompress(): Plugin {
+  return {
+    name: 'precompress',
+    async writeBundle({ dir = '' }, bundle) {
+      for (const name of Object.keys(bundle).filter((each) => /\.(css|html|js|md|svg)$/.test(each))) {
+        const path = join(dir, name);
+        const content = await readFile(path);
+        await writeFile(`${path}.br`, brotliCompressSync(content));
+        await writeFile(`${path}.gz`, gzipSync(content, { level: 9 }));
+      }
+    },
+  };
+}

@@ -1,9 +1,11 @@
+import { join } from 'node:path';
 import type { Config } from '../config/schema.ts';
 import type { AccessControl } from '../auth/access-control.ts';
 import { isLoopbackHost } from '../auth/authenticator.ts';
 import type { Api } from '../api/api.ts';
 import type { OpsTarget } from '../api/admin/ops-target.ts';
 import { OpsApi } from '../api/ops.ts';
+import { consolePages } from '../frontend/console/pages.ts';
 import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';
 import { BufferBudget } from '../transport/http/api/buffer-budget.ts';
 import type { ExchangeHandler } from '../transport/http/api/exchange.ts';
@@ -15,6 +17,12 @@ import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { capConnections, packageVersion, systemClock, systemRandom } from '../std/system.ts';
 import { agentOptions } from './a2a.ts';
+
+/** Where `make console` builds the console in a checkout, and `npm run build` in a package. */
+const CONSOLE_FOLDER = join(
+  import.meta.dirname,
+  import.meta.filename.endsWith('.ts') ? '../../console/dist' : '../console',
+);
 
 /** The dependencies of the HTTP ports. */
 export interface HttpPortsParts {
@@ -141,7 +149,7 @@ export function watchCertificates(
   });
 }
 
-/** The entrance to the API at one port, whose connections may take `fileShare` of the open-file limit. */
+/** The entrance to the API and the console at one port, whose connections may take `fileShare` of the open-file limit. */
 function apiGate(
   { http, grpc, insecure }: Config,
   { api, tls, metrics }: HttpPortsParts,
@@ -152,6 +160,7 @@ function apiGate(
   if (mode === 'off') return undefined;
   return new ApiGate({
     handle: api,
+    pages: consolePages(CONSOLE_FOLDER),
     servesAdministration,
     isLocalOnly: mode === 'local',
     browsers: { corsOrigins: http.corsOrigins, allowedHosts: insecure ? http.allowedHosts : undefined },

@@ -424,7 +424,7 @@ describe('drain', () => {
 });
 
 describe('refused requests', () => {
-  test.each(['/', '/metric', '/healthz/', '//', '/../etc/passwd', '/constructor', '*'])(
+  test.each(['/metric', '/healthz/', '//', '/../etc/passwd', '/constructor', '*'])(
     '%s: no such resource',
     async (path) => {
       const { port } = await start();

@@ -114,6 +114,10 @@ describe('two broker processes in one pod', () => {
     own = [1, 2].map((index) => `127.0.0.1:${port + index}`);
   }, TIMEOUT_MS);
 
+  test('the primary process serves the console', async () => {
+    expect(await body(pod, '/')).toContain('<title>AgentHub</title>');
+  });
+
   test(
     'the processes report as one broker over HTTP, and share the shards as two members',
     async () => {

@@ -51,6 +51,7 @@ interface Serving {
   readonly id: string;
   readonly grpcPort: number;
   readonly httpPort: number;
+  readonly privateHttpPort?: number;
   readonly durability: string;
   /** Resolves with an error if the broker fails fatally. */
   readonly failed: Promise<HubError>;
@@ -84,7 +85,7 @@ function readyEvent({ workers, grpc, http }: Config, serving: Serving): object {
 function banner(
   version: string,
   { workers, grpc, http, data, nats, tls, auth }: Config,
-  { grpcPort, httpPort, durability }: Serving,
+  { grpcPort, httpPort, privateHttpPort, durability }: Serving,
 ): string {
   // In a checkout, use the script next to package.json.
   const agenthub = import.meta.filename.endsWith('.ts') ? './agenthub' : 'agenthub';
@@ -104,6 +105,14 @@ function banner(
   }[data.log];
   const scheme = tls.certFile === undefined ? 'http' : 'https';
   const origin = `${scheme}://${http.host}:${httpPort}`;
+  const administration =
+    privateHttpPort === undefined
+      ? ''
+      : ` or, with administration, at ${browserUrl(scheme, http.privateHost, privateHttpPort)}`;
+  const consoleUrls =
+    http.api === 'off'
+      ? ''
+      : `\n\nOpen the console at ${browserUrl(scheme, http.host, httpPort)}${administration}`;
   const endpoints = `
   API    ${origin}/v1/  described by /v1/openapi.json
   A2A    ${origin}/a2a/<mailbox>/
@@ -112,10 +121,16 @@ function banner(
   return `AgentHub ${version} is ready.
   gRPC   ${grpc.host}:${grpcPort}${workers > 1 ? `  (${workers} workers)` : ''}
   HTTP   ${origin}  /healthz /readyz /metrics /capacity${api}
-  tasks  ${storage}
+  tasks  ${storage}${consoleUrls}
 
 Try it in another terminal:
   ${agenthub} work echo --exec cat${clientFlags}
   ${agenthub} task publish echo 'hello' --wait${clientFlags}
 `;
+}
+
+/** The URL at which a browser on this machine reaches a listener. Browsers refuse wildcard addresses. */
+function browserUrl(scheme: string, host: string, port: number): string {
+  if (host === '0.0.0.0' || host === '::') return `${scheme}://localhost:${port}/`;
+  return `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}/`;
 }

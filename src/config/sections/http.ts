@@ -38,12 +38,12 @@ export function httpSection() {
     idleTimeoutMs: key(duration(100, HOUR), '5s', 'Time that a connection stays open between requests.'),
     api: optional(
       oneOf('on', 'local', 'off'),
-      'Whether the API under `/v1/`, A2A under `/a2a/` and MCP at `/mcp` are served: to all, only to this machine, or not at all. Default: `on`, but `local` if `insecure` is set and `grpc.host` is loopback.',
+      'Whether the console at `/`, the API under `/v1/`, A2A under `/a2a/` and MCP at `/mcp` are served: to all, only to this machine, or not at all. Default: `on`, but `local` if `insecure` is set and `grpc.host` is loopback.',
     ),
     apiMaxConnections: key(
       count(1, 1_000_000),
       '10000',
-      'Open connections of the API, capped at a quarter of the open-file limit of the process.',
+      'Open connections of the API and the console, capped at a quarter of the open-file limit of the process.',
     ),
     apiTimeoutMs: key(
       duration(100, HOUR),

@@ -25,6 +25,7 @@ export interface RunningProcesses {
   readonly id: string;
   readonly grpcPort: number;
   readonly httpPort: number;
+  readonly privateHttpPort?: number;
   readonly durability: string;
   /** Stops all of them gracefully. */
   stop(): Promise<void>;

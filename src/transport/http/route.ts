@@ -16,8 +16,8 @@ export interface Mount {
   readonly timeoutMs: number;
   /** Whether a path belongs to the mount. */
   serves(path: string): boolean;
-  /** Responds to a request. `logger` names the request. */
-  serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void;
+  /** Responds to a request. `path` is its URL without the query, and `logger` names the request. */
+  serve(request: IncomingMessage, response: ServerResponse, path: string, logger: Logger): void;
   /** Ends the responses that would otherwise stay open, and resolves when they have closed. */
   close(): Promise<void>;
 }

@@ -136,7 +136,7 @@ export class HttpServer {
     if (mount?.serves(path)) {
       // Browsers and proxies reuse connections, and a stream must not keep the place of a health check.
       this.#connections.release(socket);
-      this.#serveInTurn(response, () => mount.serve(request, response, requestLogger));
+      this.#serveInTurn(response, () => mount.serve(request, response, path, requestLogger));
     } else if (this.#connections.admit(socket)) {
       this.#limitBodyTime(request);
       void this.#serve(request, response, path, requestLogger);

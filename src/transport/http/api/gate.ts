@@ -16,6 +16,8 @@ import { sendProblem } from './problem.ts';
 /**
  * Admits requests to the API at one port. The gate applies everything that depends on the connection or on the browser:
  * limits, client certificates, `Origin`, `Host` and CORS. So the handler may be in another process.
+ *
+ * The pages of the console pass the gate, too, because a browser loads them and calls the API on the same connections.
  */
 export class ApiGate implements Mount {
   readonly maxConnections: number;
@@ -32,24 +34,36 @@ export class ApiGate implements Mount {
   }
 
   serves(path: string): boolean {
-    return path.startsWith('/v1/') || path.startsWith(A2A_PREFIX) || path === MCP_PATH;
+    const isApi = path.startsWith('/v1/') || path.startsWith(A2A_PREFIX) || path === MCP_PATH;
+    return isApi || this.#options.pages.serves(path);
   }
 
-  serve(request: IncomingMessage, response: ServerResponse, logger: Logger): void {
-    response.once('close', () => {
-      if (response.headersSent) this.#options.countResponse(response.statusCode);
-    });
-    this.#admit(request, response).catch((error: unknown) => sendProblem(response, error, logger));
+  serve(request: IncomingMessage, response: ServerResponse, path: string, logger: Logger): void {
+    response.setHeaders(RESPONSE_HEADERS);
+    const served = this.#options.pages.serves(path)
+      ? this.#admitPage(request, response, path)
+      : this.#admit(request, response);
+    served.catch((error: unknown) => sendProblem(response, error, logger));
   }
 
   close(): Promise<void> {
     return this.#signals.abortAll();
   }
 
+  /** Pages hold no data, and links on other sites must open them, so the browser policy does not apply. */
+  async #admitPage(request: IncomingMessage, response: ServerResponse, path: string): Promise<void> {
+    const { socket } = request;
+    this.#limitConnection(request, response);
+    this.#checkPeer(socket.remoteAddress ?? '', peerOf(socket, false));
+    await this.#options.pages.serve(request, response, path);
+  }
+
   async #admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { browsers, handle, servesAdministration } = this.#options;
     const { headers, socket } = request;
-    response.setHeaders(RESPONSE_HEADERS);
+    response.once('close', () => {
+      if (response.headersSent) this.#options.countResponse(response.statusCode);
+    });
     if (headers.origin !== undefined && browsers.corsOrigins.includes(headers.origin)) {
       response.setHeader('access-control-allow-origin', headers.origin);
       response.setHeader('access-control-expose-headers', 'location, retry-after, x-request-id');
@@ -96,9 +110,18 @@ export const MCP_PATH = '/mcp';
 /** The start of the paths of A2A, which pass that gate, too. */
 export const A2A_PREFIX = '/a2a/';
 
+/** Static files that need no token. */
+export interface Pages {
+  /** Whether a path belongs to the pages. */
+  serves(path: string): boolean;
+  /** Responds to a request for such a path. A rejection becomes the response. */
+  serve(request: IncomingMessage, response: ServerResponse, path: string): Promise<void>;
+}
+
 /** The dependencies and limits of an {@link ApiGate}. */
 export interface ApiGateOptions {
   readonly handle: ExchangeHandler;
+  readonly pages: Pages;
   readonly servesAdministration: boolean;
   /** Whether to refuse connections from other machines. */
   readonly isLocalOnly: boolean;
