@@ -28,10 +28,13 @@ RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RU
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
 
 ##@ Run
-.PHONY: run ask chat serve cluster packages
+.PHONY: run demo ask chat serve cluster packages
 
 run: install ## Run a demo in which agents summarize a folder of texts: make run INPUT=dir
 	@$(OWN) exec node examples/run.ts $${INPUT:+"$$INPUT"}
+
+demo: install console ## Run a broker with a busy crew of agents, and print the URL of the console
+	@$(OWN) exec node examples/demo.ts
 
 ask: install .tools/python/installed ## Run a demo in which Python agents answer a question with a neural network: make ask QUESTION="…" INPUT=dir
 	@$(OWN) exec node examples/ask.ts .tools/python/bin/python \
@@ -40,10 +43,10 @@ ask: install .tools/python/installed ## Run a demo in which Python agents answer
 chat: install .tools/chat/installed ## Run a chat page that streams from a small local model, or from yours: make chat LLM_URL=… LLM_MODEL=…
 	@$(OWN) exec node examples/chat.ts .tools/chat/bin/python
 
-serve: install ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
+serve: install console ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
 	@exec ./agenthub serve $(ARGS)
 
-cluster: install nats-server ## Run a local cluster of three brokers and three NATS servers
+cluster: install console nats-server ## Run a local cluster of three brokers and three NATS servers
 	@$(OWN) exec node examples/cluster.ts
 
 packages: install ## Build the npm packages, with and without the broker, and the Python wheel
@@ -58,14 +61,14 @@ packages: install ## Build the npm packages, with and without the broker, and th
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
 
-test: install lint-tools nats-server nginx chromium releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+test: install console lint-tools nats-server nginx chromium releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
+e2e-suites: install console nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
   .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
@@ -111,7 +114,7 @@ bench-compare: install nats-server ## Compare with Celery, taskiq, BullMQ, Rabbi
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-round-trips,compare}" $(ARGS)
 
-bench: install nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (30 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install console nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (30 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
@@ -169,11 +172,13 @@ kube-tools: .tools/kube/built ## Build Kubernetes: ten minutes the first time
 	@mkdir -p $(@D) && touch $@
 
 ##@ Develop
-.PHONY: install generate format clean
+.PHONY: install console generate format clean
 
 install: node_modules/.installed ## Install the packages in package-lock.json, with the project's own Node
 
-generate: install ## Regenerate code from proto/, and docs from the code
+console: console/dist/index.html ## Build the web console, if its sources have changed
+
+generate: install lint-tools ## Regenerate code from proto/, and docs and the console's API types from the code
 	@$(call write-generated,.)
 
 format: install lint-tools .tools/python/linters ## Format the code and apply automatic lint fixes
@@ -184,7 +189,7 @@ format: install lint-tools .tools/python/linters ## Format the code and apply au
 	@gofmt -w $(GO_CODE)
 
 clean: ## Remove installed and built files, but keep broker data
-	@rm -rf node_modules tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
+	@rm -rf node_modules console/node_modules console/dist tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
 
 # The parts of `make check`. Linters cover all code; type checkers leave out the tests.
 .PHONY: types lint formatted imports unused protos generated python go
@@ -214,7 +219,7 @@ protos: install
 	@echo '· protos: buf lint'
 	@$(OWN) buf lint
 
-generated: install
+generated: install lint-tools
 	@echo '· generated: up to date (make generate fixes it)'
 	@rm -rf $(FRESH) && mkdir -p $(FRESH)
 	@$(call write-generated,$(FRESH))
@@ -255,6 +260,18 @@ node_modules/.installed: package.json operator/package.json package-lock.json
 	  exit 1; \
 	fi >&2
 	@touch $@
+
+console/node_modules/.installed: console/package.json console/package-lock.json
+	@echo 'Installing the packages of the console.'
+	@$(NPM_INSTALL) --prefix console
+	@touch $@
+
+# The folders are listed because deleting a file changes only them.
+CONSOLE_SOURCES := $(shell find console/src) console/index.html console/vite.config.ts console/tsconfig.json
+
+console/dist/index.html: $(CONSOLE_SOURCES) console/node_modules/.installed | install
+	@echo 'Building the console.'
+	@$(OWN) console/node_modules/.bin/vite build console --logLevel warn
 
 PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
 

@@ -46,7 +46,13 @@ const PROCESS = ['env', 'argv', 'exit', 'exitCode', 'on', 'once', 'stdout', 'std
 
 export default ts.config(
   {
-    ignores: ['**/node_modules/**', 'dist/**', 'coverage/**', 'src/wire/gen/**'],
+    ignores: [
+      '**/node_modules/**',
+      '**/dist/**',
+      'coverage/**',
+      'src/wire/gen/**',
+      'console/src/api/schema.d.ts',
+    ],
   },
   js.configs.recommended,
   ts.configs.recommendedTypeChecked,
