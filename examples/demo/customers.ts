@@ -15,17 +15,20 @@ export const DAMAGED_ITEM: Script = [
   ['other', 'Do I have to send it back? I have no return label.'],
 ];
 
+/** A conversation that begins with a question to the carrier. */
+export const BIRTHDAY_PRESENT: Script = [
+  ['delivery', 'Will the {item} arrive before Friday? It is a birthday present.'],
+  ['other', 'I will not be home that day. Can it go to my office address?'],
+  ['delivery', 'Great, thanks. Has the parcel left the depot yet?'],
+];
+
 const SCRIPTS: readonly Script[] = [
   DAMAGED_ITEM,
   [['delivery', 'Where is my {item}? I ordered it last week.']],
   [['delivery', 'The tracking page has not changed since Monday. Is my parcel lost?']],
   [['other', 'Could you send me an invoice for the {item}, with my company name on it?']],
   [['other', 'My {item} looks broken after three months. Is that covered by the warranty?']],
-  [
-    ['delivery', 'Will the {item} arrive before Friday? It is a birthday present.'],
-    ['other', 'I will not be home that day. Can it go to my office address?'],
-    ['delivery', 'Great, thanks. Has the parcel left the depot yet?'],
-  ],
+  BIRTHDAY_PRESENT,
   [
     ['delivery', 'My {item} is late. When will it be delivered?'],
     ['other', 'Can I still return it if I no longer need it by then?'],

@@ -1,5 +1,5 @@
 import type { Hub } from '../../src/client/index.ts';
-import { DAMAGED_ITEM, FOREIGN_MESSAGES, newConversation } from './customers.ts';
+import { DAMAGED_ITEM, FOREIGN_MESSAGES, BIRTHDAY_PRESENT, newConversation } from './customers.ts';
 import { ignoreHubError } from './failures.ts';
 import { delay, inWaves, pick } from './simulation.ts';
 import type { Ticket } from './triage.ts';
@@ -29,7 +29,7 @@ export async function runInbox(hub: Hub, signal: AbortSignal): Promise<void> {
   };
 
   for (const order of EXPENSIVE_ORDERS) open(newConversation(DAMAGED_ITEM, order));
-  for (let count = 0; count < 3; count++) open(newConversation());
+  for (const order of [48_212, 53_468, 46_025]) open(newConversation(BIRTHDAY_PRESENT, order));
   FOREIGN_MESSAGES.forEach(translate);
   await Promise.all([
     inWaves(CONVERSATIONS_PER_SECOND, () => open(newConversation()), signal),

@@ -54,7 +54,7 @@ export function startWriter(hub: Hub): Promise<Worker> {
 
 /** Limits the tokens of all writers together, as a model's provider would. Replies queue at the peaks of the traffic. */
 export function throttleWriters(hub: Hub): Promise<Throttle> {
-  return hub.setThrottle({ capability: 'write-reply' }, '5000 cost/10s');
+  return hub.setThrottle({ capability: 'write-reply' }, '6000 cost/10s');
 }
 
 async function* write(
