@@ -112,6 +112,19 @@ module.exports = {
       to: { path: '^(operator|test|examples|tools)/' },
     },
     {
+      name: 'console-stands-alone',
+      comment: 'The console uses only the public HTTP API, and only its own packages.',
+      severity: 'error',
+      from: { path: '^console/' },
+      to: { path: '^(src|operator|packages|test|examples|tools|node_modules)/' },
+    },
+    {
+      name: 'only-tests-import-the-console',
+      severity: 'error',
+      from: { pathNot: '^(console|test)/' },
+      to: { path: '^console/' },
+    },
+    {
       name: 'operator-sees-only-std-core-wire-config',
       severity: 'error',
       from: { path: '^operator/' },

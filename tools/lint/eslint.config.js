@@ -1,4 +1,5 @@
 import js from '@eslint/js';
+import reactHooks from 'eslint-plugin-react-hooks';
 import ts from 'typescript-eslint';
 
 /** Pure files, whose results depend only on their arguments. */
@@ -42,6 +43,15 @@ const PROCESS = ['env', 'argv', 'exit', 'exitCode', 'on', 'once', 'stdout', 'std
   object: 'process',
   property,
   message: 'Only composition roots may access the process: pass the value in.',
+}));
+
+/** Ways to turn a string into markup. The Content Security Policy blocks them at run time. */
+const RAW_HTML = [
+  ":matches(JSXIdentifier, Identifier)[name='dangerouslySetInnerHTML']",
+  'MemberExpression[property.name=/^(innerHTML|outerHTML|insertAdjacentHTML)$/]',
+].map((selector) => ({
+  selector,
+  message: 'Payloads, names and errors are untrusted: render them as text.',
 }));
 
 export default ts.config(
@@ -101,6 +111,11 @@ export default ts.config(
       'no-restricted-globals': noGlobals([...CLOCK, ...RANDOM, ...ENVIRONMENT]),
       'no-restricted-syntax': ['error', ...CURRENT_DATE],
     },
+  },
+  {
+    files: ['console/src/**/*.{ts,tsx}'],
+    extends: [reactHooks.configs.flat.recommended],
+    rules: { 'no-restricted-syntax': ['error', ...RAW_HTML] },
   },
   {
     files: ['test/**/*.ts'],
