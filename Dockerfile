@@ -1,4 +1,4 @@
-# Broker, command line and operator in one image:
+# Broker, console, command line and operator in one image:
 #   docker build -t agenthub .
 #   docker run -p 50051:50051 -e AGENTHUB_GRPC_HOST=0.0.0.0 -e AGENTHUB_AUTH_TOKENS=<token> agenthub
 # The operator is `node dist/operator/main.js`. Tests on Kubernetes use an image that is built by
@@ -10,7 +10,10 @@ COPY package.json package-lock.json ./
 COPY operator/package.json ./operator/
 # The only install script, that of the package `node`, downloads a Node for development.
 RUN npm install --no-save --ignore-scripts --no-audit --no-fund
+COPY console/package.json console/package-lock.json ./console/
+RUN npm install --prefix console --no-save --ignore-scripts --no-audit --no-fund
 COPY tsconfig*.json ./
+COPY console ./console
 COPY src ./src
 COPY operator ./operator
 RUN npm run build && npx tsc -p tsconfig.operator.json && chmod +x dist/cli/main.js

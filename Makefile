@@ -10,7 +10,7 @@ BIN := $(CURDIR)/node_modules/.bin
 OWN := export PATH="$(BIN):$$PATH";
 NPM_INSTALL := npm install --no-save --no-audit --no-fund --loglevel=error
 
-CODE := src operator test examples tools
+CODE := src operator console/src console/vite.config.ts test examples tools
 LINTED := $(CODE) jest.config.js
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
@@ -49,7 +49,7 @@ serve: install console ## Run a broker until Ctrl-C: make serve ARGS="--port 600
 cluster: install console nats-server ## Run a local cluster of three brokers and three NATS servers
 	@$(OWN) exec node examples/cluster.ts
 
-packages: install ## Build the npm packages, with and without the broker, and the Python wheel
+packages: install console-packages ## Build the npm packages, with and without the broker, and the Python wheel
 	@npm pack --silent . ./packages/client
 	@python3 -m venv .tools/wheel
 	@.tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir . ./packages/python
@@ -89,7 +89,7 @@ e2e-sim:
 	@$(MAKE) sim SIM=trees SEEDS=41-300
 	@$(MAKE) sim SIM=cluster-trees SEEDS=21-200
 
-check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
+check: install lint-tools console-packages ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go
 	@echo 'All checks pass.'
 
@@ -133,7 +133,7 @@ sbom: install ## Write a CycloneDX SBOM of the shipped packages to agenthub.cdx.
 	@echo 'Wrote agenthub.cdx.json.'
 
 audit: install ## Check the shipped packages for known vulnerabilities
-	@if output="$$(npm audit --omit=dev 2>&1)"; then echo "$$output"; \
+	@if output="$$(npm audit --omit=dev 2>&1 && npm audit --prefix console 2>&1)"; then echo "$$output"; \
 	elif grep -qE 'audit endpoint|ENOAUDIT|ENOTFOUND|ECONNREFUSED|ETIMEDOUT' <<<"$$output"; then \
 	  echo "The registry $$(npm config get registry) does not support audits, or can't be reached." >&2; exit 2; \
 	else echo "$$output"; exit 1; fi
@@ -160,7 +160,7 @@ kube-shell: ## Open a shell in the cluster, with kubectl and helm
 kube-down: ## Stop the cluster and delete its files
 	@$(KUBE_SH) down $(KUBE)
 
-kube-images: install kube-tools nats-server ## Build the images agenthub:dev and nats
+kube-images: install console kube-tools nats-server ## Build the images agenthub:dev and nats
 	@$(OWN) exec flock test/support/kube/images.ts node test/support/kube/images.ts
 
 kube-tools: .tools/kube/built ## Build Kubernetes: ten minutes the first time
@@ -181,7 +181,7 @@ console: console/dist/index.html ## Build the web console, if its sources have c
 generate: install lint-tools ## Regenerate code from proto/, and docs and the console's API types from the code
 	@$(call write-generated,.)
 
-format: install lint-tools .tools/python/linters ## Format the code and apply automatic lint fixes
+format: install lint-tools console-packages .tools/python/linters ## Format the code and apply automatic lint fixes
 	@$(OWN) prettier --log-level warn --write .
 	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --fix $(LINTED)
 	@$(RUFF) check --quiet --fix $(PYTHON_CODE)
@@ -194,11 +194,12 @@ clean: ## Remove installed and built files, but keep broker data
 # The parts of `make check`. Linters cover all code; type checkers leave out the tests.
 .PHONY: types lint formatted imports unused protos generated python go
 
-types: install
+types: install console-packages
 	@echo '· types: tsc'
 	@$(OWN) tsc -p .
+	@$(OWN) tsc -p console
 
-lint: install lint-tools
+lint: install lint-tools console-packages
 	@echo '· lint: eslint'
 	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --max-warnings=0 \
 	  --cache --cache-location $(CACHE)/eslint/ $(LINTED)
@@ -207,11 +208,11 @@ formatted: install
 	@echo '· formatted: prettier (make format fixes it)'
 	@$(OWN) prettier --log-level warn --check --cache .
 
-imports: install lint-tools
+imports: install lint-tools console-packages
 	@echo '· imports: dependency-cruiser'
 	@$(OWN) $(LINT)/depcruise --config tools/lint/depcruise.config.cjs $(CODE)
 
-unused: install
+unused: install console-packages
 	@echo '· unused: knip'
 	@$(OWN) knip --no-progress --no-config-hints
 
@@ -260,6 +261,9 @@ node_modules/.installed: package.json operator/package.json package-lock.json
 	  exit 1; \
 	fi >&2
 	@touch $@
+
+.PHONY: console-packages
+console-packages: console/node_modules/.installed
 
 console/node_modules/.installed: console/package.json console/package-lock.json
 	@echo 'Installing the packages of the console.'

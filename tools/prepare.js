@@ -1,5 +1,5 @@
 /**
- * npm's `prepare` script: builds dist/ for `npm pack` and for an installation from a git URL or a folder.
+ * npm's `prepare` script: builds dist/, with the console, for `npm pack` and for an installation from a git URL or a folder.
  *
  * Plain JavaScript, because it runs on the Node of the machine, which may not strip types.
  */
@@ -12,9 +12,10 @@ const { env } = process;
 
 if (!isDependencyInstall()) {
   if (basename(root).startsWith('git-clone')) removeGlobalLink();
-  if (!existsSync('node_modules/.bin/tsc')) installCompiler();
+  if (!existsSync('node_modules/.bin/tsc')) installBuildTools(root);
+  if (!existsSync('console/node_modules/.bin/vite')) installBuildTools(join(root, 'console'));
   rmSync('dist', { recursive: true, force: true });
-  npm('run', 'build');
+  npm(root, 'run', 'build');
 }
 
 /** Whether npm is only installing the dependencies of this checkout, as in `make install`. A checkout runs src/. */
@@ -38,8 +39,9 @@ function removeGlobalLink() {
 }
 
 /** A global installation leaves out the development dependencies. The build needs none of the operator's. */
-function installCompiler() {
+function installBuildTools(folder) {
   npm(
+    folder,
     'install',
     '--include=dev',
     '--workspaces=false',
@@ -50,9 +52,9 @@ function installCompiler() {
   );
 }
 
-/** Runs npm on this folder, even during a global installation. Standard output is reserved for `npm pack --json`. */
-function npm(...args) {
-  const local = ['--global=false', '--location=project', '--prefix', root];
+/** Runs npm on a folder, even during a global installation. Standard output is reserved for `npm pack --json`. */
+function npm(folder, ...args) {
+  const local = ['--global=false', '--location=project', '--prefix', folder];
   const { error, status } = spawnSync('npm', [...args, ...local], {
     stdio: ['ignore', process.stderr, process.stderr],
   });

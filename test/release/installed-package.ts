@@ -13,9 +13,10 @@ export async function pack(sandbox: Sandbox, folder: string): Promise<string> {
   return join(sandbox.dir, name.trim());
 }
 
-/** Serves, works and publishes with an installed `agenthub` command. Resolves with the address of the broker. */
+/** Serves, loads the console, works and publishes with an installed `agenthub` command. Resolves with the address of the broker. */
 export async function expectCommandsToWork(sandbox: Sandbox, agenthub: string): Promise<string> {
-  const { grpc } = await sandbox.serve(agenthub);
+  const { grpc, http } = await sandbox.serve(agenthub);
+  await expectConsoleAt(`http://${http}/`);
   sandbox.start(agenthub, '--broker', grpc, 'work', 'type:shout', '--exec', 'tr a-z A-Z');
   const result = await sandbox.run(
     agenthub,
@@ -29,6 +30,18 @@ export async function expectCommandsToWork(sandbox: Sandbox, agenthub: string): 
   );
   expect(result.trim()).toBe('HELLO');
   return grpc;
+}
+
+async function expectConsoleAt(url: string): Promise<void> {
+  const page = await (await fetch(url)).text();
+  expect(page).toContain('<title>AgentHub</title>');
+  const [, script] = /<script [^>]*src="([^"]+)"/.exec(page)!;
+  const { headers } = await fetch(new URL(script!, url), {
+    method: 'HEAD',
+    headers: { 'accept-encoding': 'br' },
+  });
+  expect(headers.get('content-encoding')).toBe('br');
+  expect(await (await fetch(new URL('licenses.md', url))).text()).toContain('react-dom');
 }
 
 /** Runs the README's program in `folder`, where `sdk` is the name to import. */

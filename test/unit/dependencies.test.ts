@@ -56,6 +56,25 @@ describe('dependencies', () => {
   });
 });
 
+describe("the console's packages", () => {
+  const { dependencies, devDependencies = {} } = JSON.parse(read('console/package.json')) as Manifest;
+
+  test('are needed only to build it, and are pinned to one version', () => {
+    expect(dependencies).toBeUndefined();
+    for (const version of Object.values(devDependencies)) expect(version).toMatch(/^\d+\.\d+\.\d+$/);
+  });
+
+  test('are all named in docs/dependencies.md', () => {
+    const docs = read('docs/dependencies.md');
+    const names = Object.keys(devDependencies).filter((name) => !name.startsWith('@types/'));
+    expect(names.filter((name) => !docs.includes(`\`${name}\``))).toEqual([]);
+  });
+});
+
+test.each(['.', 'console', 'tools/lint'])('the lock file in %s names no registry', (folder) => {
+  expect(read(`${folder}/package-lock.json`)).not.toMatch(/"resolved": "https?:/);
+});
+
 describe('the Kubernetes client library', () => {
   const folder = `node_modules/${KUBERNETES_CLIENT}`;
 

@@ -5,7 +5,7 @@ import { AGENTHUB_CONFIG } from '../support/kube/images.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const file = readFileSync(join(ROOT, 'Dockerfile'), 'utf8');
-const [, image = ''] = file.split(/^FROM .+\n/m).slice(1);
+const [build = '', image = ''] = file.split(/^FROM .+\n/m).slice(1);
 
 function argumentsOf(instruction: string): string[] {
   return [...image.matchAll(new RegExp(`^${instruction} (.+)$`, 'gm'))].map(([, text = '']) => text);
@@ -21,5 +21,21 @@ describe('the Dockerfile', () => {
     expect(argumentsOf('USER')).toEqual([User]);
     expect(argumentsOf('WORKDIR')).toEqual([WorkingDir]);
     expect(argumentsOf('ENV')).toEqual(Env.filter((variable) => !variable.startsWith('PATH=')));
+  });
+
+  test('builds the console, and ships it without its packages', () => {
+    expect(build).toMatch(/^RUN npm install --prefix console .*^COPY console .*^RUN npm run build /ms);
+    expect(argumentsOf('COPY').map((text) => text.split(' ')[1])).toEqual([
+      '/build/package.json',
+      '/build/node_modules',
+      '/build/dist',
+    ]);
+  });
+
+  test('copies only what .dockerignore lets into the build context', () => {
+    const ignore = readFileSync(join(ROOT, '.dockerignore'), 'utf8').split('\n');
+    const sources = [...build.matchAll(/^COPY (.+) \S+$/gm)].flatMap(([, paths]) => paths!.split(' '));
+    expect(sources.filter((path) => !ignore.includes(`!${path.split('/')[0]}`))).toEqual([]);
+    expect(ignore).toContain('console/node_modules');
   });
 });

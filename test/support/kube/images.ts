@@ -8,6 +8,7 @@
 import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
+  cpSync,
   existsSync,
   globSync,
   mkdirSync,
@@ -90,7 +91,10 @@ function writeNats(stage: string): Promise<boolean> {
 }
 
 function writeAgentHub(stage: string): Promise<boolean> {
-  const sources = globSync(['{src,operator}/**/*.ts', 'tsconfig*.json', 'package*.json'], { cwd: ROOT });
+  const sources = globSync(
+    ['{src,operator}/**/*.ts', 'console/dist/index.html', 'tsconfig*.json', 'package*.json'],
+    { cwd: ROOT },
+  );
   return unlessWritten('agenthub', [NODE, ...sources.map((path) => join(ROOT, path))], async (path) => {
     const node = join(stage, 'node');
     base(node);
@@ -105,6 +109,8 @@ function placeApplication(layer: string): void {
   const dist = join(layer, 'app/dist');
   build('tsconfig.build.json', dist);
   build('tsconfig.operator.json', dist);
+  // `make kube-images` has built the console.
+  cpSync(join(ROOT, 'console/dist'), join(dist, 'console'), { recursive: true });
   chmodSync(join(dist, 'cli/main.js'), 0o755);
   for (const folder of productionModules())
     copyIntoLayer(layer, { [join('/app', relative(ROOT, folder))]: folder });
