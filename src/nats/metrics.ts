@@ -1,13 +1,28 @@
 import type { NatsConnection } from 'nats';
+import { sleep } from '../std/clock.ts';
+import { stopwatch, systemClock } from '../std/system.ts';
 import type { ConnectionRegistry, NatsRole } from './connection.ts';
 import { watchConnection } from './connection.ts';
+
+/** How long {@link NatsMetrics.state} waits for a round trip, in milliseconds. */
+const PING_MS = 250;
 
 interface Watched {
   readonly nats: NatsConnection;
   connected: boolean;
   disconnects: number;
   roundTripSeconds: number;
-  pinging: boolean;
+  /** The measurement in progress. */
+  ping?: Promise<number | undefined> | undefined;
+}
+
+/** A summary of all connections of a broker. The server is the one that carries the messages between brokers. */
+export interface ConnectionSummary {
+  readonly connected: boolean;
+  readonly server?: string;
+  readonly version?: string;
+  readonly rttMs?: number | undefined;
+  readonly reconnects: number;
 }
 
 /** A value for each connection. */
@@ -19,7 +34,7 @@ export class NatsMetrics implements ConnectionRegistry {
 
   /** Starts collecting metrics about a connection. */
   add(role: NatsRole, nats: NatsConnection): void {
-    const watched: Watched = { nats, connected: true, disconnects: 0, roundTripSeconds: 0, pinging: false };
+    const watched: Watched = { nats, connected: true, disconnects: 0, roundTripSeconds: 0 };
     this.#connections.set(role, watched);
     void watchConnection(nats, {
       lost: () => {
@@ -43,7 +58,7 @@ export class NatsMetrics implements ConnectionRegistry {
   /** The round-trip times in seconds, as measured after the last call. Each call starts the next measurement. */
   roundTrips(): PerConnection {
     return this.#each((watched) => {
-      ping(watched);
+      void ping(watched);
       return watched.roundTripSeconds;
     });
   }
@@ -64,19 +79,42 @@ export class NatsMetrics implements ConnectionRegistry {
     return this.#each(({ nats }) => nats.stats().inMsgs);
   }
 
+  /** Summarizes the open connections, and measures a round trip. Has no `rttMs` if the server is slow to respond. */
+  async state(): Promise<ConnectionSummary> {
+    const bus = this.#connections.get('bus');
+    const rttMs = bus && (await Promise.race([ping(bus), sleep(systemClock, PING_MS).then(() => undefined)]));
+    // The connection of the history is closed for good if NATS refuses its streams.
+    const open = [...this.#connections.values()].filter(({ nats }) => !nats.isClosed());
+    const reconnects = Math.max(
+      0,
+      ...open.map(({ disconnects, connected }) => disconnects - (connected ? 0 : 1)),
+    );
+    const info = bus?.nats.info;
+    if (!bus || !info || open.some(({ connected }) => !connected)) return { connected: false, reconnects };
+    // A server without a name reports its random id instead.
+    const server = info.server_name === info.server_id ? bus.nats.getServer() : info.server_name;
+    return { connected: true, server, version: info.version, rttMs, reconnects };
+  }
+
   #each(read: (watched: Watched) => number): PerConnection {
     return Array.from(this.#connections, ([role, watched]) => [role, read(watched)] as const);
   }
 }
 
-function ping(watched: Watched): void {
-  if (watched.pinging || !watched.connected || watched.nats.isClosed()) return;
-  watched.pinging = true;
-  watched.nats
+/** Measures a round trip in milliseconds, or joins the measurement in progress. `undefined` if the connection is down. */
+function ping(watched: Watched): Promise<number | undefined> {
+  if (!watched.connected || watched.nats.isClosed()) return Promise.resolve(undefined);
+  // The client's own result is in whole milliseconds, which is 0 on most local networks.
+  const elapsed = stopwatch();
+  return (watched.ping ??= watched.nats
     .rtt()
     .then(
-      (ms) => (watched.roundTripSeconds = ms / 1000),
-      () => {},
+      () => {
+        const ms = Math.round(elapsed() * 1000) / 1000;
+        watched.roundTripSeconds = ms / 1000;
+        return ms;
+      },
+      () => undefined,
     )
-    .finally(() => (watched.pinging = false));
+    .finally(() => (watched.ping = undefined)));
 }

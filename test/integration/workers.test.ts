@@ -252,6 +252,12 @@ describe('two broker processes in one pod', () => {
       });
       await eventually(async () => (await shares(pod)).every((share) => share > 0));
       expect((await call(pod, '/readyz')).status).toBe(200);
+
+      const { broker } = JSON.parse(await body(pod, '/v1/cluster')) as { broker: string };
+      await call(successor, `/v1/brokers/${broker}/drain`, { method: 'POST' });
+      await eventually(async () => (await shares(pod)).join() === '0,0');
+      await call(successor, `/v1/brokers/${broker}/drain`, { method: 'DELETE' });
+      await eventually(async () => (await shares(pod)).every((share) => share > 0));
       await successor.end('SIGTERM');
     },
     TIMEOUT_MS,

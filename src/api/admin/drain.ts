@@ -5,10 +5,13 @@ import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { promised } from '../../std/done.ts';
+import { HubError, toHubError, truncateMessage } from '../../std/errors.ts';
 import type { BrokerStatus } from './status.ts';
 
 /** The timeout for each other broker of the pod, in milliseconds. */
 const TIMEOUT_MS = 2000;
+/** The timeout for a broker that is asked to drain its pod, and so waits for the others, in milliseconds. */
+const POD_TIMEOUT_MS = 2 * TIMEOUT_MS;
 
 /** How a broker relates to the other broker processes of its pod. Empty for a pod with one process. */
 export interface PodOptions {
@@ -24,16 +27,47 @@ export interface PodDrainOptions extends PodOptions {
   readonly status: BrokerStatus;
 }
 
-/** Drains this broker together with all others in its pod. */
+/** Drains a broker together with all others in its pod. */
 export class PodDrain {
   private readonly options: PodDrainOptions;
+  /** Reports the drain of one broker, whatever the request says. */
   private readonly rpc: BrokerRpc<DrainRequest, DrainResponse>;
+  /** Runs {@link drain} on another broker. */
+  private readonly podRpc: BrokerRpc<DrainRequest, DrainResponse>;
 
   constructor(options: PodDrainOptions) {
     this.options = options;
     this.rpc = options.broker.router.defineBrokerRpc(rpcMethodOf(Admin.method.drain), (_request, done) =>
       done(undefined, this.local()),
     );
+    this.podRpc = options.broker.router.defineBrokerRpc(
+      { ...rpcMethodOf(Admin.method.drain), name: 'DrainPod' },
+      (request, done) =>
+        void this.drain(request).then(
+          (response) => done(undefined, response),
+          (error: unknown) => done(toHubError(error), undefined),
+        ),
+    );
+  }
+
+  /**
+   * Like {@link drain}, for any broker of the cluster. Rejects with `not_found` if no live broker has that id, with
+   * `precondition` if the broker is too old, and with `unavailable` if it does not respond.
+   */
+  async drainBroker(id: string, request: DrainRequest): Promise<DrainResponse> {
+    const { broker } = this.options;
+    if (id === broker.id) return await this.drain(request);
+    if (!broker.cluster.members().some((member) => member.id === id)) {
+      const message = `there is no broker ${truncateMessage(id)}; a broker gets a new id with each start`;
+      throw new HubError('not_found', message, { field: 'broker' });
+    }
+    try {
+      return await promised<DrainResponse>((done) => this.podRpc.call(id, request, POD_TIMEOUT_MS, done));
+    } catch (error) {
+      if (toHubError(error).code !== 'unimplemented') throw error;
+      const message = `the broker ${id} has an earlier version, which other brokers can't drain; run \`agenthub cluster drain\` with its address`;
+      throw new HubError('precondition', message, { field: 'broker' });
+    }
   }
 
   /** Starts, cancels or reports a drain of this broker, and of all others in its pod. */

@@ -22,6 +22,7 @@ import {
   UnpinShardResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { succeeded } from '../../std/done.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { callAll } from './call-all.ts';
 import type { BrokerStatus } from './status.ts';
 
@@ -63,7 +64,7 @@ export class ShardViews {
   /** The shards that this broker serves. */
   local(): ShardView[] {
     const { broker, status } = this;
-    return broker.owners.map(({ shard, state }) => {
+    return broker.owners.map(({ shard, state, begunAt }) => {
       const { first, last, bytes } = broker.log.extent(shard);
       return create(ShardViewSchema, {
         shard,
@@ -80,6 +81,7 @@ export class ShardViews {
         assigned: broker.cluster.assigned(shard)?.broker ?? '',
         pinned: broker.cluster.pinned(shard) ?? '',
         stalled: broker.stalled(shard),
+        ownedSinceMs: milliseconds(begunAt),
       });
     });
   }

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
@@ -9,13 +10,13 @@ import type { PodOptions } from '../../../../src/api/admin/drain.ts';
 import { PodDrain } from '../../../../src/api/admin/drain.ts';
 import type { BrokerStatus } from '../../../../src/api/admin/status.ts';
 
-/** A broker whose drain only counts sessions. The returned function calls `Drain` there. */
+/** A broker whose drain only counts sessions. The returned function calls `Drain` there, for itself or for `target`. */
 function drainable(
   world: SimBrokers,
   { broker }: SimBroker,
   sessions: () => number,
   pod: PodOptions,
-): (request: MessageInitShape<typeof DrainRequestSchema>) => Promise<DrainResponse> {
+): (request: MessageInitShape<typeof DrainRequestSchema>, target?: string) => Promise<DrainResponse> {
   const status = () => ({
     state: sessions() === 0 ? 'drained' : 'draining',
     shards: 0,
@@ -27,9 +28,15 @@ function drainable(
     status: { drain: { start() {}, cancel() {}, status } } as unknown as BrokerStatus,
     ...pod,
   });
-  return (request) => {
-    const answer = drain.drain(create(DrainRequestSchema, request));
-    world.clock.advance(5000);
+  return async (request, target = broker.id) => {
+    const answer = drain.drainBroker(target, create(DrainRequestSchema, request));
+    // A pod responds through promises, which the virtual clock does not run.
+    const settled = Promise.allSettled([answer]);
+    for (let step = 0; step < 10; step++) {
+      world.clock.advance(500);
+      await setImmediate();
+    }
+    await settled;
     return answer;
   };
 }
@@ -56,4 +63,29 @@ test('a drain is finished when all processes of the pod are empty, whichever pro
   expect(await drain({ status: true })).toMatchObject({ draining: true, finished: false, sessionsLeft: 2 });
   left = 0;
   expect(await drain({ status: true })).toMatchObject({ draining: true, finished: true, sessionsLeft: 0 });
+});
+
+test('a drain that another pod requests reaches the whole pod of its target', async () => {
+  const world = new SimBrokers(4);
+  const [one, two, other] = world.start('pod-0.w1-a', 'pod-0.w2-b', 'pod-1.w1-c');
+  const notifications: boolean[] = [];
+  const pod = {
+    isInPod: (broker: string) => broker.startsWith('pod-0.w'),
+    onDrainChange: (draining: boolean) => void notifications.push(draining),
+  };
+  drainable(world, one!, () => 1, pod);
+  drainable(world, two!, () => 2, pod);
+  const drain = drainable(world, other!, () => 5, {});
+  expect(await drain({}, 'pod-0.w1-a')).toMatchObject({ draining: true, sessionsLeft: 3 });
+  expect(notifications).toEqual([true]);
+});
+
+test('draining a broker that lacks the RPC is refused with the way to drain it', async () => {
+  const world = new SimBrokers(2);
+  const [gateway] = world.start('new', 'old');
+  const drain = drainable(world, gateway!, () => 0, {});
+  await expect(drain({}, 'old')).rejects.toMatchObject({
+    code: 'precondition',
+    message: expect.stringContaining('agenthub cluster drain'),
+  });
 });

@@ -1,0 +1,116 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { nothing } from '../../broker/rpc/method.ts';
+import type { BrokerResponse, BrokerRpc } from '../../broker/rpc/router.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import type { NatsConnectionState } from '../../wire/documents/nats-connection.ts';
+import { readNatsConnection, writeNatsConnection } from '../../wire/documents/nats-connection.ts';
+import { callAll } from './call-all.ts';
+
+/** The timeout for each broker, in milliseconds. */
+const TIMEOUT_MS = 1000;
+/** How long callers share a report, from the start of its collection, in milliseconds. */
+const CACHE_MS = 1000;
+
+/** Describes NATS as the brokers of the cluster see it. It makes no request to JetStream. */
+export class NatsStatus {
+  private readonly options: NatsStatusOptions;
+  private readonly rpc: BrokerRpc<undefined, NatsConnectionState> | undefined;
+  private cached: { readonly at: number; readonly report: Promise<NatsReport> } | undefined;
+  /** The last known number of reconnects of each member. */
+  private reconnects: ReadonlyMap<string, number> = new Map();
+
+  constructor(options: NatsStatusOptions) {
+    const { broker, natsConnection } = options;
+    this.options = options;
+    this.rpc =
+      natsConnection &&
+      broker.router.defineBrokerRpc(
+        {
+          name: 'DescribeNatsConnection',
+          request: nothing,
+          response: { write: writeNatsConnection, read: readNatsConnection },
+        },
+        (_request, done) =>
+          void natsConnection().then(
+            // A connection to a frozen server stays open for a while, but heartbeats stop returning at once.
+            (state) =>
+              done(undefined, broker.isIsolated ? { connected: false, reconnects: state.reconnects } : state),
+            (error: unknown) => done(toHubError(error), undefined),
+          ),
+      );
+  }
+
+  /** Rejects with `permission` unless the caller has the grant `describeCluster` in the default namespace. */
+  async describe(caller: Caller): Promise<NatsReport> {
+    caller.require({ verb: 'admin', resource: 'describeCluster' }, '');
+    if (!caller.names.isDefault) {
+      const message = 'NATS serves all namespaces, so its state is shown only in the default namespace';
+      caller.refuse(new HubError('permission', message));
+    }
+    if (!this.rpc) return { connections: [] };
+    const now = this.options.clock.elapsed();
+    if (!this.cached || now - this.cached.at >= CACHE_MS)
+      this.cached = { at: now, report: this.collect(this.rpc) };
+    return await this.cached.report;
+  }
+
+  private async collect(rpc: BrokerRpc<undefined, NatsConnectionState>): Promise<NatsReport> {
+    const responses = await callAll(rpc, undefined, TIMEOUT_MS);
+    const connections = responses.map((response) => this.connectionOf(response));
+    this.reconnects = new Map(connections.map(({ broker, reconnects }) => [broker, reconnects]));
+    const own = connections.find(({ broker }) => broker === this.options.broker.id);
+    // Without a connection, the log's view of its streams is outdated.
+    return own?.connected === true ? { connections, streams: this.streams() } : { connections };
+  }
+
+  private connectionOf({ broker, response, error }: BrokerResponse<NatsConnectionState>): BrokerConnection {
+    if (response) return { broker, ...response, responding: true };
+    // A broker of an earlier version lacks the RPC, but its refusal has come through NATS.
+    const responding = error?.code === 'unimplemented';
+    return { broker, connected: responding, reconnects: this.reconnects.get(broker) ?? 0, responding };
+  }
+
+  private streams(): StreamCounts {
+    const { log, shards } = this.options.broker;
+    const streams = Array.from({ length: shards.count }, (_, shard) => log.replication?.(shard));
+    return {
+      total: streams.length,
+      withoutLeader: streams.filter((stream) => stream?.available === false).length,
+      withLaggingReplicas: streams.filter((stream) => stream?.available === true && stream.behind > 0).length,
+      replicas: log.copies ?? 1,
+    };
+  }
+}
+
+/** The dependencies of a {@link NatsStatus}. */
+export interface NatsStatusOptions {
+  readonly broker: Broker;
+  readonly clock: Clock;
+  /** Returns the state of this broker's connections. `undefined` without NATS. */
+  readonly natsConnection?: (() => Promise<NatsConnectionState>) | undefined;
+}
+
+/** The state of NATS. */
+export interface NatsReport {
+  /** One for each broker, sorted by id. Empty without NATS. */
+  readonly connections: BrokerConnection[];
+  /** Absent without NATS, and while this broker is not connected. */
+  readonly streams?: StreamCounts;
+}
+
+interface BrokerConnection extends NatsConnectionState {
+  readonly broker: string;
+  /** False if the broker could not be asked. It then counts as not connected. */
+  readonly responding: boolean;
+}
+
+/** The streams of the shards, as of the log's last check of each. */
+interface StreamCounts {
+  readonly total: number;
+  readonly withoutLeader: number;
+  readonly withLaggingReplicas: number;
+  /** The configured number of replicas of each stream. */
+  readonly replicas: number;
+}
