@@ -14,6 +14,8 @@ import { ClusterInfo } from './admin/cluster-info.ts';
 import type { PodOptions } from './admin/drain.ts';
 import { PodDrain } from './admin/drain.ts';
 import { MailboxList } from './admin/mailbox-list.ts';
+import type { NatsStatusOptions } from './admin/nats-status.ts';
+import { NatsStatus } from './admin/nats-status.ts';
 import { ShardViews } from './admin/shards.ts';
 import { Stats } from './admin/stats.ts';
 import type { BrokerStatus } from './admin/status.ts';
@@ -128,6 +130,7 @@ export interface ApiOptions {
   /** The kind of log: `memory`, `file` or `jetstream`. */
   readonly logKind: string;
   readonly pod: PodOptions;
+  readonly natsConnection?: NatsStatusOptions['natsConnection'];
   /** `undefined` while webhooks are off. */
   readonly webhooks?: WebhookSettings | undefined;
   readonly clock: Clock;
@@ -176,6 +179,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       bulk: new BulkOperations(broker, clock),
       controls: new MailboxControls(broker, options.controls, clock),
       pod: new PodDrain({ broker, status, ...options.pod }),
+      nats: new NatsStatus(options),
     },
   };
 }

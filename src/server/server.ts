@@ -203,6 +203,7 @@ export async function startBroker(
     settings: sessionSettings(config, version),
     logKind: config.data.log,
     pod: sharedPort,
+    natsConnection: config.data.log === 'jetstream' ? () => nats.metrics.state() : undefined,
     webhooks,
   });
   const grpc = createGrpc(config, { api, metrics, logger, tls, ownPort: sharedPort.ownPort });

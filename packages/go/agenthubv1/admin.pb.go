@@ -1573,7 +1573,9 @@ type ShardView struct {
 	Pinned string `protobuf:"bytes,14,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// Its log does not respond, for example because NATS has no quorum. Until it does, the shard's tasks wait and new
 	// ones are refused.
-	Stalled       bool `protobuf:"varint,15,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	Stalled bool `protobuf:"varint,15,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// When the owner took it over, in Unix milliseconds. 0 if the owner does not respond.
+	OwnedSinceMs  int64 `protobuf:"varint,40,opt,name=owned_since_ms,json=ownedSinceMs,proto3" json:"owned_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1711,6 +1713,13 @@ func (x *ShardView) GetStalled() bool {
 		return x.Stalled
 	}
 	return false
+}
+
+func (x *ShardView) GetOwnedSinceMs() int64 {
+	if x != nil {
+		return x.OwnedSinceMs
+	}
+	return 0
 }
 
 type ListShardsRequest struct {
@@ -3164,7 +3173,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +
 	"\x13ImportTasksResponse\x12.\n" +
-	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\x99\x03\n" +
+	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\xbf\x03\n" +
 	"\tShardView\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
@@ -3181,7 +3190,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\bassigned\x18\f \x01(\tR\bassigned\x12\x12\n" +
 	"\x04pool\x18\r \x01(\tR\x04pool\x12\x16\n" +
 	"\x06pinned\x18\x0e \x01(\tR\x06pinned\x12\x18\n" +
-	"\astalled\x18\x0f \x01(\bR\astalled\"\x13\n" +
+	"\astalled\x18\x0f \x01(\bR\astalled\x12$\n" +
+	"\x0eowned_since_ms\x18( \x01(\x03R\fownedSinceMs\"\x13\n" +
 	"\x11ListShardsRequest\"D\n" +
 	"\x12ListShardsResponse\x12.\n" +
 	"\x06shards\x18\x01 \x03(\v2\x16.agenthub.v1.ShardViewR\x06shards\"@\n" +

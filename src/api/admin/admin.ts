@@ -26,6 +26,7 @@ import type { AgentList } from './agent-list.ts';
 import type { BulkOperations } from './bulk.ts';
 import type { PodDrain } from './drain.ts';
 import type { MailboxList } from './mailbox-list.ts';
+import type { NatsReport, NatsStatus } from './nats-status.ts';
 import { changePlacement, placementOf } from './placement.ts';
 import type { ShardViews } from './shards.ts';
 import { moveShard, unpinShard } from './shards.ts';
@@ -144,6 +145,19 @@ export class AdminClient {
     return this.#command('drain', request, request.cancel ? 'cancel' : 'start', drain);
   }
 
+  /** Like {@link drain}, for the broker of the cluster that has this id. */
+  drainBroker(id: string, request: pb.DrainRequest): Promise<pb.DrainResponse> {
+    const drain = (): Promise<pb.DrainResponse> => this.#services.pod.drainBroker(id, request);
+    if (request.status && !request.cancel) return this.#query('drain', request, drain);
+    const target = truncateMessage(`${request.cancel ? 'cancel' : 'start'} ${id}`);
+    return this.#command('drain', request, target, drain);
+  }
+
+  /** Describes the connections of all brokers to NATS, and the streams of the shards. */
+  describeNats(): Promise<NatsReport> {
+    return this.#services.nats.describe(this.#caller);
+  }
+
   #query<Request extends Message, Response extends Message>(
     operation: Operation,
     request: Request,
@@ -232,6 +246,7 @@ export interface AdminServices {
   readonly bulk: BulkOperations;
   readonly controls: MailboxControls;
   readonly pod: PodDrain;
+  readonly nats: NatsStatus;
 }
 
 /** The name of an operation in the policy and the audit log. */

@@ -181,7 +181,8 @@ export class Owner implements StateListener {
   private reading: ReadHandle | undefined;
   private phase: 'following' | 'serving' | 'leaving' | 'stopped' = 'following';
   private epoch: Epoch = { revision: 0, counter: 0 };
-  private begunAt = 0;
+  /** When this owner began its epoch, in Unix milliseconds. */
+  begunAt = 0;
   private now = 0;
 
   constructor(options: OwnerOptions) {

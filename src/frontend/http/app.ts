@@ -12,6 +12,7 @@ import type { App } from './context.ts';
 import { parameterError } from './parameters.ts';
 import { addAdminRoutes } from './routes/admin.ts';
 import { addCardRoutes } from './routes/cards.ts';
+import { addClusterRoutes } from './routes/cluster.ts';
 import { addControlRoutes } from './routes/controls.ts';
 import { addDeadLetterRoutes } from './routes/dead-letters.ts';
 import { addOpenApiRoute } from './routes/openapi.ts';
@@ -61,6 +62,7 @@ function createApp(logger: Logger): App {
   addSearchRoute(app);
   addCardRoutes(app);
   addAdminRoutes(app);
+  addClusterRoutes(app);
   addDeadLetterRoutes(app);
   addControlRoutes(app);
   addOpenApiRoute(app);
