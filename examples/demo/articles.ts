@@ -7,7 +7,7 @@ export interface Article {
 const ARTICLES: readonly (Article & { readonly keywords: RegExp })[] = [
   {
     title: 'Delivery times',
-    keywords: /\b(where|arriv|deliver|parcel|ship|late|track)/gi,
+    keywords: /\b(where|arrive\b|deliver|parcel|ship|late|track)/gi,
     text: 'Parcels usually arrive within five working days, and the carrier sends a message on the morning of the delivery.',
   },
   {

@@ -6,6 +6,8 @@ import type { Order } from './orders.ts';
 import { findOrder, orderNumber } from './orders.ts';
 import { between, delay } from './simulation.ts';
 
+const TRACKING_TIMEOUT_MS = 30_000;
+
 const input = z.object({
   order: orderNumber,
   trackParcel: z.boolean().default(true).describe('Also ask the carrier where the parcel is'),
@@ -36,13 +38,16 @@ async function lookUpOrder(
   reportCost(between(40, 70));
   const order = findOrder(value.order);
   if (!value.trackParcel) return order;
-  const tracking = await request({
-    capability: 'shipping-lookup',
-    payload: { trackingNumber: order.trackingNumber, carrier: order.carrier },
-    // Enough attempts to outlast an outage.
-    maxAttempts: 6,
-    backoffMs: 500,
-    retain: true,
-  }).catch(ignoreFailedTask);
+  const tracking = await request(
+    {
+      capability: 'shipping-lookup',
+      payload: { trackingNumber: order.trackingNumber, carrier: order.carrier },
+      // Enough attempts to outlast an outage.
+      maxAttempts: 6,
+      backoffMs: 500,
+      retain: true,
+    },
+    { timeoutMs: TRACKING_TIMEOUT_MS },
+  ).catch(ignoreFailedTask);
   return { ...order, parcel: tracking?.json<Parcel>() };
 }

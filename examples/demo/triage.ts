@@ -8,6 +8,8 @@ import type { RefundDecision } from './refund.ts';
 import { delay, tokensOf } from './simulation.ts';
 
 const PROMPT_TOKENS = 120;
+const LOOKUP_TIMEOUT_MS = 45_000;
+const REPLY_TIMEOUT_MS = 60_000;
 const APPROVAL_TTL_MS = 5 * 60_000;
 
 const input = z.object({
@@ -50,18 +52,21 @@ async function triage({ value: ticket }: TypedTask<Ticket>, context: TaskContext
   }
 
   context.progress(70, 'writing the reply');
-  const reply = await context.request({
-    capability: 'write-reply',
-    payload: {
-      message,
-      customer: customer.split(' ')[0],
-      tone: topic === 'refund' ? 'apologetic' : 'friendly',
-      facts: facts.filter(Boolean).join(' '),
-      voucherPercent: topic === 'refund' && premium ? 10 : 0,
+  const reply = await context.request(
+    {
+      capability: 'write-reply',
+      payload: {
+        message,
+        customer: customer.split(' ')[0],
+        tone: topic === 'refund' ? 'apologetic' : 'friendly',
+        facts: facts.filter(Boolean).join(' '),
+        voucherPercent: topic === 'refund' && premium ? 10 : 0,
+      },
+      cost: 450,
+      retain: true,
     },
-    cost: 450,
-    retain: true,
-  });
+    { timeoutMs: REPLY_TIMEOUT_MS },
+  );
   return reply.text();
 }
 
@@ -70,17 +75,19 @@ async function lookUpOrder(
   { request }: TaskContext,
 ): Promise<OrderStatus | undefined> {
   const payload = { order, trackParcel: topic === 'delivery' };
-  const result = await request({ capability: 'order-lookup', payload, cost: 60, retain: true }).catch(
-    ignoreFailedTask,
-  );
+  const result = await request(
+    { capability: 'order-lookup', payload, cost: 60, retain: true },
+    { timeoutMs: LOOKUP_TIMEOUT_MS },
+  ).catch(ignoreFailedTask);
   return result?.json<OrderStatus>();
 }
 
 async function findArticle({ message }: Ticket, { request }: TaskContext): Promise<Article | undefined> {
   const payload = { query: message };
-  const result = await request({ capability: 'knowledge-search', payload, cost: 80, retain: true }).catch(
-    ignoreFailedTask,
-  );
+  const result = await request(
+    { capability: 'knowledge-search', payload, cost: 80, retain: true },
+    { timeoutMs: LOOKUP_TIMEOUT_MS },
+  ).catch(ignoreFailedTask);
   return result?.json<Article[]>()?.[0];
 }
 
@@ -90,12 +97,15 @@ async function requestRefund(
   { request }: TaskContext,
 ): Promise<RefundDecision | undefined> {
   const reason = /broken|damaged/i.test(message) ? 'damaged' : 'unwanted';
-  const result = await request({
-    capability: 'refund',
-    payload: { customer, order: order.number, amount: order.price, reason },
-    ttlMs: APPROVAL_TTL_MS,
-    retain: true,
-  }).catch(ignoreFailedTask);
+  const result = await request(
+    {
+      capability: 'refund',
+      payload: { customer, order: order.number, amount: order.price, reason },
+      ttlMs: APPROVAL_TTL_MS,
+      retain: true,
+    },
+    { timeoutMs: APPROVAL_TTL_MS + LOOKUP_TIMEOUT_MS },
+  ).catch(ignoreFailedTask);
   return result?.json<RefundDecision>();
 }
 
