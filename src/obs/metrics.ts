@@ -1,4 +1,5 @@
 import type { Clock } from '../std/clock.ts';
+import { FlowSampler } from './flow-sampler.ts';
 import { Counter, Histogram, Labelled, Rate } from './instruments.ts';
 import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 
@@ -128,6 +129,9 @@ export class Metrics {
   readonly httpResponses = new Labelled(MAX_LABEL_VALUES, () => new Counter());
   /** Attempts to send a webhook, by result. */
   readonly webhookRequests = preallocated(['delivered', 'failed', 'refused', 'gone'], () => new Counter());
+
+  /** Who sends tasks to whom. Not exported to Prometheus. */
+  readonly flows = new FlowSampler();
 
   /** By task type; those beyond the limit share `other`. */
   readonly taskTypes: Labelled<TaskTypeMetrics>;

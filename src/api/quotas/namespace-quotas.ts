@@ -133,6 +133,13 @@ export class NamespaceQuotas {
     return { ...this.localUsage(namespace), ...throughput };
   }
 
+  /** The number of tasks that this broker has accepted for each namespace except the default one. */
+  acceptedByNamespace(): Map<string, number> {
+    return new Map(
+      Array.from(this.quotas, ([namespace, { throughput }]) => [namespace, throughput.accepted]),
+    );
+  }
+
   /** The usage of a namespace in the whole cluster. The values of other brokers can be half a second old. */
   clusterUsage(namespace: string): Usage {
     const sum = this.localUsage(namespace);

@@ -1,9 +1,11 @@
 import { grown } from '../../std/collections/typed-array.ts';
-import { keptMailbox } from '../mailbox-name.ts';
+import { deadMailbox, keptMailbox } from '../mailbox-name.ts';
+import { DEFAULT_NAMESPACE, isBroadcast, isIn, namespaceOf } from '../namespace.ts';
 
 /** The kind of a mailbox. Derived from the name once, because reading the name usually misses the CPU cache. */
-const Role = { other: 0, reply: 1, replyQueue: 2, kept: 3 } as const;
+const Role = { tasks: 0, reply: 1, replyQueue: 2, kept: 3, dead: 4, broadcast: 5 } as const;
 
+const DEAD = deadMailbox('');
 const KEPT = keptMailbox('');
 
 /**
@@ -22,6 +24,7 @@ export class Mailboxes {
   private readonly free: number[] = [];
   private references = new Uint32Array(0);
   private roles = new Uint8Array(0);
+  private inDefaultNamespace = new Uint8Array(0);
 
   get size(): number {
     return this.ids.size;
@@ -58,6 +61,21 @@ export class Mailboxes {
     return this.roles[id] === Role.kept;
   }
 
+  /** Whether the mailbox is that of an agent or a capability. */
+  isForTasks(id: number): boolean {
+    return this.roles[id] === Role.tasks;
+  }
+
+  /** Whether the mailbox holds dead letters. */
+  isForDeadLetters(id: number): boolean {
+    return this.roles[id] === Role.dead;
+  }
+
+  /** The namespace of the mailbox. Reads no name in the default namespace. */
+  namespace(id: number): string {
+    return this.inDefaultNamespace[id] ? DEFAULT_NAMESPACE : namespaceOf(this.name(id));
+  }
+
   /** Whether the id is in use. */
   has(id: number): boolean {
     return this.names[id] !== undefined;
@@ -72,6 +90,7 @@ export class Mailboxes {
       this.names[id] = name;
       this.ids.set(name, id);
       this.roles[id] = roleOf(name);
+      this.inDefaultNamespace[id] = Number(isIn(DEFAULT_NAMESPACE, name));
     }
     this.references[id]!++;
     return id;
@@ -101,10 +120,12 @@ export class Mailboxes {
     this.bytes = grown(this.bytes, size);
     this.references = grown(this.references, size);
     this.roles = grown(this.roles, size);
+    this.inDefaultNamespace = grown(this.inDefaultNamespace, size);
   }
 }
 
 function roleOf(name: string): number {
   if (name.startsWith('reply:')) return name.includes('#') ? Role.replyQueue : Role.reply;
-  return name.startsWith(KEPT) ? Role.kept : Role.other;
+  if (name.startsWith(DEAD)) return name.startsWith(KEPT) ? Role.kept : Role.dead;
+  return isBroadcast(name) ? Role.broadcast : Role.tasks;
 }
