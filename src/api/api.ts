@@ -24,6 +24,7 @@ import { Client } from './client.ts';
 import type { ControlStore } from './controls/control-store.ts';
 import { MailboxControls } from './controls/mailbox-controls.ts';
 import { noticeServices } from './notices/client.ts';
+import { ClusterOverview } from './overview/overview.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
 import type { QuotaLimits } from './quotas/quotas.ts';
 import { Quotas } from './quotas/quotas.ts';
@@ -170,6 +171,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       known: new KnownMailboxes(broker, counts, clock),
     },
     notices: noticeServices({ broker, clock, random, logger, quotas, taskBytes: settings.taskBytes }),
+    overview: new ClusterOverview(options),
     admin: {
       broker,
       shards,

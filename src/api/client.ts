@@ -12,6 +12,8 @@ import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
 import type { NoticeServices } from './notices/client.ts';
 import { NoticeClient } from './notices/client.ts';
+import { OverviewClient } from './overview/client.ts';
+import type { ClusterOverview } from './overview/overview.ts';
 import type { RegistryServices } from './registry/registry.ts';
 import { RegistryClient } from './registry/registry.ts';
 import type { SessionAcceptor } from './sessions/acceptor.ts';
@@ -51,6 +53,11 @@ export class Client {
   /** The administrative operations. */
   get admin(): AdminClient {
     return new AdminClient(this.#services.admin, this.#caller);
+  }
+
+  /** Summaries of the caller's namespace. */
+  get overview(): OverviewClient {
+    return new OverviewClient(this.#services.overview, this.#caller);
   }
 
   /** The cards that describe agents. */
@@ -260,6 +267,7 @@ export interface ClientServices {
   readonly cluster: ClusterInfo;
   readonly registry: RegistryServices;
   readonly notices: NoticeServices;
+  readonly overview: ClusterOverview;
   readonly webhooks: { of(caller: Caller): WebhookClient };
   readonly admin: AdminServices;
 }

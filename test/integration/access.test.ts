@@ -131,6 +131,8 @@ GET /v1/nats                                            401   401    401      40
 GET /v1/brokers/{broker}/drain                          401   401    401      403    ok       ok     403     403          403      403
 POST /v1/brokers/{broker}/drain                         401   401    401      403    ok       ok     403     403          403      403
 DELETE /v1/brokers/{broker}/drain                       401   401    401      403    ok       ok     403     403          403      403
+GET /v1/overview                                        401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/flows                                           401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok

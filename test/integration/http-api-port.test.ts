@@ -152,6 +152,8 @@ describe('who is served', () => {
     const admin = [
       'GET /v1/mailboxes',
       'GET /v1/agents',
+      'GET /v1/overview',
+      'GET /v1/flows',
       'GET /v1/cluster',
       `GET ${dead}`,
       `DELETE ${dead}`,

@@ -176,6 +176,13 @@ describe('two broker processes in one pod', () => {
       expect(answered.size).toBe(2);
       const { text } = await http.post('/v1/mailboxes/chat/tasks', 'Hi', { accept: 'text/event-stream' });
       expect(eventsIn(text).map(({ event }) => event)).toEqual(['attempt', 'output', 'end']);
+      for (let turn = 0; turn < 2; turn++)
+        expect((await http.get('/v1/flows')).json.flows).toContainEqual({
+          requester: '',
+          mailbox: 'chat',
+          tasks: 1,
+        });
+      expect((await http.get('/v1/overview')).json.missingBrokers).toEqual([]);
       expect((await http.get('/v1/cluster', { localAddress: '127.0.0.2' })).status).toBe(401);
       expect(await body(pod, '/metrics')).toMatch(
         /^agenthub_http_api_responses_total\{.*status="401".*\} 1$/m,

@@ -64,7 +64,7 @@ import type { AbortedLeasesOptions } from './aborted-leases.ts';
 import { AbortedLeases } from './aborted-leases.ts';
 import { BusyPolicies } from './busy-policies.ts';
 import { KeyScheduler } from './key-scheduler.ts';
-import { keysOf } from './task-fields.ts';
+import { addresseeOf, fieldsOf, keysOf } from './task-fields.ts';
 import type { TreeLimits } from '../../core/shard/tree-limits.ts';
 import { LeaseSlots } from './lease-slots.ts';
 import type { ApplyTreeMessage } from './tree-messages.ts';
@@ -458,9 +458,11 @@ export class Owner implements StateListener {
     const { tasks } = this.state;
     const { metrics } = this.options;
     this.arrivals++;
-    if (tasks.kind[slot] === Kind.task)
+    if (tasks.kind[slot] === Kind.task) {
       metrics.taskTypes.of(this.state.types.text(tasks.type[slot]!)).accepted.add();
-    else if (tasks.kind[slot] === Kind.result) {
+      if (metrics.flows.wantsNext())
+        metrics.flows.add(fieldsOf(this.state, slot).requester, addresseeOf(this.state, slot));
+    } else if (tasks.kind[slot] === Kind.result) {
       metrics.results.add();
       this.replyQueues.track(tasks.mailbox[slot]!);
     } else if (tasks.kind[slot] === Kind.treeMessage) this.treeMessages.add(slot);

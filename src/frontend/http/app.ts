@@ -16,6 +16,7 @@ import { addClusterRoutes } from './routes/cluster.ts';
 import { addControlRoutes } from './routes/controls.ts';
 import { addDeadLetterRoutes } from './routes/dead-letters.ts';
 import { addOpenApiRoute } from './routes/openapi.ts';
+import { addOverviewRoutes } from './routes/overview.ts';
 import { addPublishRoute } from './routes/publish.ts';
 import { addSearchRoute } from './routes/search.ts';
 import { addTaskRoutes } from './routes/task.ts';
@@ -63,6 +64,7 @@ function createApp(logger: Logger): App {
   addCardRoutes(app);
   addAdminRoutes(app);
   addClusterRoutes(app);
+  addOverviewRoutes(app);
   addDeadLetterRoutes(app);
   addControlRoutes(app);
   addOpenApiRoute(app);
