@@ -169,7 +169,7 @@ export class Broker {
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
   private readonly rejectionCheck: RejectionCheck;
-  private readonly sharedLimits: SharedLimits;
+  readonly sharedLimits: SharedLimits;
   private readonly maintenance: MaintenanceScheduler;
   private current: Phase = 'starting';
   private whenReady = (): void => {};

@@ -8,6 +8,7 @@ import { BoundedReader } from '../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
 import type { Owner } from './owner/owner.ts';
 import type { Codec } from './rpc/method.ts';
+import { text } from './rpc/method.ts';
 import type { Router, ShardRpc } from './rpc/router.ts';
 
 /** The shared limits that one owner divides. */
@@ -26,6 +27,7 @@ export class SharedLimits {
   private readonly clock: Clock;
   private readonly shardMap: ShardMap;
   private readonly rpc: ShardRpc<NamedReport, Grant>;
+  private readonly usageRpc: ShardRpc<string, number>;
   private readonly divided = new WeakMap<Owner, Divided>();
 
   constructor(router: Router, shardMap: ShardMap, ownerOf: (shard: number) => Owner | undefined) {
@@ -36,12 +38,24 @@ export class SharedLimits {
       true,
       (report, [shard], done) => done(undefined, this.divide(ownerOf(shard!)!, report)),
     );
+    this.usageRpc = router.defineShardRpc(
+      { name: 'GetSharedUsage', request: text, response: amounts },
+      true,
+      (name, [shard], done) => {
+        const limit = this.divided.get(ownerOf(shard!)!)?.limits.get(name);
+        done(undefined, limit?.used(this.clock.elapsed()) ?? 0);
+      },
+    );
   }
 
   /** Sends a report to the local or remote owner that divides the limit. */
   report(name: string, report: UsageReport, done: Done<Grant>): void {
-    const { first, shards } = this.shardMap.layout.pools[0]!;
-    this.rpc.call(first + (fnv1aText(name) % shards), { name, ...report }, done);
+    this.rpc.call(this.shardOf(name), { name, ...report }, done);
+  }
+
+  /** Returns what all mailboxes use or have reserved of the limit, according to their last reports. */
+  usage(name: string, done: Done<number>): void {
+    this.usageRpc.call(this.shardOf(name), name, done);
   }
 
   /** Call when an owner begins to serve. */
@@ -50,6 +64,11 @@ export class SharedLimits {
     const grantsFrom = owner.currentEpoch.counter > 1 ? this.clock.elapsed() + GRANT_MS : 0;
     if (!divided) this.divided.set(owner, (divided = { limits: new Map(), grantsFrom }));
     return divided;
+  }
+
+  private shardOf(name: string): number {
+    const { first, shards } = this.shardMap.layout.pools[0]!;
+    return first + (fnv1aText(name) % shards);
   }
 
   private divide(owner: Owner, report: NamedReport): Grant {
@@ -93,6 +112,16 @@ const grants: Codec<Grant> = {
     const reader = readerOf(bytes);
     return { credit: reader.f64(), retryMs: reader.f64() };
   },
+};
+
+/** `f64` */
+const amounts: Codec<number> = {
+  write(amount) {
+    const writer = new ByteWriter(8);
+    writer.f64(amount);
+    return writer.written();
+  },
+  read: (bytes) => readerOf(bytes).f64(),
 };
 
 function readerOf(bytes: Buffer): BoundedReader {

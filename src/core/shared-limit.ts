@@ -69,6 +69,12 @@ export class SharedLimit {
     return this.members.values().every(({ report, held }) => held + report.needs === 0);
   }
 
+  /** What all members use, including their credit. */
+  used(now: number): number {
+    this.sweep(now);
+    return this.total;
+  }
+
   /** Replaces the member's last report. `mayGrant` is false while members may hold credit that is not known here. */
   report(report: UsageReport, now: number, mayGrant: boolean): Grant {
     this.sweep(now);

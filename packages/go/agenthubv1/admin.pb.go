@@ -46,7 +46,11 @@ type MailboxView struct {
 	// See `PauseMailbox`.
 	Paused bool `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The limits of all throttles that match it, configured or set at run time, as in `Throttle.limits`.
-	Limits        []string `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty"`
+	Limits []string `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty"`
+	// One for each of `limits`.
+	Usage []*LimitUsage `protobuf:"bytes,14,rep,name=usage,proto3" json:"usage,omitempty"`
+	// Until when a worker's request to retry later holds the whole mailbox, in Unix milliseconds; otherwise 0.
+	HeldUntilMs   int64 `protobuf:"varint,15,opt,name=held_until_ms,json=heldUntilMs,proto3" json:"held_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +176,83 @@ func (x *MailboxView) GetLimits() []string {
 	return nil
 }
 
+func (x *MailboxView) GetUsage() []*LimitUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *MailboxView) GetHeldUntilMs() int64 {
+	if x != nil {
+		return x.HeldUntilMs
+	}
+	return 0
+}
+
+// How much of a limit is in use: the tasks or the cost that are running, or that have started within the period.
+type LimitUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `Throttle.limits`.
+	Limit string `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	// For a shared limit, what all its mailboxes use or have reserved. May exceed `max`, for example after it was lowered.
+	Used          uint64 `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
+	Max           uint64 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitUsage) Reset() {
+	*x = LimitUsage{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitUsage) ProtoMessage() {}
+
+func (x *LimitUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitUsage.ProtoReflect.Descriptor instead.
+func (*LimitUsage) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LimitUsage) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
+func (x *LimitUsage) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *LimitUsage) GetMax() uint64 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
 type ListMailboxesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only mailboxes whose names start with this.
@@ -180,14 +261,19 @@ type ListMailboxesRequest struct {
 	PageSize  uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Sort by number of tasks, fullest first, instead of by name.
-	FullestFirst  bool `protobuf:"varint,4,opt,name=fullest_first,json=fullestFirst,proto3" json:"fullest_first,omitempty"`
+	FullestFirst bool `protobuf:"varint,4,opt,name=fullest_first,json=fullestFirst,proto3" json:"fullest_first,omitempty"`
+	// Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts. Needs feature level 3.
+	// A broker with 20,000 mailboxes or more may repeat an answer that is up to a second old.
+	TasksOnly bool `protobuf:"varint,5,opt,name=tasks_only,json=tasksOnly,proto3" json:"tasks_only,omitempty"`
+	// Only mailboxes whose names contain this. Needs feature level 3.
+	Contains      string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMailboxesRequest) Reset() {
 	*x = ListMailboxesRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[1]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +285,7 @@ func (x *ListMailboxesRequest) String() string {
 func (*ListMailboxesRequest) ProtoMessage() {}
 
 func (x *ListMailboxesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[1]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +298,7 @@ func (x *ListMailboxesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMailboxesRequest.ProtoReflect.Descriptor instead.
 func (*ListMailboxesRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ListMailboxesRequest) GetPrefix() string {
@@ -243,6 +329,20 @@ func (x *ListMailboxesRequest) GetFullestFirst() bool {
 	return false
 }
 
+func (x *ListMailboxesRequest) GetTasksOnly() bool {
+	if x != nil {
+		return x.TasksOnly
+	}
+	return false
+}
+
+func (x *ListMailboxesRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
 type ListMailboxesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mailboxes     []*MailboxView         `protobuf:"bytes,1,rep,name=mailboxes,proto3" json:"mailboxes,omitempty"`
@@ -255,7 +355,7 @@ type ListMailboxesResponse struct {
 
 func (x *ListMailboxesResponse) Reset() {
 	*x = ListMailboxesResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[2]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -267,7 +367,7 @@ func (x *ListMailboxesResponse) String() string {
 func (*ListMailboxesResponse) ProtoMessage() {}
 
 func (x *ListMailboxesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[2]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -280,7 +380,7 @@ func (x *ListMailboxesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMailboxesResponse.ProtoReflect.Descriptor instead.
 func (*ListMailboxesResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListMailboxesResponse) GetMailboxes() []*MailboxView {
@@ -327,7 +427,7 @@ type AgentView struct {
 
 func (x *AgentView) Reset() {
 	*x = AgentView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[3]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -339,7 +439,7 @@ func (x *AgentView) String() string {
 func (*AgentView) ProtoMessage() {}
 
 func (x *AgentView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[3]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -352,7 +452,7 @@ func (x *AgentView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentView.ProtoReflect.Descriptor instead.
 func (*AgentView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AgentView) GetAgent() string {
@@ -451,7 +551,7 @@ type ListAgentsRequest struct {
 
 func (x *ListAgentsRequest) Reset() {
 	*x = ListAgentsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[4]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +563,7 @@ func (x *ListAgentsRequest) String() string {
 func (*ListAgentsRequest) ProtoMessage() {}
 
 func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[4]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +576,7 @@ func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsRequest.ProtoReflect.Descriptor instead.
 func (*ListAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListAgentsRequest) GetPrefix() string {
@@ -510,7 +610,7 @@ type ListAgentsResponse struct {
 
 func (x *ListAgentsResponse) Reset() {
 	*x = ListAgentsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[5]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +622,7 @@ func (x *ListAgentsResponse) String() string {
 func (*ListAgentsResponse) ProtoMessage() {}
 
 func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[5]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +635,7 @@ func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsResponse.ProtoReflect.Descriptor instead.
 func (*ListAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListAgentsResponse) GetAgents() []*AgentView {
@@ -557,14 +657,18 @@ type ReplayDeadLettersRequest struct {
 	// The mailbox that the tasks came from, without `dead:`.
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Empty means all of them.
-	TaskIds       []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all. Needs feature level 3.
+	UntilMs       int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplayDeadLettersRequest) Reset() {
 	*x = ReplayDeadLettersRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[6]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -576,7 +680,7 @@ func (x *ReplayDeadLettersRequest) String() string {
 func (*ReplayDeadLettersRequest) ProtoMessage() {}
 
 func (x *ReplayDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[6]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -589,7 +693,7 @@ func (x *ReplayDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ReplayDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplayDeadLettersRequest) GetMailbox() string {
@@ -606,6 +710,20 @@ func (x *ReplayDeadLettersRequest) GetTaskIds() []string {
 	return nil
 }
 
+func (x *ReplayDeadLettersRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReplayDeadLettersRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type ReplayDeadLettersResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Replayed uint64                 `protobuf:"varint,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
@@ -617,7 +735,7 @@ type ReplayDeadLettersResponse struct {
 
 func (x *ReplayDeadLettersResponse) Reset() {
 	*x = ReplayDeadLettersResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[7]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +747,7 @@ func (x *ReplayDeadLettersResponse) String() string {
 func (*ReplayDeadLettersResponse) ProtoMessage() {}
 
 func (x *ReplayDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[7]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +760,7 @@ func (x *ReplayDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ReplayDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplayDeadLettersResponse) GetReplayed() uint64 {
@@ -663,14 +781,17 @@ type PurgeMailboxRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Empty means everything that is queued there, except tasks that repeat. Tasks that a worker holds are not deleted.
-	TaskIds       []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	// As in `ReplayDeadLettersRequest`. Only for `dead:<mailbox>`.
+	Group         string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	UntilMs       int64  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PurgeMailboxRequest) Reset() {
 	*x = PurgeMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[8]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +803,7 @@ func (x *PurgeMailboxRequest) String() string {
 func (*PurgeMailboxRequest) ProtoMessage() {}
 
 func (x *PurgeMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[8]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +816,7 @@ func (x *PurgeMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeMailboxRequest.ProtoReflect.Descriptor instead.
 func (*PurgeMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PurgeMailboxRequest) GetMailbox() string {
@@ -712,6 +833,20 @@ func (x *PurgeMailboxRequest) GetTaskIds() []string {
 	return nil
 }
 
+func (x *PurgeMailboxRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *PurgeMailboxRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type PurgeMailboxResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Purged        uint64                 `protobuf:"varint,1,opt,name=purged,proto3" json:"purged,omitempty"`
@@ -721,7 +856,7 @@ type PurgeMailboxResponse struct {
 
 func (x *PurgeMailboxResponse) Reset() {
 	*x = PurgeMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +868,7 @@ func (x *PurgeMailboxResponse) String() string {
 func (*PurgeMailboxResponse) ProtoMessage() {}
 
 func (x *PurgeMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +881,7 @@ func (x *PurgeMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeMailboxResponse.ProtoReflect.Descriptor instead.
 func (*PurgeMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PurgeMailboxResponse) GetPurged() uint64 {
@@ -766,7 +901,7 @@ type PauseMailboxRequest struct {
 
 func (x *PauseMailboxRequest) Reset() {
 	*x = PauseMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +913,7 @@ func (x *PauseMailboxRequest) String() string {
 func (*PauseMailboxRequest) ProtoMessage() {}
 
 func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +926,7 @@ func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxRequest.ProtoReflect.Descriptor instead.
 func (*PauseMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PauseMailboxRequest) GetMailbox() string {
@@ -811,7 +946,7 @@ type PauseMailboxResponse struct {
 
 func (x *PauseMailboxResponse) Reset() {
 	*x = PauseMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +958,7 @@ func (x *PauseMailboxResponse) String() string {
 func (*PauseMailboxResponse) ProtoMessage() {}
 
 func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +971,7 @@ func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxResponse.ProtoReflect.Descriptor instead.
 func (*PauseMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseMailboxResponse) GetChanged() bool {
@@ -855,7 +990,7 @@ type ResumeMailboxRequest struct {
 
 func (x *ResumeMailboxRequest) Reset() {
 	*x = ResumeMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +1002,7 @@ func (x *ResumeMailboxRequest) String() string {
 func (*ResumeMailboxRequest) ProtoMessage() {}
 
 func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +1015,7 @@ func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxRequest.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResumeMailboxRequest) GetMailbox() string {
@@ -900,7 +1035,7 @@ type ResumeMailboxResponse struct {
 
 func (x *ResumeMailboxResponse) Reset() {
 	*x = ResumeMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1047,7 @@ func (x *ResumeMailboxResponse) String() string {
 func (*ResumeMailboxResponse) ProtoMessage() {}
 
 func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1060,7 @@ func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxResponse.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeMailboxResponse) GetChanged() bool {
@@ -948,7 +1083,7 @@ type Throttle struct {
 
 func (x *Throttle) Reset() {
 	*x = Throttle{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1095,7 @@ func (x *Throttle) String() string {
 func (*Throttle) ProtoMessage() {}
 
 func (x *Throttle) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1108,7 @@ func (x *Throttle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttle.ProtoReflect.Descriptor instead.
 func (*Throttle) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Throttle) GetMailboxes() string {
@@ -1002,7 +1137,7 @@ type SetThrottleRequest struct {
 
 func (x *SetThrottleRequest) Reset() {
 	*x = SetThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1149,7 @@ func (x *SetThrottleRequest) String() string {
 func (*SetThrottleRequest) ProtoMessage() {}
 
 func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1162,7 @@ func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleRequest.ProtoReflect.Descriptor instead.
 func (*SetThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetThrottleRequest) GetMailboxes() string {
@@ -1054,7 +1189,7 @@ type SetThrottleResponse struct {
 
 func (x *SetThrottleResponse) Reset() {
 	*x = SetThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1201,7 @@ func (x *SetThrottleResponse) String() string {
 func (*SetThrottleResponse) ProtoMessage() {}
 
 func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1214,7 @@ func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleResponse.ProtoReflect.Descriptor instead.
 func (*SetThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetThrottleResponse) GetThrottle() *Throttle {
@@ -1099,7 +1234,7 @@ type RemoveThrottleRequest struct {
 
 func (x *RemoveThrottleRequest) Reset() {
 	*x = RemoveThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1246,7 @@ func (x *RemoveThrottleRequest) String() string {
 func (*RemoveThrottleRequest) ProtoMessage() {}
 
 func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1259,7 @@ func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleRequest.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveThrottleRequest) GetMailboxes() string {
@@ -1144,7 +1279,7 @@ type RemoveThrottleResponse struct {
 
 func (x *RemoveThrottleResponse) Reset() {
 	*x = RemoveThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1291,7 @@ func (x *RemoveThrottleResponse) String() string {
 func (*RemoveThrottleResponse) ProtoMessage() {}
 
 func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1304,7 @@ func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleResponse.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveThrottleResponse) GetRemoved() bool {
@@ -1187,7 +1322,7 @@ type ListThrottlesRequest struct {
 
 func (x *ListThrottlesRequest) Reset() {
 	*x = ListThrottlesRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1334,7 @@ func (x *ListThrottlesRequest) String() string {
 func (*ListThrottlesRequest) ProtoMessage() {}
 
 func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1347,7 @@ func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesRequest.ProtoReflect.Descriptor instead.
 func (*ListThrottlesRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 type ListThrottlesResponse struct {
@@ -1225,7 +1360,7 @@ type ListThrottlesResponse struct {
 
 func (x *ListThrottlesResponse) Reset() {
 	*x = ListThrottlesResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1372,7 @@ func (x *ListThrottlesResponse) String() string {
 func (*ListThrottlesResponse) ProtoMessage() {}
 
 func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1385,7 @@ func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesResponse.ProtoReflect.Descriptor instead.
 func (*ListThrottlesResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListThrottlesResponse) GetThrottles() []*Throttle {
@@ -1299,7 +1434,7 @@ type ImportedTask struct {
 
 func (x *ImportedTask) Reset() {
 	*x = ImportedTask{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1446,7 @@ func (x *ImportedTask) String() string {
 func (*ImportedTask) ProtoMessage() {}
 
 func (x *ImportedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1459,7 @@ func (x *ImportedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedTask.ProtoReflect.Descriptor instead.
 func (*ImportedTask) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportedTask) GetContent() isImportedTask_Content {
@@ -1468,7 +1603,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1615,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1628,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*ImportedTask {
@@ -1513,7 +1648,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1660,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1673,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ImportTasksResponse) GetRefused() []*Refusal {
@@ -1582,7 +1717,7 @@ type ShardView struct {
 
 func (x *ShardView) Reset() {
 	*x = ShardView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1729,7 @@ func (x *ShardView) String() string {
 func (*ShardView) ProtoMessage() {}
 
 func (x *ShardView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1742,7 @@ func (x *ShardView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardView.ProtoReflect.Descriptor instead.
 func (*ShardView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ShardView) GetShard() uint32 {
@@ -1730,7 +1865,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1877,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1890,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type ListShardsResponse struct {
@@ -1767,7 +1902,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +1914,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +1927,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardView {
@@ -1813,7 +1948,7 @@ type MoveShardRequest struct {
 
 func (x *MoveShardRequest) Reset() {
 	*x = MoveShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +1960,7 @@ func (x *MoveShardRequest) String() string {
 func (*MoveShardRequest) ProtoMessage() {}
 
 func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +1973,7 @@ func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardRequest.ProtoReflect.Descriptor instead.
 func (*MoveShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MoveShardRequest) GetShard() uint32 {
@@ -1865,7 +2000,7 @@ type MoveShardResponse struct {
 
 func (x *MoveShardResponse) Reset() {
 	*x = MoveShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +2012,7 @@ func (x *MoveShardResponse) String() string {
 func (*MoveShardResponse) ProtoMessage() {}
 
 func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2025,7 @@ func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardResponse.ProtoReflect.Descriptor instead.
 func (*MoveShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MoveShardResponse) GetBroker() string {
@@ -1909,7 +2044,7 @@ type UnpinShardRequest struct {
 
 func (x *UnpinShardRequest) Reset() {
 	*x = UnpinShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2056,7 @@ func (x *UnpinShardRequest) String() string {
 func (*UnpinShardRequest) ProtoMessage() {}
 
 func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2069,7 @@ func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardRequest.ProtoReflect.Descriptor instead.
 func (*UnpinShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UnpinShardRequest) GetShard() uint32 {
@@ -1954,7 +2089,7 @@ type UnpinShardResponse struct {
 
 func (x *UnpinShardResponse) Reset() {
 	*x = UnpinShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2101,7 @@ func (x *UnpinShardResponse) String() string {
 func (*UnpinShardResponse) ProtoMessage() {}
 
 func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2114,7 @@ func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardResponse.ProtoReflect.Descriptor instead.
 func (*UnpinShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UnpinShardResponse) GetBroker() string {
@@ -2002,7 +2137,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2149,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2162,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Pool) GetName() string {
@@ -2070,7 +2205,7 @@ type AgentRange struct {
 
 func (x *AgentRange) Reset() {
 	*x = AgentRange{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2217,7 @@ func (x *AgentRange) String() string {
 func (*AgentRange) ProtoMessage() {}
 
 func (x *AgentRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2230,7 @@ func (x *AgentRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentRange.ProtoReflect.Descriptor instead.
 func (*AgentRange) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AgentRange) GetPrefix() string {
@@ -2138,7 +2273,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2285,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2298,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PlacementRule) GetPool() string {
@@ -2269,7 +2404,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2416,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2429,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Placement) GetPools() []*Pool {
@@ -2333,7 +2468,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2480,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2493,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 type GetPlacementResponse struct {
@@ -2370,7 +2505,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2517,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2530,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -2418,7 +2553,7 @@ type SetPlacementRequest struct {
 
 func (x *SetPlacementRequest) Reset() {
 	*x = SetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2565,7 @@ func (x *SetPlacementRequest) String() string {
 func (*SetPlacementRequest) ProtoMessage() {}
 
 func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2578,7 @@ func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*SetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetPlacementRequest) GetVersion() uint64 {
@@ -2477,7 +2612,7 @@ type SetPlacementResponse struct {
 
 func (x *SetPlacementResponse) Reset() {
 	*x = SetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2624,7 @@ func (x *SetPlacementResponse) String() string {
 func (*SetPlacementResponse) ProtoMessage() {}
 
 func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2637,7 @@ func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*SetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetPlacementResponse) GetPlacement() *Placement {
@@ -2524,7 +2659,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2671,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2684,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DrainRequest) GetCancel() bool {
@@ -2582,7 +2717,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2729,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2742,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DrainResponse) GetDraining() bool {
@@ -2662,7 +2797,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2809,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2822,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StatsRequest) GetCluster() bool {
@@ -2741,7 +2876,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2888,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2901,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StatsResponse) GetBroker() string {
@@ -2992,7 +3127,7 @@ type Latency struct {
 
 func (x *Latency) Reset() {
 	*x = Latency{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3139,7 @@ func (x *Latency) String() string {
 func (*Latency) ProtoMessage() {}
 
 func (x *Latency) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3152,7 @@ func (x *Latency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latency.ProtoReflect.Descriptor instead.
 func (*Latency) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Latency) GetP50() float64 {
@@ -3059,7 +3194,7 @@ var File_agenthub_v1_admin_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\xda\x02\n" +
+	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\"\xad\x03\n" +
 	"\vMailboxView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -3074,13 +3209,23 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\boldestMs\x12\x1c\n" +
 	"\tsuspended\x18\v \x01(\x04R\tsuspended\x12\x16\n" +
 	"\x06paused\x18\f \x01(\bR\x06paused\x12\x16\n" +
-	"\x06limits\x18\r \x03(\tR\x06limits\"\x8f\x01\n" +
+	"\x06limits\x18\r \x03(\tR\x06limits\x12-\n" +
+	"\x05usage\x18\x0e \x03(\v2\x17.agenthub.v1.LimitUsageR\x05usage\x12\"\n" +
+	"\rheld_until_ms\x18\x0f \x01(\x03R\vheldUntilMs\"H\n" +
+	"\n" +
+	"LimitUsage\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x12\n" +
+	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x10\n" +
+	"\x03max\x18\x03 \x01(\x04R\x03max\"\xca\x01\n" +
 	"\x14ListMailboxesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12#\n" +
-	"\rfullest_first\x18\x04 \x01(\bR\ffullestFirst\"\x9c\x01\n" +
+	"\rfullest_first\x18\x04 \x01(\bR\ffullestFirst\x12\x1d\n" +
+	"\n" +
+	"tasks_only\x18\x05 \x01(\bR\ttasksOnly\x12\x1a\n" +
+	"\bcontains\x18\x06 \x01(\tR\bcontains\"\x9c\x01\n" +
 	"\x15ListMailboxesResponse\x126\n" +
 	"\tmailboxes\x18\x01 \x03(\v2\x18.agenthub.v1.MailboxViewR\tmailboxes\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12#\n" +
@@ -3109,16 +3254,20 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\"l\n" +
 	"\x12ListAgentsResponse\x12.\n" +
 	"\x06agents\x18\x01 \x03(\v2\x16.agenthub.v1.AgentViewR\x06agents\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"O\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x80\x01\n" +
 	"\x18ReplayDeadLettersRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
-	"\btask_ids\x18\x02 \x03(\tR\ataskIds\"Q\n" +
+	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"Q\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
 	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
-	"\askipped\x18\x02 \x01(\x04R\askipped\"J\n" +
+	"\askipped\x18\x02 \x01(\x04R\askipped\"{\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
-	"\btask_ids\x18\x02 \x03(\tR\ataskIds\".\n" +
+	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\".\n" +
 	"\x14PurgeMailboxResponse\x12\x16\n" +
 	"\x06purged\x18\x01 \x01(\x04R\x06purged\"/\n" +
 	"\x13PauseMailboxRequest\x12\x18\n" +
@@ -3333,114 +3482,116 @@ func file_agenthub_v1_admin_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_admin_proto_rawDescData
 }
 
-var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*MailboxView)(nil),               // 0: agenthub.v1.MailboxView
-	(*ListMailboxesRequest)(nil),      // 1: agenthub.v1.ListMailboxesRequest
-	(*ListMailboxesResponse)(nil),     // 2: agenthub.v1.ListMailboxesResponse
-	(*AgentView)(nil),                 // 3: agenthub.v1.AgentView
-	(*ListAgentsRequest)(nil),         // 4: agenthub.v1.ListAgentsRequest
-	(*ListAgentsResponse)(nil),        // 5: agenthub.v1.ListAgentsResponse
-	(*ReplayDeadLettersRequest)(nil),  // 6: agenthub.v1.ReplayDeadLettersRequest
-	(*ReplayDeadLettersResponse)(nil), // 7: agenthub.v1.ReplayDeadLettersResponse
-	(*PurgeMailboxRequest)(nil),       // 8: agenthub.v1.PurgeMailboxRequest
-	(*PurgeMailboxResponse)(nil),      // 9: agenthub.v1.PurgeMailboxResponse
-	(*PauseMailboxRequest)(nil),       // 10: agenthub.v1.PauseMailboxRequest
-	(*PauseMailboxResponse)(nil),      // 11: agenthub.v1.PauseMailboxResponse
-	(*ResumeMailboxRequest)(nil),      // 12: agenthub.v1.ResumeMailboxRequest
-	(*ResumeMailboxResponse)(nil),     // 13: agenthub.v1.ResumeMailboxResponse
-	(*Throttle)(nil),                  // 14: agenthub.v1.Throttle
-	(*SetThrottleRequest)(nil),        // 15: agenthub.v1.SetThrottleRequest
-	(*SetThrottleResponse)(nil),       // 16: agenthub.v1.SetThrottleResponse
-	(*RemoveThrottleRequest)(nil),     // 17: agenthub.v1.RemoveThrottleRequest
-	(*RemoveThrottleResponse)(nil),    // 18: agenthub.v1.RemoveThrottleResponse
-	(*ListThrottlesRequest)(nil),      // 19: agenthub.v1.ListThrottlesRequest
-	(*ListThrottlesResponse)(nil),     // 20: agenthub.v1.ListThrottlesResponse
-	(*ImportedTask)(nil),              // 21: agenthub.v1.ImportedTask
-	(*ImportTasksRequest)(nil),        // 22: agenthub.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),       // 23: agenthub.v1.ImportTasksResponse
-	(*ShardView)(nil),                 // 24: agenthub.v1.ShardView
-	(*ListShardsRequest)(nil),         // 25: agenthub.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),        // 26: agenthub.v1.ListShardsResponse
-	(*MoveShardRequest)(nil),          // 27: agenthub.v1.MoveShardRequest
-	(*MoveShardResponse)(nil),         // 28: agenthub.v1.MoveShardResponse
-	(*UnpinShardRequest)(nil),         // 29: agenthub.v1.UnpinShardRequest
-	(*UnpinShardResponse)(nil),        // 30: agenthub.v1.UnpinShardResponse
-	(*Pool)(nil),                      // 31: agenthub.v1.Pool
-	(*AgentRange)(nil),                // 32: agenthub.v1.AgentRange
-	(*PlacementRule)(nil),             // 33: agenthub.v1.PlacementRule
-	(*Placement)(nil),                 // 34: agenthub.v1.Placement
-	(*GetPlacementRequest)(nil),       // 35: agenthub.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),      // 36: agenthub.v1.GetPlacementResponse
-	(*SetPlacementRequest)(nil),       // 37: agenthub.v1.SetPlacementRequest
-	(*SetPlacementResponse)(nil),      // 38: agenthub.v1.SetPlacementResponse
-	(*DrainRequest)(nil),              // 39: agenthub.v1.DrainRequest
-	(*DrainResponse)(nil),             // 40: agenthub.v1.DrainResponse
-	(*StatsRequest)(nil),              // 41: agenthub.v1.StatsRequest
-	(*StatsResponse)(nil),             // 42: agenthub.v1.StatsResponse
-	(*Latency)(nil),                   // 43: agenthub.v1.Latency
-	(*Refusal)(nil),                   // 44: agenthub.v1.Refusal
-	(Durability)(0),                   // 45: agenthub.v1.Durability
+	(*LimitUsage)(nil),                // 1: agenthub.v1.LimitUsage
+	(*ListMailboxesRequest)(nil),      // 2: agenthub.v1.ListMailboxesRequest
+	(*ListMailboxesResponse)(nil),     // 3: agenthub.v1.ListMailboxesResponse
+	(*AgentView)(nil),                 // 4: agenthub.v1.AgentView
+	(*ListAgentsRequest)(nil),         // 5: agenthub.v1.ListAgentsRequest
+	(*ListAgentsResponse)(nil),        // 6: agenthub.v1.ListAgentsResponse
+	(*ReplayDeadLettersRequest)(nil),  // 7: agenthub.v1.ReplayDeadLettersRequest
+	(*ReplayDeadLettersResponse)(nil), // 8: agenthub.v1.ReplayDeadLettersResponse
+	(*PurgeMailboxRequest)(nil),       // 9: agenthub.v1.PurgeMailboxRequest
+	(*PurgeMailboxResponse)(nil),      // 10: agenthub.v1.PurgeMailboxResponse
+	(*PauseMailboxRequest)(nil),       // 11: agenthub.v1.PauseMailboxRequest
+	(*PauseMailboxResponse)(nil),      // 12: agenthub.v1.PauseMailboxResponse
+	(*ResumeMailboxRequest)(nil),      // 13: agenthub.v1.ResumeMailboxRequest
+	(*ResumeMailboxResponse)(nil),     // 14: agenthub.v1.ResumeMailboxResponse
+	(*Throttle)(nil),                  // 15: agenthub.v1.Throttle
+	(*SetThrottleRequest)(nil),        // 16: agenthub.v1.SetThrottleRequest
+	(*SetThrottleResponse)(nil),       // 17: agenthub.v1.SetThrottleResponse
+	(*RemoveThrottleRequest)(nil),     // 18: agenthub.v1.RemoveThrottleRequest
+	(*RemoveThrottleResponse)(nil),    // 19: agenthub.v1.RemoveThrottleResponse
+	(*ListThrottlesRequest)(nil),      // 20: agenthub.v1.ListThrottlesRequest
+	(*ListThrottlesResponse)(nil),     // 21: agenthub.v1.ListThrottlesResponse
+	(*ImportedTask)(nil),              // 22: agenthub.v1.ImportedTask
+	(*ImportTasksRequest)(nil),        // 23: agenthub.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),       // 24: agenthub.v1.ImportTasksResponse
+	(*ShardView)(nil),                 // 25: agenthub.v1.ShardView
+	(*ListShardsRequest)(nil),         // 26: agenthub.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),        // 27: agenthub.v1.ListShardsResponse
+	(*MoveShardRequest)(nil),          // 28: agenthub.v1.MoveShardRequest
+	(*MoveShardResponse)(nil),         // 29: agenthub.v1.MoveShardResponse
+	(*UnpinShardRequest)(nil),         // 30: agenthub.v1.UnpinShardRequest
+	(*UnpinShardResponse)(nil),        // 31: agenthub.v1.UnpinShardResponse
+	(*Pool)(nil),                      // 32: agenthub.v1.Pool
+	(*AgentRange)(nil),                // 33: agenthub.v1.AgentRange
+	(*PlacementRule)(nil),             // 34: agenthub.v1.PlacementRule
+	(*Placement)(nil),                 // 35: agenthub.v1.Placement
+	(*GetPlacementRequest)(nil),       // 36: agenthub.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),      // 37: agenthub.v1.GetPlacementResponse
+	(*SetPlacementRequest)(nil),       // 38: agenthub.v1.SetPlacementRequest
+	(*SetPlacementResponse)(nil),      // 39: agenthub.v1.SetPlacementResponse
+	(*DrainRequest)(nil),              // 40: agenthub.v1.DrainRequest
+	(*DrainResponse)(nil),             // 41: agenthub.v1.DrainResponse
+	(*StatsRequest)(nil),              // 42: agenthub.v1.StatsRequest
+	(*StatsResponse)(nil),             // 43: agenthub.v1.StatsResponse
+	(*Latency)(nil),                   // 44: agenthub.v1.Latency
+	(*Refusal)(nil),                   // 45: agenthub.v1.Refusal
+	(Durability)(0),                   // 46: agenthub.v1.Durability
 }
 var file_agenthub_v1_admin_proto_depIdxs = []int32{
-	0,  // 0: agenthub.v1.ListMailboxesResponse.mailboxes:type_name -> agenthub.v1.MailboxView
-	3,  // 1: agenthub.v1.ListAgentsResponse.agents:type_name -> agenthub.v1.AgentView
-	14, // 2: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
-	14, // 3: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
-	21, // 4: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
-	44, // 5: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
-	24, // 6: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
-	32, // 7: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
-	31, // 8: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
-	33, // 9: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
-	34, // 10: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	33, // 11: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
-	34, // 12: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	43, // 13: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
-	43, // 14: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
-	43, // 15: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
-	43, // 16: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
-	45, // 17: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
-	24, // 18: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
-	1,  // 19: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
-	4,  // 20: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
-	6,  // 21: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
-	8,  // 22: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
-	10, // 23: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
-	12, // 24: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
-	15, // 25: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
-	17, // 26: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
-	19, // 27: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
-	22, // 28: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
-	25, // 29: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
-	27, // 30: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
-	29, // 31: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
-	35, // 32: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
-	37, // 33: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
-	39, // 34: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
-	41, // 35: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
-	2,  // 36: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
-	5,  // 37: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
-	7,  // 38: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
-	9,  // 39: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
-	11, // 40: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
-	13, // 41: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
-	16, // 42: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
-	18, // 43: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
-	20, // 44: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
-	23, // 45: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
-	26, // 46: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
-	28, // 47: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
-	30, // 48: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
-	36, // 49: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
-	38, // 50: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
-	40, // 51: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
-	42, // 52: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
-	36, // [36:53] is the sub-list for method output_type
-	19, // [19:36] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	1,  // 0: agenthub.v1.MailboxView.usage:type_name -> agenthub.v1.LimitUsage
+	0,  // 1: agenthub.v1.ListMailboxesResponse.mailboxes:type_name -> agenthub.v1.MailboxView
+	4,  // 2: agenthub.v1.ListAgentsResponse.agents:type_name -> agenthub.v1.AgentView
+	15, // 3: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
+	15, // 4: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
+	22, // 5: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
+	45, // 6: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
+	25, // 7: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
+	33, // 8: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
+	32, // 9: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
+	34, // 10: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
+	35, // 11: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	34, // 12: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
+	35, // 13: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	44, // 14: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
+	44, // 15: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
+	44, // 16: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
+	44, // 17: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
+	46, // 18: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
+	25, // 19: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
+	2,  // 20: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
+	5,  // 21: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
+	7,  // 22: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
+	9,  // 23: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
+	11, // 24: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
+	13, // 25: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
+	16, // 26: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
+	18, // 27: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
+	20, // 28: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
+	23, // 29: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
+	26, // 30: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
+	28, // 31: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
+	30, // 32: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
+	36, // 33: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
+	38, // 34: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
+	40, // 35: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
+	42, // 36: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
+	3,  // 37: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
+	6,  // 38: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
+	8,  // 39: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
+	10, // 40: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
+	12, // 41: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
+	14, // 42: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
+	17, // 43: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
+	19, // 44: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
+	21, // 45: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
+	24, // 46: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
+	27, // 47: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
+	29, // 48: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
+	31, // 49: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
+	37, // 50: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
+	39, // 51: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
+	41, // 52: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
+	43, // 53: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
+	37, // [37:54] is the sub-list for method output_type
+	20, // [20:37] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_admin_proto_init() }
@@ -3449,11 +3600,11 @@ func file_agenthub_v1_admin_proto_init() {
 		return
 	}
 	file_agenthub_v1_session_proto_init()
-	file_agenthub_v1_admin_proto_msgTypes[21].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[22].OneofWrappers = []any{
 		(*ImportedTask_Task)(nil),
 		(*ImportedTask_Result)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[33].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[34].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),
 		(*PlacementRule_Agents)(nil),
 		(*PlacementRule_Region)(nil),
@@ -3465,7 +3616,7 @@ func file_agenthub_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_admin_proto_rawDesc), len(file_agenthub_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,14 +1,18 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { TaskImporter } from '../../broker/ingress/import-export.ts';
 import { rpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
+import type { BulkOperation } from '../../broker/tasks/bulk.ts';
 import { purge, replay } from '../../broker/tasks/bulk.ts';
+import { checkGroupKey } from '../../core/dead-letter-group.ts';
+import { deadMailbox } from '../../core/mailbox-name.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
-import { toHubError } from '../../std/errors.ts';
+import { invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
@@ -17,6 +21,7 @@ import {
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 
 /** Replays, purges and imports many tasks at once, on whichever brokers own them. */
 export class BulkOperations {
@@ -50,6 +55,7 @@ export class BulkOperations {
 
   /** Requeues dead letters in their source mailbox. */
   async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
+    this.checkFilters(request);
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
@@ -58,6 +64,9 @@ export class BulkOperations {
 
   /** Removes tasks from a mailbox. */
   async purge(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {
+    if (hasFilters(request) && !request.mailbox.startsWith(deadMailbox('')))
+      throw invalid('mailbox', 'group and until_ms select only dead letters; name "dead:<mailbox>"');
+    this.checkFilters(request);
     const responses = await this.callPartitions(this.purgeRpc, request);
     const purged = responses.reduce((sum, response) => sum + response.purged, 0n);
     return create(PurgeMailboxResponseSchema, { purged });
@@ -82,6 +91,12 @@ export class BulkOperations {
     });
   }
 
+  private checkFilters(operation: BulkOperation): void {
+    if (operation.group !== '') checkGroupKey(operation.group);
+    // An older broker would ignore the filters, and change all dead letters.
+    if (hasFilters(operation)) requireFeature(this.broker.cluster.level, STREAMS_VERSION);
+  }
+
   /** Calls the owner of each partition of the mailbox. */
   private callPartitions<Request extends { readonly mailbox: string }, Response>(
     rpc: ShardRpc<Request, Response>,
@@ -92,4 +107,8 @@ export class BulkOperations {
       promised((done) => rpc.call(broker.shardOf(mailbox), { ...request, mailbox }, done));
     return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
   }
+}
+
+function hasFilters({ group, untilMs }: BulkOperation): boolean {
+  return group !== '' || untilMs !== 0n;
 }

@@ -1,15 +1,14 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
-import { formatLimit } from '../../config/throttle.ts';
-import { sourceMailbox } from '../../core/mailbox-name.ts';
-import { bareName, isIn } from '../../core/namespace.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock } from '../../std/clock.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type {
   ListMailboxesRequest,
   ListMailboxesResponse,
@@ -21,16 +20,31 @@ import {
   MailboxViewSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { promised } from '../../std/done.ts';
-import { mergedPage, Page } from '../page.ts';
+import { runSliced } from '../../std/slices.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { mergedPage } from '../page.ts';
+import { addSharedUsage, controlsOf } from './limit-usage.ts';
+import { mailboxKey, scanMailboxes } from './mailbox-scan.ts';
 
-/** How many mailboxes are examined per turn of the event loop. */
-const MAILBOXES_PER_TICK = 20_000;
+/** From this many mailboxes on, a broker reuses its answers to requests with `tasksOnly`, which dashboards poll. */
+const REUSE_FROM_MAILBOXES = 20_000;
+const REUSE_MS = 1000;
+const REUSED_ANSWERS = 16;
+
+interface RecentAnswer {
+  readonly response: ListMailboxesResponse;
+  /** On the monotonic clock. */
+  readonly at: number;
+  /** A new pause or throttle shows at once. */
+  readonly throttles: Throttles;
+}
 
 /** Lists the mailboxes of the whole cluster. */
 export class MailboxList {
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly rpc: ShardRpc<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
+  private readonly recent = new BoundedCache<RecentAnswer>(REUSED_ANSWERS);
 
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
@@ -38,13 +52,16 @@ export class MailboxList {
     this.rpc = broker.router.defineShardRpc(
       scopedRpcMethodOf(Admin.method.listMailboxes),
       true,
-      (scoped, shards, done) => this.listLocal(scoped, shards, done),
+      (scoped, shards, done) => this.listOrReuse(scoped, shards, done),
     );
   }
 
   /** Returns one page. */
   async list(scoped: Scoped<ListMailboxesRequest>): Promise<ListMailboxesResponse> {
-    const { request } = scoped;
+    const { namespace, request } = scoped;
+    // An older broker would ignore the filters.
+    if (request.tasksOnly || request.contains !== '')
+      requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<ListMailboxesResponse>>((done) =>
       this.rpc.callAvailable(scoped, done),
     );
@@ -52,80 +69,71 @@ export class MailboxList {
     const keyOf = ({ mailbox, queued, running }: MailboxView): string =>
       mailboxKey(request, mailbox, Number(queued + running));
     const { items: mailboxes, nextPageToken } = mergedPage(pages, keyOf, request);
+    await addSharedUsage(this.broker, namespace, mailboxes);
     return create(ListMailboxesResponseSchema, { mailboxes, nextPageToken, missingPools });
   }
 
+  private listOrReuse(
+    scoped: Scoped<ListMailboxesRequest>,
+    shards: readonly number[],
+    done: Done<ListMailboxesResponse>,
+  ): void {
+    const { broker, clock, recent } = this;
+    const mailboxes = shards.reduce(
+      (sum, shard) => sum + broker.shards.owner(shard)!.state.mailboxes.size,
+      0,
+    );
+    if (!scoped.request.tasksOnly || mailboxes < REUSE_FROM_MAILBOXES)
+      return this.listLocal(scoped, shards, done);
+    const key = JSON.stringify([scoped, shards]);
+    const [at, throttles] = [clock.elapsed(), broker.throttles()];
+    const known = recent.get(key);
+    if (known?.throttles === throttles && at < known.at + REUSE_MS) return done(undefined, known.response);
+    this.listLocal(scoped, shards, (error, response) => {
+      if (error) return done(error, undefined);
+      recent.set(key, { response, at, throttles });
+      done(undefined, response);
+    });
+  }
+
   private listLocal(
-    { namespace, request }: Scoped<ListMailboxesRequest>,
+    scoped: Scoped<ListMailboxesRequest>,
     shards: readonly number[],
     done: Done<ListMailboxesResponse>,
   ): void {
     const { broker, clock } = this;
-    const page = new Page<MailboxView>(request);
-    const now = clock.now();
     const throttles = broker.throttles();
-    const paused = throttles.pausedIn(namespace).flatMap((name) => broker.shardMap.partitions(name));
-    const all = mailboxesOf(
+    const paused = throttles.pausedIn(scoped.namespace).flatMap((name) => broker.shardMap.partitions(name));
+    const scan = scanMailboxes(
       shards.map((shard) => broker.shards.owner(shard)!),
       Map.groupBy(paused, (name) => broker.shardOf(name)),
+      scoped,
     );
     // Computed once for each shard, and only if the page shows one of its mailboxes with dead letters.
-    const deadLetters = new Map<Owner, ReadonlyMap<number, number>>();
+    const deadLetters = new Map<Owner, Float64Array>();
     const oldestDeadLetter = (owner: Owner, mailbox: number): number | undefined => {
       if (!deadLetters.has(owner)) deadLetters.set(owner, oldestDeadLetters(owner));
-      return deadLetters.get(owner)!.get(mailbox);
+      return deadLetters.get(owner)![mailbox];
     };
-    const step = (): void => {
-      for (let left = MAILBOXES_PER_TICK; left > 0; left--) {
-        const next = all.next();
-        if (next.done) {
-          const { items: mailboxes, nextPageToken } = page.finish();
-          return done(undefined, create(ListMailboxesResponseSchema, { mailboxes, nextPageToken }));
-        }
-        const [owner, name, held] = next.value;
-        const key = mailboxKey(request, name, held);
-        if (!page.fits(key) || !isIn(namespace, name) || !bareName(name).startsWith(request.prefix)) continue;
-        page.offer(key, () => ({
-          ...mailboxView(owner, name, now, oldestDeadLetter),
-          ...limitsOf(throttles, name),
-        }));
-      }
-      clock.soon(step);
-    };
-    step();
+    runSliced(clock, scan, (error, page) => {
+      if (error) return done(error, undefined);
+      const now = clock.now();
+      const mailboxes = page.items.map(({ owner, name }) => ({
+        ...mailboxView(owner, name, now, oldestDeadLetter),
+        ...controlsOf(owner, throttles, name, now),
+      }));
+      done(undefined, create(ListMailboxesResponseSchema, { mailboxes, nextPageToken: page.nextPageToken }));
+    });
   }
 }
 
-/** The mailboxes of these shards, including the paused ones that are empty. */
-function* mailboxesOf(
-  shardOwners: readonly Owner[],
-  pausedByShard: ReadonlyMap<number, readonly string[]>,
-): Generator<readonly [owner: Owner, mailbox: string, held: number], undefined> {
-  for (const owner of shardOwners) {
-    const { mailboxes } = owner.state;
-    const empty = new Set(pausedByShard.get(owner.shard));
-    for (const [name, id] of mailboxes.entries()) {
-      if (empty.size > 0) empty.delete(name);
-      yield [owner, name, mailboxes.queued[id]! + mailboxes.leased[id]!];
-    }
-    for (const name of empty) yield [owner, name, 0];
-  }
-}
-
-function limitsOf(throttles: Throttles, mailbox: string): Pick<MailboxView, 'paused' | 'limits'> {
-  // A glob may match a mailbox of dead letters, which are never delivered anyway.
-  const found = sourceMailbox(mailbox) === mailbox ? throttles.of(mailbox) : undefined;
-  if (!found) return { paused: false, limits: [] };
-  return { paused: found.paused, limits: [...new Set(found.limits.map(formatLimit))] };
-}
-
-/** The time at which the oldest dead letter of each mailbox was dead-lettered. */
-function oldestDeadLetters({ state: { deadLetters, tasks } }: Owner): ReadonlyMap<number, number> {
-  const oldest = new Map<number, number>();
-  for (const [slot, { at }] of deadLetters) {
+/** The time at which the oldest dead letter of each mailbox was dead-lettered, by mailbox id; `Infinity` if it has none. */
+function oldestDeadLetters({ state: { deadLetters, tasks, mailboxes } }: Owner): Float64Array {
+  const oldest = new Float64Array(mailboxes.end).fill(Infinity);
+  deadLetters.forEach(({ at }, slot) => {
     const mailbox = tasks.mailbox[slot]!;
-    oldest.set(mailbox, Math.min(at, oldest.get(mailbox) ?? Infinity));
-  }
+    if (at < oldest[mailbox]!) oldest[mailbox] = at;
+  });
   return oldest;
 }
 
@@ -158,11 +166,4 @@ function mailboxView(
     credit: workers.reduce((sum, { free }) => sum + free, 0),
     oldestMs: BigInt(Math.max(0, Math.floor(now - since))),
   });
-}
-
-/** The key by which mailboxes are sorted. */
-function mailboxKey({ fullestFirst }: ListMailboxesRequest, mailbox: string, held: number): string {
-  if (!fullestFirst) return mailbox;
-  // Keys are compared as text, and the one for the largest number must come first.
-  return `${(Number.MAX_SAFE_INTEGER - held).toString().padStart(16, '0')}\n${mailbox}`;
 }

@@ -75,7 +75,18 @@ export class Gate {
 
   /** Whether {@link hold} is in force. */
   get isHeld(): boolean {
-    return this.heldUntil > this.options.clock.elapsed();
+    return this.heldMs > 0;
+  }
+
+  /** Milliseconds until all holds have ended. */
+  get heldMs(): number {
+    return Math.max(0, this.heldUntil - this.options.clock.elapsed());
+  }
+
+  /** How much this mailbox uses of one of its limits. */
+  usageOf(limit: Limit): number {
+    const meter = this.meters.get(meterName(limit));
+    return meter ? this.used(meter) : 0;
   }
 
   /** Whether the gate has no state worth keeping. */

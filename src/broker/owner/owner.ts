@@ -24,6 +24,7 @@ import { Audience } from './audience.ts';
 import { Broadcasts } from './broadcasts.ts';
 import type { FanOutPacer } from './fan-out-pacer.ts';
 import { ReadBarrier } from './read-barrier.ts';
+import { DeadLetterIndex } from './dead-letter-index.ts';
 import { Dispatcher } from './dispatcher.ts';
 import type { StateListener } from './state-machine.ts';
 import type { DeliveryDefaults } from './transitions.ts';
@@ -147,6 +148,7 @@ export class Owner implements StateListener {
   readonly readBarrier: ReadBarrier;
   readonly dispatcher: Dispatcher;
   readonly throttling: Throttling;
+  readonly deadLetterIndex: DeadLetterIndex;
   readonly abortedLeases: AbortedLeases;
   readonly poisonDetector: PoisonDetector;
   readonly watchBuffer: WatchBuffer;
@@ -199,6 +201,7 @@ export class Owner implements StateListener {
     this.abortedLeases = new AbortedLeases(options);
     this.subscriptions = new Subscriptions(options.balance);
     this.audience = new Audience(state, this.subscriptions);
+    this.deadLetterIndex = new DeadLetterIndex(state);
     this.journal = new Journal({
       ...options,
       leaseTag: (lease) => this.leaseTable.tagOf(lease),

@@ -65,6 +65,11 @@ export class Throttling {
     return this.gateOf(this.options.state.mailboxes.name(mailbox));
   }
 
+  /** Like {@link gate}, but creates none. A mailbox without a gate uses nothing of its limits. */
+  existingGate(name: string): Gate | undefined {
+    return this.gates.get(name);
+  }
+
   /** Applies the current throttles, if they have changed. Running tasks count against the new ones. */
   refresh(): void {
     const throttles = this.options.throttles();

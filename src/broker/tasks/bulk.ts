@@ -15,6 +15,10 @@ const BATCH_SIZE = 5000;
 export interface BulkOperation {
   readonly mailbox: string;
   readonly taskIds: readonly string[];
+  /** Only the dead letters of the group with this key, unless it is ''. */
+  readonly group: string;
+  /** Only the dead letters from this Unix millisecond or before, unless it is 0. */
+  readonly untilMs: bigint;
 }
 
 /**
@@ -25,15 +29,14 @@ export interface BulkOperation {
 export function purge(
   broker: Broker,
   clock: Clock,
-  { mailbox, taskIds }: BulkOperation,
+  operation: BulkOperation,
   done: (count: number) => void,
 ): void {
-  checkQualified(mailbox, 'mailbox');
+  checkQualified(operation.mailbox, 'mailbox');
   applyToMatching(
     broker,
     clock,
-    mailbox,
-    taskIds,
+    operation,
     (owner, slot) => owner.transitions.purge(slot, clock.now()),
     done,
   );
@@ -46,9 +49,10 @@ export function purge(
 export function replay(
   broker: Broker,
   clock: Clock,
-  { mailbox, taskIds }: BulkOperation,
+  operation: BulkOperation,
   done: (count: number, skipped: number) => void,
 ): void {
+  const { mailbox } = operation;
   if (mailbox.startsWith(deadMailbox(''))) {
     throw new HubError('invalid', 'mailbox: name the original mailbox, without "dead:"', {
       field: 'mailbox',
@@ -61,17 +65,18 @@ export function replay(
     if (isFinal) skipped++;
     return !isFinal && transitions.redrive(slot, clock.now());
   };
-  applyToMatching(broker, clock, deadMailbox(mailbox), taskIds, redrive, (count) => done(count, skipped));
+  const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
+  applyToMatching(broker, clock, deadLetters, redrive, (count) => done(count, skipped));
 }
 
 function applyToMatching(
   broker: Broker,
   clock: Clock,
-  mailbox: string,
-  taskIds: readonly string[],
+  operation: BulkOperation,
   action: (owner: Owner, slot: number) => boolean,
   done: (count: number) => void,
 ): void {
+  const { mailbox, taskIds } = operation;
   const owner = broker.servedHere(mailbox);
   const { state, journal } = owner;
   const { tasks, mailboxes } = state;
@@ -92,7 +97,8 @@ function applyToMatching(
     let count = 0;
     const step = (from: number): void => {
       for (const { slot, order, tag } of found.slice(from, from + BATCH_SIZE)) {
-        if (state.find(order, tag, slot) === slot && action(owner, slot)) count++;
+        if (state.find(order, tag, slot) !== slot || !isSelected(owner, slot, operation)) continue;
+        if (action(owner, slot)) count++;
       }
       if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
       else if (count === 0) done(0);
@@ -110,4 +116,10 @@ function applyToMatching(
     if (slot !== undefined) visit(owner, slot);
   }
   applyToFound();
+}
+
+/** Checked right before the change, because a dead letter may be replayed and fail again during the scan. */
+function isSelected(owner: Owner, slot: number, { group, untilMs }: BulkOperation): boolean {
+  if (group !== '' && owner.deadLetterIndex.keyOf(slot) !== group) return false;
+  return untilMs === 0n || Math.floor(owner.state.deadLetters.get(slot)?.at ?? Infinity) <= untilMs;
 }

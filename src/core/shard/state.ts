@@ -39,6 +39,12 @@ export interface DeadLetterInfo {
   readonly at: number;
 }
 
+/** Is told about the slots that enter and leave `ShardState.deadLetters`. It must not change the state. */
+interface DeadLetterObserver {
+  added(slot: number): void;
+  removing(slot: number): void;
+}
+
 /** A task as read from the log. The reader reuses a single object for all tasks. */
 export interface IncomingTask {
   order: number;
@@ -102,6 +108,7 @@ export class ShardState {
   readonly repliedTasks = new PendingReplies(4096, 200_000);
   readonly partialBroadcasts = new PartialBroadcasts();
   readonly deadLetters = new Map<number, DeadLetterInfo>();
+  deadLetterObserver: DeadLetterObserver | undefined;
   /** Slots of tasks whose bytes are no longer in their original record, by order. */
   private readonly relocated = new NumberMap();
   readonly outbox: Outbox;
@@ -328,6 +335,7 @@ export class ShardState {
     this.moveToMailbox(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.dead;
     this.deadLetters.set(slot, info);
+    this.deadLetterObserver?.added(slot);
   }
 
   /** Marks a newly added task as a dead letter, or a newly added result as kept. */
@@ -335,6 +343,7 @@ export class ShardState {
     const { tasks } = this;
     tasks.state[slot] = State.dead;
     this.deadLetters.set(slot, info);
+    this.deadLetterObserver?.added(slot);
     if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
   }
 
@@ -350,7 +359,7 @@ export class ShardState {
     tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
     if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
     if (this.streams.get(slot)) this.streams.update(slot, (stream) => (stream.ledger = undefined));
-    this.deadLetters.delete(slot);
+    this.deleteDeadLetter(slot);
   }
 
   /** Records that the bytes of the task are now in another record. */
@@ -411,7 +420,7 @@ export class ShardState {
     mailboxes.queued[mailbox]!--;
     mailboxes.bytes[mailbox]! -= tasks.length[slot]!;
     this.bytes -= tasks.length[slot]!;
-    if (tasks.state[slot] === State.dead) this.deadLetters.delete(slot);
+    if (tasks.state[slot] === State.dead) this.deleteDeadLetter(slot);
     else if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
     this.types.release(tasks.type[slot]!);
     this.streams.delete(slot);
@@ -419,6 +428,11 @@ export class ShardState {
     this.batches.release(tasks.batch[slot]!);
     mailboxes.release(mailbox);
     tasks.free(slot);
+  }
+
+  private deleteDeadLetter(slot: number): void {
+    this.deadLetterObserver?.removing(slot);
+    this.deadLetters.delete(slot);
   }
 
   /** Makes a leased or suspended task a queued one. */

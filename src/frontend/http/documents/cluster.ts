@@ -4,6 +4,18 @@ import type { BrokerView, DescribeClusterResponse } from '../../../wire/gen/agen
 import { DurabilitySchema } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { timeOf, timeSchema } from './time.ts';
 
+const limitUsageSchema = z
+  .object({
+    limit: z.string().describe('As in `limits`.'),
+    used: z
+      .int()
+      .describe(
+        'The tasks or the cost that are running, or have started within the period. May exceed `max`.',
+      ),
+    max: z.int(),
+  })
+  .openapi('LimitUsage');
+
 /** A mailbox with its numbers of tasks and workers. */
 export const mailboxSchema = z
   .object({
@@ -22,6 +34,10 @@ export const mailboxSchema = z
     limits: z
       .array(z.string())
       .describe('The limits of the throttles that match it, such as `5` and `60/1m`.'),
+    usage: z.array(limitUsageSchema).describe('One for each of `limits`.'),
+    heldUntil: timeSchema
+      .optional()
+      .describe('No task starts before this time, because a worker has asked to retry later.'),
   })
   .openapi('Mailbox');
 
@@ -74,12 +90,24 @@ export const clusterSchema = z
 
 /** The document for a mailbox. */
 export function mailboxDocument(view: MailboxView): z.infer<typeof mailboxSchema> {
-  const { queued, delayed, running, suspended, bytes, oldestMs } = view;
-  const counts = Object.entries({ queued, delayed, running, suspended, bytes, oldestMs });
-  return mailboxSchema.parse({
-    ...view,
-    ...Object.fromEntries(counts.map(([name, count]) => [name, Number(count)])),
-  });
+  const { mailbox, shard, workers, listeners, credit, paused, limits } = view;
+  return {
+    mailbox,
+    shard,
+    queued: Number(view.queued),
+    delayed: Number(view.delayed),
+    running: Number(view.running),
+    suspended: Number(view.suspended),
+    bytes: Number(view.bytes),
+    workers,
+    listeners,
+    credit,
+    oldestMs: Number(view.oldestMs),
+    paused,
+    limits,
+    usage: view.usage.map(({ limit, used, max }) => ({ limit, used: Number(used), max: Number(max) })),
+    heldUntil: timeOf(view.heldUntilMs),
+  };
 }
 
 /** The document for an agent. */

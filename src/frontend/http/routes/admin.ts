@@ -3,6 +3,7 @@ import { createRoute, z } from '@hono/zod-openapi';
 import {
   ListAgentsRequestSchema,
   ListMailboxesRequestSchema,
+  PurgeMailboxRequestSchema,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { DescribeClusterRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { authenticateForAdministration } from '../authentication.ts';
@@ -15,19 +16,28 @@ import {
   mailboxDocument,
   mailboxSchema,
 } from '../documents/cluster.ts';
-import { boolean, commonHeaders, paging, prefix } from '../parameters.ts';
+import { boolean, commonHeaders, mailboxPath, paging, prefix, repeated, text } from '../parameters.ts';
 import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
 
-/** Adds the routes that describe mailboxes, agents and the cluster. */
+/** Adds the routes that describe mailboxes, agents and the cluster, and the one that purges a mailbox. */
 export function addAdminRoutes(app: App): void {
   app.openapi(mailboxesRoute, async (context) => {
-    const request = create(ListMailboxesRequestSchema, context.req.valid('query'));
+    const { kind, ...query } = context.req.valid('query');
+    const request = create(ListMailboxesRequestSchema, { ...query, tasksOnly: kind === 'tasks' });
     const page = await context.var.client.admin.listMailboxes(request);
     return json(context, 200, {
       mailboxes: page.mailboxes.map(mailboxDocument),
       ...nextPageOf(page),
       missingPools: page.missingPools,
     });
+  });
+
+  app.openapi(purgeRoute, async (context) => {
+    const request = { ...context.req.valid('param'), taskIds: context.req.valid('query').id ?? [] };
+    const { purged } = await context.var.client.admin.purgeMailbox(
+      create(PurgeMailboxRequestSchema, request),
+    );
+    return json(context, 200, { purged: Number(purged) });
   });
 
   app.openapi(agentsRoute, async (context) => {
@@ -56,6 +66,11 @@ const mailboxesRoute = createRoute({
   request: {
     query: z.strictObject({
       prefix,
+      contains: z.string().default('').describe('Only names that contain this.'),
+      kind: z
+        .enum(['tasks'])
+        .optional()
+        .describe('`tasks` omits the mailboxes for dead letters, results and broadcasts.'),
       fullestFirst: boolean.default(false).describe('Sort by number of tasks instead of by name.'),
       ...paging,
     }),
@@ -66,6 +81,26 @@ const mailboxesRoute = createRoute({
       'One page.',
       z.object({ mailboxes: z.array(mailboxSchema), nextPageToken, missingPools }),
     ),
+    ...PROBLEMS,
+  },
+});
+
+const purgeRoute = createRoute({
+  method: 'delete',
+  path: '/v1/mailboxes/{mailbox}/tasks',
+  operationId: 'purgeMailbox',
+  tags: ['administration'],
+  summary: 'Delete the queued, delayed and suspended tasks of a mailbox',
+  middleware: [authenticateForAdministration] as const,
+  request: {
+    params: mailboxPath,
+    query: z.strictObject({
+      id: repeated(text).optional().describe('The ids of the tasks. Default: all except schedules.'),
+    }),
+    headers: commonHeaders,
+  },
+  responses: {
+    200: jsonResponse('How many were deleted. Running tasks stay.', z.object({ purged: z.int() })),
     ...PROBLEMS,
   },
 });

@@ -8,15 +8,28 @@ import {
 import { ListTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { authenticateForAdministration } from '../authentication.ts';
 import type { App } from '../context.ts';
+import { deadLetterGroupDocument, deadLetterGroupSchema } from '../documents/dead-letter-group.ts';
 import { taskSchema, viewDocument } from '../documents/task.ts';
+import { timeSchema } from '../documents/time.ts';
 import { boolean, commonHeaders, mailboxPath, paging, repeated, text } from '../parameters.ts';
 import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
 
-/** Adds the routes that list, replay and delete the dead letters of a mailbox. */
+/** Adds the routes that group, list, replay and delete dead letters. */
 export function addDeadLetterRoutes(app: App): void {
+  app.openapi(groupsRoute, async (context) => {
+    const list = await context.var.client.listDeadLetterGroups(context.req.valid('query').mailbox ?? '');
+    return json(context, 200, { ...list, groups: list.groups.map(deadLetterGroupDocument) });
+  });
+
   app.openapi(listRoute, async (context) => {
-    const { payload: includeTask = false, ...same } = context.req.valid('query');
-    const request = { ...context.req.valid('param'), ...same, includeTask, states: [TaskState.DEAD] };
+    const { payload: includeTask = false, group: deadLetterGroup = '', ...same } = context.req.valid('query');
+    const request = {
+      ...context.req.valid('param'),
+      ...same,
+      includeTask,
+      deadLetterGroup,
+      states: [TaskState.DEAD],
+    };
     const page = await context.var.client.listTasks(create(ListTasksRequestSchema, request));
     return json(context, 200, {
       tasks: page.tasks.map(viewDocument),
@@ -26,7 +39,7 @@ export function addDeadLetterRoutes(app: App): void {
   });
 
   app.openapi(replayRoute, async (context) => {
-    const request = { ...context.req.valid('param'), taskIds: context.req.valid('query').id ?? [] };
+    const request = { ...context.req.valid('param'), ...selectionOf(context.req.valid('query')) };
     const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
@@ -38,7 +51,7 @@ export function addDeadLetterRoutes(app: App): void {
 
   app.openapi(purgeRoute, async (context) => {
     const mailbox = deadMailbox(context.req.valid('param').mailbox);
-    const request = { mailbox, taskIds: context.req.valid('query').id ?? [] };
+    const request = { mailbox, ...selectionOf(context.req.valid('query')) };
     const { purged } = await context.var.client.admin.purgeMailbox(
       create(PurgeMailboxRequestSchema, request),
     );
@@ -46,13 +59,52 @@ export function addDeadLetterRoutes(app: App): void {
   });
 }
 
+function selectionOf(query: z.infer<typeof selection.query>): {
+  taskIds: string[];
+  group: string;
+  untilMs: bigint;
+} {
+  const { id = [], group = '', until } = query;
+  // 0 would select all.
+  return { taskIds: id, group, untilMs: until === undefined ? 0n : BigInt(Math.max(1, Date.parse(until))) };
+}
+
+const groupKey = text.optional().describe('Only the dead letters of the group with this key.');
+
 const selection = {
   params: mailboxPath,
   query: z.strictObject({
     id: repeated(text).optional().describe('The ids of the dead letters. Default: all.'),
+    group: groupKey,
+    until: timeSchema.optional().describe('Only those that were dead-lettered at or before this time.'),
   }),
   headers: commonHeaders,
 };
+
+const groupsRoute = createRoute({
+  method: 'get',
+  path: '/v1/dead-letter-groups',
+  operationId: 'listDeadLetterGroups',
+  tags: ['administration'],
+  summary: 'Group dead letters by mailbox, reason and error',
+  middleware: [authenticateForAdministration] as const,
+  request: {
+    query: z.strictObject({ mailbox: text.optional().describe('Default: all mailboxes.') }),
+    headers: commonHeaders,
+  },
+  responses: {
+    200: jsonResponse(
+      'The largest groups.',
+      z.object({
+        groups: z.array(deadLetterGroupSchema).describe('At most 100, largest first.'),
+        total: z.int().describe('The number of dead letters, including those of omitted groups.'),
+        omittedGroups: z.int(),
+        missingPools,
+      }),
+    ),
+    ...PROBLEMS,
+  },
+});
 
 const listRoute = createRoute({
   method: 'get',
@@ -63,7 +115,11 @@ const listRoute = createRoute({
   middleware: [authenticateForAdministration] as const,
   request: {
     params: mailboxPath,
-    query: z.strictObject({ payload: boolean.optional().describe('Include the payloads.'), ...paging }),
+    query: z.strictObject({
+      payload: boolean.optional().describe('Include the payloads.'),
+      group: groupKey,
+      ...paging,
+    }),
     headers: commonHeaders,
   },
   responses: {

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/admin.proto.
  */
 export const file_agenthub_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEi6AEKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJImQKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIInQKFUxpc3RNYWlsYm94ZXNSZXNwb25zZRIrCgltYWlsYm94ZXMYASADKAsyGC5hZ2VudGh1Yi52MS5NYWlsYm94VmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFQoNbWlzc2luZ19wb29scxgDIAMoCSLgAQoJQWdlbnRWaWV3Eg0KBWFnZW50GAEgASgJEhIKCnNlc3Npb25faWQYAiABKAkSDgoGY2xpZW50GAMgASgJEg8KB21haWxib3gYBCABKAkSEAoIbGlzdGVuZXIYBSABKAgSDgoGd2luZG93GAYgASgNEhEKCWluX2ZsaWdodBgHIAEoDRINCgV0eXBlcxgIIAMoCRIMCgRwZWVyGAkgASgJEhEKCWNvbm5lY3RlZBgKIAEoCBIWCg5hdHRhY2hlZF9hdF9tcxgLIAEoAxISCgphdHRhY2htZW50GAwgASgNIkoKEUxpc3RBZ2VudHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCSJVChJMaXN0QWdlbnRzUmVzcG9uc2USJgoGYWdlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuQWdlbnRWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9ChhSZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIQCgh0YXNrX2lkcxgCIAMoCSI+ChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQiOAoTUHVyZ2VNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJIiYKFFB1cmdlTWFpbGJveFJlc3BvbnNlEg4KBnB1cmdlZBgBIAEoBCImChNQYXVzZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkiJwoUUGF1c2VNYWlsYm94UmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCCInChRSZXN1bWVNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIigKFVJlc3VtZU1haWxib3hSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIIi0KCFRocm90dGxlEhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkiNwoSU2V0VGhyb3R0bGVSZXF1ZXN0EhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkiPgoTU2V0VGhyb3R0bGVSZXNwb25zZRInCgh0aHJvdHRsZRgBIAEoCzIVLmFnZW50aHViLnYxLlRocm90dGxlIioKFVJlbW92ZVRocm90dGxlUmVxdWVzdBIRCgltYWlsYm94ZXMYASABKAkiKQoWUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgIIhYKFExpc3RUaHJvdHRsZXNSZXF1ZXN0IkEKFUxpc3RUaHJvdHRsZXNSZXNwb25zZRIoCgl0aHJvdHRsZXMYASADKAsyFS5hZ2VudGh1Yi52MS5UaHJvdHRsZSLFAgoMSW1wb3J0ZWRUYXNrEg4KBHRhc2sYASABKAxIABIQCgZyZXN1bHQYAiABKAxIABIPCgdtYWlsYm94GAMgASgJEhEKCXJlc3VsdF9pZBgEIAEoCRISCgpzZXNzaW9uX2lkGAUgASgJEhAKCGF0dGVtcHRzGAYgASgNEhYKDmFjY2VwdGVkX2F0X21zGAcgASgDEhUKDW5vdF9iZWZvcmVfbXMYCCABKAMSEwoLZGVhZGxpbmVfbXMYCSABKAMSEwoLZGVhZF9yZWFzb24YCiABKAkSEgoKZGVhZF9lcnJvchgLIAEoCRISCgpkZWFkX2F0X21zGAwgASgDEhUKDWRlYWRfZXhlY3V0b3IYDSABKAkSEgoKZGVhZF9zdGFjaxgOIAEoCRISCgpleHRlbnNpb25zGA8gASgMQgkKB2NvbnRlbnQiPgoSSW1wb3J0VGFza3NSZXF1ZXN0EigKBXRhc2tzGAEgAygLMhkuYWdlbnRodWIudjEuSW1wb3J0ZWRUYXNrIjwKE0ltcG9ydFRhc2tzUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwiqAIKCVNoYXJkVmlldxINCgVzaGFyZBgBIAEoDRINCgVvd25lchgCIAEoCRINCgVlcG9jaBgDIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgEIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAUgASgEEgsKA2xhZxgGIAEoBBINCgVieXRlcxgHIAEoBBINCgV0YXNrcxgIIAEoBBIRCgltYWlsYm94ZXMYCSABKAQSGAoQdGFza3NfcGVyX3NlY29uZBgKIAEoARIOCgZvdXRib3gYCyABKAQSEAoIYXNzaWduZWQYDCABKAkSDAoEcG9vbBgNIAEoCRIOCgZwaW5uZWQYDiABKAkSDwoHc3RhbGxlZBgPIAEoCBIWCg5vd25lZF9zaW5jZV9tcxgoIAEoAyITChFMaXN0U2hhcmRzUmVxdWVzdCI8ChJMaXN0U2hhcmRzUmVzcG9uc2USJgoGc2hhcmRzGAEgAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3IjEKEE1vdmVTaGFyZFJlcXVlc3QSDQoFc2hhcmQYASABKA0SDgoGYnJva2VyGAIgASgJIiMKEU1vdmVTaGFyZFJlc3BvbnNlEg4KBmJyb2tlchgBIAEoCSIiChFVbnBpblNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDSIkChJVbnBpblNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIkoKBFBvb2wSDAoEbmFtZRgBIAEoCRITCgtmaXJzdF9zaGFyZBgCIAEoDRIOCgZzaGFyZHMYAyABKA0SDwoHYnJva2VycxgEIAEoDSI5CgpBZ2VudFJhbmdlEg4KBnByZWZpeBgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEIpoBCg1QbGFjZW1lbnRSdWxlEgwKBHBvb2wYASABKAkSKAoFcmFuZ2UYAiABKAsyFy5hZ2VudGh1Yi52MS5BZ2VudFJhbmdlSAASEAoGYWdlbnRzGAMgASgJSAASEAoGcmVnaW9uGAQgASgJSAASFAoKdGFza190eXBlcxgFIAEoCUgAEg4KBnNwcmVhZBgGIAEoDUIHCgVtYXRjaCJ/CglQbGFjZW1lbnQSIAoFcG9vbHMYASADKAsyES5hZ2VudGh1Yi52MS5Qb29sEg8KB3ZlcnNpb24YAiABKAQSFAoMZGVmYXVsdF9wb29sGAMgASgJEikKBXJ1bGVzGAQgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSIVChNHZXRQbGFjZW1lbnRSZXF1ZXN0IkEKFEdldFBsYWNlbWVudFJlc3BvbnNlEikKCXBsYWNlbWVudBgBIAEoCzIWLmFnZW50aHViLnYxLlBsYWNlbWVudCJnChNTZXRQbGFjZW1lbnRSZXF1ZXN0Eg8KB3ZlcnNpb24YASABKAQSFAoMZGVmYXVsdF9wb29sGAIgASgJEikKBXJ1bGVzGAMgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSJBChRTZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiLgoMRHJhaW5SZXF1ZXN0Eg4KBmNhbmNlbBgBIAEoCBIOCgZzdGF0dXMYAiABKAgiiAEKDURyYWluUmVzcG9uc2USEAoIZHJhaW5pbmcYASABKAgSEAoIZmluaXNoZWQYAiABKAgSEwoLc2hhcmRzX2xlZnQYAyABKA0SFQoNc2Vzc2lvbnNfbGVmdBgEIAEoDRITCgtsZWFzZXNfbGVmdBgFIAEoDRISCgp0YXNrc19sZWZ0GAYgASgEIh8KDFN0YXRzUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgIIuEFCg1TdGF0c1Jlc3BvbnNlEg4KBmJyb2tlchgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgBEhgKEHRhc2tzX3Blcl9zZWNvbmQYBCABKAESGgoScmVzdWx0c19wZXJfc2Vjb25kGAUgASgBEhsKE3Byb2dyZXNzX3Blcl9zZWNvbmQYBiABKAESGwoTbWVzc2FnZXNfcGVyX3NlY29uZBgHIAEoARIQCghhY2NlcHRlZBgIIAEoBBIRCgljb21wbGV0ZWQYCSABKAQSDgoGZmFpbGVkGAogASgEEgwKBGRlYWQYCyABKAQSEwoLcmVkZWxpdmVyZWQYDCABKAQSDwoHcmVmdXNlZBgNIAEoBBIlCgdyb3V0aW5nGA4gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgpwcm9jZXNzaW5nGA8gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgplbmRfdG9fZW5kGBAgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIkCgZhcHBlbmQYESABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EhAKCHNlc3Npb25zGBIgASgNEg4KBmFnZW50cxgTIAEoDRIOCgZxdWV1ZWQYFCABKAQSDwoHcnVubmluZxgVIAEoBBIUCgxtZW1vcnlfYnl0ZXMYFiABKAQSCwoDY3B1GBcgASgBEh4KFmV2ZW50X2xvb3BfdXRpbGl6YXRpb24YGCABKAESEQoJbG9nX2J5dGVzGBkgASgEEgwKBGxvYWQYGiABKAESKwoKZHVyYWJpbGl0eRgbIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSEAoIZHJhaW5pbmcYHCABKAgSJgoGc2hhcmRzGB0gAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3Eg8KB2Jyb2tlcnMYHiABKA0iTAoHTGF0ZW5jeRILCgNwNTAYASABKAESCwoDcDkwGAIgASgBEgsKA3A5ORgDIAEoARILCgNtYXgYBCABKAESDQoFY291bnQYBSABKAQy/woKBUFkbWluElYKDUxpc3RNYWlsYm94ZXMSIS5hZ2VudGh1Yi52MS5MaXN0TWFpbGJveGVzUmVxdWVzdBoiLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXNwb25zZRJNCgpMaXN0QWdlbnRzEh4uYWdlbnRodWIudjEuTGlzdEFnZW50c1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVzcG9uc2USYgoRUmVwbGF5RGVhZExldHRlcnMSJS5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaJi5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlElMKDFB1cmdlTWFpbGJveBIgLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QdXJnZU1haWxib3hSZXNwb25zZRJTCgxQYXVzZU1haWxib3gSIC5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXF1ZXN0GiEuYWdlbnRodWIudjEuUGF1c2VNYWlsYm94UmVzcG9uc2USVgoNUmVzdW1lTWFpbGJveBIhLmFnZW50aHViLnYxLlJlc3VtZU1haWxib3hSZXF1ZXN0GiIuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlc3BvbnNlElAKC1NldFRocm90dGxlEh8uYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXNwb25zZRJZCg5SZW1vdmVUaHJvdHRsZRIiLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVxdWVzdBojLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVzcG9uc2USVgoNTGlzdFRocm90dGxlcxIhLmFnZW50aHViLnYxLkxpc3RUaHJvdHRsZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1Jlc3BvbnNlElAKC0ltcG9ydFRhc2tzEh8uYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXNwb25zZRJNCgpMaXN0U2hhcmRzEh4uYWdlbnRodWIudjEuTGlzdFNoYXJkc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVzcG9uc2USSgoJTW92ZVNoYXJkEh0uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVxdWVzdBoeLmFnZW50aHViLnYxLk1vdmVTaGFyZFJlc3BvbnNlEk0KClVucGluU2hhcmQSHi5hZ2VudGh1Yi52MS5VbnBpblNoYXJkUmVxdWVzdBofLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXNwb25zZRJTCgxHZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuR2V0UGxhY2VtZW50UmVzcG9uc2USUwoMU2V0UGxhY2VtZW50EiAuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVxdWVzdBohLmFnZW50aHViLnYxLlNldFBsYWNlbWVudFJlc3BvbnNlEj4KBURyYWluEhkuYWdlbnRodWIudjEuRHJhaW5SZXF1ZXN0GhouYWdlbnRodWIudjEuRHJhaW5SZXNwb25zZRI+CgVTdGF0cxIZLmFnZW50aHViLnYxLlN0YXRzUmVxdWVzdBoaLmFnZW50aHViLnYxLlN0YXRzUmVzcG9uc2ViBnByb3RvMw", [file_agenthub_v1_session]);
+  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEipwIKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJEiYKBXVzYWdlGA4gAygLMhcuYWdlbnRodWIudjEuTGltaXRVc2FnZRIVCg1oZWxkX3VudGlsX21zGA8gASgDIjYKCkxpbWl0VXNhZ2USDQoFbGltaXQYASABKAkSDAoEdXNlZBgCIAEoBBILCgNtYXgYAyABKAQiigEKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIEhIKCnRhc2tzX29ubHkYBSABKAgSEAoIY29udGFpbnMYBiABKAkidAoVTGlzdE1haWxib3hlc1Jlc3BvbnNlEisKCW1haWxib3hlcxgBIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIuABCglBZ2VudFZpZXcSDQoFYWdlbnQYASABKAkSEgoKc2Vzc2lvbl9pZBgCIAEoCRIOCgZjbGllbnQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIQCghsaXN0ZW5lchgFIAEoCBIOCgZ3aW5kb3cYBiABKA0SEQoJaW5fZmxpZ2h0GAcgASgNEg0KBXR5cGVzGAggAygJEgwKBHBlZXIYCSABKAkSEQoJY29ubmVjdGVkGAogASgIEhYKDmF0dGFjaGVkX2F0X21zGAsgASgDEhIKCmF0dGFjaG1lbnQYDCABKA0iSgoRTGlzdEFnZW50c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RBZ2VudHNSZXNwb25zZRImCgZhZ2VudHMYASADKAsyFi5hZ2VudGh1Yi52MS5BZ2VudFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIl4KGFJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDIj4KGVJlcGxheURlYWRMZXR0ZXJzUmVzcG9uc2USEAoIcmVwbGF5ZWQYASABKAQSDwoHc2tpcHBlZBgCIAEoBCJZChNQdXJnZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkSDQoFZ3JvdXAYAyABKAkSEAoIdW50aWxfbXMYBCABKAMiJgoUUHVyZ2VNYWlsYm94UmVzcG9uc2USDgoGcHVyZ2VkGAEgASgEIiYKE1BhdXNlTWFpbGJveFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSInChRQYXVzZU1haWxib3hSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIIicKFFJlc3VtZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkiKAoVUmVzdW1lTWFpbGJveFJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgiLQoIVGhyb3R0bGUSEQoJbWFpbGJveGVzGAEgASgJEg4KBmxpbWl0cxgCIAMoCSI3ChJTZXRUaHJvdHRsZVJlcXVlc3QSEQoJbWFpbGJveGVzGAEgASgJEg4KBmxpbWl0cxgCIAMoCSI+ChNTZXRUaHJvdHRsZVJlc3BvbnNlEicKCHRocm90dGxlGAEgASgLMhUuYWdlbnRodWIudjEuVGhyb3R0bGUiKgoVUmVtb3ZlVGhyb3R0bGVSZXF1ZXN0EhEKCW1haWxib3hlcxgBIAEoCSIpChZSZW1vdmVUaHJvdHRsZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAgiFgoUTGlzdFRocm90dGxlc1JlcXVlc3QiQQoVTGlzdFRocm90dGxlc1Jlc3BvbnNlEigKCXRocm90dGxlcxgBIAMoCzIVLmFnZW50aHViLnYxLlRocm90dGxlIsUCCgxJbXBvcnRlZFRhc2sSDgoEdGFzaxgBIAEoDEgAEhAKBnJlc3VsdBgCIAEoDEgAEg8KB21haWxib3gYAyABKAkSEQoJcmVzdWx0X2lkGAQgASgJEhIKCnNlc3Npb25faWQYBSABKAkSEAoIYXR0ZW1wdHMYBiABKA0SFgoOYWNjZXB0ZWRfYXRfbXMYByABKAMSFQoNbm90X2JlZm9yZV9tcxgIIAEoAxITCgtkZWFkbGluZV9tcxgJIAEoAxITCgtkZWFkX3JlYXNvbhgKIAEoCRISCgpkZWFkX2Vycm9yGAsgASgJEhIKCmRlYWRfYXRfbXMYDCABKAMSFQoNZGVhZF9leGVjdXRvchgNIAEoCRISCgpkZWFkX3N0YWNrGA4gASgJEhIKCmV4dGVuc2lvbnMYDyABKAxCCQoHY29udGVudCI+ChJJbXBvcnRUYXNrc1JlcXVlc3QSKAoFdGFza3MYASADKAsyGS5hZ2VudGh1Yi52MS5JbXBvcnRlZFRhc2siPAoTSW1wb3J0VGFza3NSZXNwb25zZRIlCgdyZWZ1c2VkGAEgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCKoAgoJU2hhcmRWaWV3Eg0KBXNoYXJkGAEgASgNEg0KBW93bmVyGAIgASgJEg0KBWVwb2NoGAMgASgEEhYKDmZpcnN0X3NlcXVlbmNlGAQgASgEEhUKDWxhc3Rfc2VxdWVuY2UYBSABKAQSCwoDbGFnGAYgASgEEg0KBWJ5dGVzGAcgASgEEg0KBXRhc2tzGAggASgEEhEKCW1haWxib3hlcxgJIAEoBBIYChB0YXNrc19wZXJfc2Vjb25kGAogASgBEg4KBm91dGJveBgLIAEoBBIQCghhc3NpZ25lZBgMIAEoCRIMCgRwb29sGA0gASgJEg4KBnBpbm5lZBgOIAEoCRIPCgdzdGFsbGVkGA8gASgIEhYKDm93bmVkX3NpbmNlX21zGCggASgDIhMKEUxpc3RTaGFyZHNSZXF1ZXN0IjwKEkxpc3RTaGFyZHNSZXNwb25zZRImCgZzaGFyZHMYASADKAsyFi5hZ2VudGh1Yi52MS5TaGFyZFZpZXciMQoQTW92ZVNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDRIOCgZicm9rZXIYAiABKAkiIwoRTW92ZVNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIiIKEVVucGluU2hhcmRSZXF1ZXN0Eg0KBXNoYXJkGAEgASgNIiQKElVucGluU2hhcmRSZXNwb25zZRIOCgZicm9rZXIYASABKAkiSgoEUG9vbBIMCgRuYW1lGAEgASgJEhMKC2ZpcnN0X3NoYXJkGAIgASgNEg4KBnNoYXJkcxgDIAEoDRIPCgdicm9rZXJzGAQgASgNIjkKCkFnZW50UmFuZ2USDgoGcHJlZml4GAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQimgEKDVBsYWNlbWVudFJ1bGUSDAoEcG9vbBgBIAEoCRIoCgVyYW5nZRgCIAEoCzIXLmFnZW50aHViLnYxLkFnZW50UmFuZ2VIABIQCgZhZ2VudHMYAyABKAlIABIQCgZyZWdpb24YBCABKAlIABIUCgp0YXNrX3R5cGVzGAUgASgJSAASDgoGc3ByZWFkGAYgASgNQgcKBW1hdGNoIn8KCVBsYWNlbWVudBIgCgVwb29scxgBIAMoCzIRLmFnZW50aHViLnYxLlBvb2wSDwoHdmVyc2lvbhgCIAEoBBIUCgxkZWZhdWx0X3Bvb2wYAyABKAkSKQoFcnVsZXMYBCADKAsyGi5hZ2VudGh1Yi52MS5QbGFjZW1lbnRSdWxlIhUKE0dldFBsYWNlbWVudFJlcXVlc3QiQQoUR2V0UGxhY2VtZW50UmVzcG9uc2USKQoJcGxhY2VtZW50GAEgASgLMhYuYWdlbnRodWIudjEuUGxhY2VtZW50ImcKE1NldFBsYWNlbWVudFJlcXVlc3QSDwoHdmVyc2lvbhgBIAEoBBIUCgxkZWZhdWx0X3Bvb2wYAiABKAkSKQoFcnVsZXMYAyADKAsyGi5hZ2VudGh1Yi52MS5QbGFjZW1lbnRSdWxlIkEKFFNldFBsYWNlbWVudFJlc3BvbnNlEikKCXBsYWNlbWVudBgBIAEoCzIWLmFnZW50aHViLnYxLlBsYWNlbWVudCIuCgxEcmFpblJlcXVlc3QSDgoGY2FuY2VsGAEgASgIEg4KBnN0YXR1cxgCIAEoCCKIAQoNRHJhaW5SZXNwb25zZRIQCghkcmFpbmluZxgBIAEoCBIQCghmaW5pc2hlZBgCIAEoCBITCgtzaGFyZHNfbGVmdBgDIAEoDRIVCg1zZXNzaW9uc19sZWZ0GAQgASgNEhMKC2xlYXNlc19sZWZ0GAUgASgNEhIKCnRhc2tzX2xlZnQYBiABKAQiHwoMU3RhdHNSZXF1ZXN0Eg8KB2NsdXN0ZXIYASABKAgi4QUKDVN0YXRzUmVzcG9uc2USDgoGYnJva2VyGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSFgoOdXB0aW1lX3NlY29uZHMYAyABKAESGAoQdGFza3NfcGVyX3NlY29uZBgEIAEoARIaChJyZXN1bHRzX3Blcl9zZWNvbmQYBSABKAESGwoTcHJvZ3Jlc3NfcGVyX3NlY29uZBgGIAEoARIbChNtZXNzYWdlc19wZXJfc2Vjb25kGAcgASgBEhAKCGFjY2VwdGVkGAggASgEEhEKCWNvbXBsZXRlZBgJIAEoBBIOCgZmYWlsZWQYCiABKAQSDAoEZGVhZBgLIAEoBBITCgtyZWRlbGl2ZXJlZBgMIAEoBBIPCgdyZWZ1c2VkGA0gASgEEiUKB3JvdXRpbmcYDiABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EigKCnByb2Nlc3NpbmcYDyABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EigKCmVuZF90b19lbmQYECABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EiQKBmFwcGVuZBgRIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSEAoIc2Vzc2lvbnMYEiABKA0SDgoGYWdlbnRzGBMgASgNEg4KBnF1ZXVlZBgUIAEoBBIPCgdydW5uaW5nGBUgASgEEhQKDG1lbW9yeV9ieXRlcxgWIAEoBBILCgNjcHUYFyABKAESHgoWZXZlbnRfbG9vcF91dGlsaXphdGlvbhgYIAEoARIRCglsb2dfYnl0ZXMYGSABKAQSDAoEbG9hZBgaIAEoARIrCgpkdXJhYmlsaXR5GBsgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIQCghkcmFpbmluZxgcIAEoCBImCgZzaGFyZHMYHSADKAsyFi5hZ2VudGh1Yi52MS5TaGFyZFZpZXcSDwoHYnJva2VycxgeIAEoDSJMCgdMYXRlbmN5EgsKA3A1MBgBIAEoARILCgNwOTAYAiABKAESCwoDcDk5GAMgASgBEgsKA21heBgEIAEoARINCgVjb3VudBgFIAEoBDL/CgoFQWRtaW4SVgoNTGlzdE1haWxib3hlcxIhLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdE1haWxib3hlc1Jlc3BvbnNlEk0KCkxpc3RBZ2VudHMSHi5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RBZ2VudHNSZXNwb25zZRJiChFSZXBsYXlEZWFkTGV0dGVycxIlLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBomLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVzcG9uc2USUwoMUHVyZ2VNYWlsYm94EiAuYWdlbnRodWIudjEuUHVyZ2VNYWlsYm94UmVxdWVzdBohLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlc3BvbnNlElMKDFBhdXNlTWFpbGJveBIgLmFnZW50aHViLnYxLlBhdXNlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXNwb25zZRJWCg1SZXN1bWVNYWlsYm94EiEuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5SZXN1bWVNYWlsYm94UmVzcG9uc2USUAoLU2V0VGhyb3R0bGUSHy5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlcXVlc3QaIC5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlc3BvbnNlElkKDlJlbW92ZVRocm90dGxlEiIuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXF1ZXN0GiMuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRJWCg1MaXN0VGhyb3R0bGVzEiEuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1JlcXVlc3QaIi5hZ2VudGh1Yi52MS5MaXN0VGhyb3R0bGVzUmVzcG9uc2USUAoLSW1wb3J0VGFza3MSHy5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1JlcXVlc3QaIC5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1Jlc3BvbnNlEk0KCkxpc3RTaGFyZHMSHi5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RTaGFyZHNSZXNwb25zZRJKCglNb3ZlU2hhcmQSHS5hZ2VudGh1Yi52MS5Nb3ZlU2hhcmRSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVzcG9uc2USTQoKVW5waW5TaGFyZBIeLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXF1ZXN0Gh8uYWdlbnRodWIudjEuVW5waW5TaGFyZFJlc3BvbnNlElMKDEdldFBsYWNlbWVudBIgLmFnZW50aHViLnYxLkdldFBsYWNlbWVudFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXNwb25zZRJTCgxTZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5TZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVzcG9uc2USPgoFRHJhaW4SGS5hZ2VudGh1Yi52MS5EcmFpblJlcXVlc3QaGi5hZ2VudGh1Yi52MS5EcmFpblJlc3BvbnNlEj4KBVN0YXRzEhkuYWdlbnRodWIudjEuU3RhdHNSZXF1ZXN0GhouYWdlbnRodWIudjEuU3RhdHNSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session]);
 
 /**
  * @generated from message agenthub.v1.MailboxView
@@ -100,6 +100,20 @@ export type MailboxView = Message<"agenthub.v1.MailboxView"> & {
    * @generated from field: repeated string limits = 13;
    */
   limits: string[];
+
+  /**
+   * One for each of `limits`.
+   *
+   * @generated from field: repeated agenthub.v1.LimitUsage usage = 14;
+   */
+  usage: LimitUsage[];
+
+  /**
+   * Until when a worker's request to retry later holds the whole mailbox, in Unix milliseconds; otherwise 0.
+   *
+   * @generated from field: int64 held_until_ms = 15;
+   */
+  heldUntilMs: bigint;
 };
 
 /**
@@ -108,6 +122,39 @@ export type MailboxView = Message<"agenthub.v1.MailboxView"> & {
  */
 export const MailboxViewSchema: GenMessage<MailboxView> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_admin, 0);
+
+/**
+ * How much of a limit is in use: the tasks or the cost that are running, or that have started within the period.
+ *
+ * @generated from message agenthub.v1.LimitUsage
+ */
+export type LimitUsage = Message<"agenthub.v1.LimitUsage"> & {
+  /**
+   * As in `Throttle.limits`.
+   *
+   * @generated from field: string limit = 1;
+   */
+  limit: string;
+
+  /**
+   * For a shared limit, what all its mailboxes use or have reserved. May exceed `max`, for example after it was lowered.
+   *
+   * @generated from field: uint64 used = 2;
+   */
+  used: bigint;
+
+  /**
+   * @generated from field: uint64 max = 3;
+   */
+  max: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.LimitUsage.
+ * Use `create(LimitUsageSchema)` to create a new message.
+ */
+export const LimitUsageSchema: GenMessage<LimitUsage> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 1);
 
 /**
  * @generated from message agenthub.v1.ListMailboxesRequest
@@ -138,6 +185,21 @@ export type ListMailboxesRequest = Message<"agenthub.v1.ListMailboxesRequest"> &
    * @generated from field: bool fullest_first = 4;
    */
   fullestFirst: boolean;
+
+  /**
+   * Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts. Needs feature level 3.
+   * A broker with 20,000 mailboxes or more may repeat an answer that is up to a second old.
+   *
+   * @generated from field: bool tasks_only = 5;
+   */
+  tasksOnly: boolean;
+
+  /**
+   * Only mailboxes whose names contain this. Needs feature level 3.
+   *
+   * @generated from field: string contains = 6;
+   */
+  contains: string;
 };
 
 /**
@@ -145,7 +207,7 @@ export type ListMailboxesRequest = Message<"agenthub.v1.ListMailboxesRequest"> &
  * Use `create(ListMailboxesRequestSchema)` to create a new message.
  */
 export const ListMailboxesRequestSchema: GenMessage<ListMailboxesRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 1);
+  messageDesc(file_agenthub_v1_admin, 2);
 
 /**
  * @generated from message agenthub.v1.ListMailboxesResponse
@@ -174,7 +236,7 @@ export type ListMailboxesResponse = Message<"agenthub.v1.ListMailboxesResponse">
  * Use `create(ListMailboxesResponseSchema)` to create a new message.
  */
 export const ListMailboxesResponseSchema: GenMessage<ListMailboxesResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 2);
+  messageDesc(file_agenthub_v1_admin, 3);
 
 /**
  * @generated from message agenthub.v1.AgentView
@@ -251,7 +313,7 @@ export type AgentView = Message<"agenthub.v1.AgentView"> & {
  * Use `create(AgentViewSchema)` to create a new message.
  */
 export const AgentViewSchema: GenMessage<AgentView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 3);
+  messageDesc(file_agenthub_v1_admin, 4);
 
 /**
  * @generated from message agenthub.v1.ListAgentsRequest
@@ -280,7 +342,7 @@ export type ListAgentsRequest = Message<"agenthub.v1.ListAgentsRequest"> & {
  * Use `create(ListAgentsRequestSchema)` to create a new message.
  */
 export const ListAgentsRequestSchema: GenMessage<ListAgentsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 4);
+  messageDesc(file_agenthub_v1_admin, 5);
 
 /**
  * @generated from message agenthub.v1.ListAgentsResponse
@@ -302,7 +364,7 @@ export type ListAgentsResponse = Message<"agenthub.v1.ListAgentsResponse"> & {
  * Use `create(ListAgentsResponseSchema)` to create a new message.
  */
 export const ListAgentsResponseSchema: GenMessage<ListAgentsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 5);
+  messageDesc(file_agenthub_v1_admin, 6);
 
 /**
  * @generated from message agenthub.v1.ReplayDeadLettersRequest
@@ -321,6 +383,20 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
    * @generated from field: repeated string task_ids = 2;
    */
   taskIds: string[];
+
+  /**
+   * Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+   *
+   * @generated from field: string group = 3;
+   */
+  group: string;
+
+  /**
+   * Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all. Needs feature level 3.
+   *
+   * @generated from field: int64 until_ms = 4;
+   */
+  untilMs: bigint;
 };
 
 /**
@@ -328,7 +404,7 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
  * Use `create(ReplayDeadLettersRequestSchema)` to create a new message.
  */
 export const ReplayDeadLettersRequestSchema: GenMessage<ReplayDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 6);
+  messageDesc(file_agenthub_v1_admin, 7);
 
 /**
  * @generated from message agenthub.v1.ReplayDeadLettersResponse
@@ -352,7 +428,7 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
  * Use `create(ReplayDeadLettersResponseSchema)` to create a new message.
  */
 export const ReplayDeadLettersResponseSchema: GenMessage<ReplayDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 7);
+  messageDesc(file_agenthub_v1_admin, 8);
 
 /**
  * @generated from message agenthub.v1.PurgeMailboxRequest
@@ -369,6 +445,18 @@ export type PurgeMailboxRequest = Message<"agenthub.v1.PurgeMailboxRequest"> & {
    * @generated from field: repeated string task_ids = 2;
    */
   taskIds: string[];
+
+  /**
+   * As in `ReplayDeadLettersRequest`. Only for `dead:<mailbox>`.
+   *
+   * @generated from field: string group = 3;
+   */
+  group: string;
+
+  /**
+   * @generated from field: int64 until_ms = 4;
+   */
+  untilMs: bigint;
 };
 
 /**
@@ -376,7 +464,7 @@ export type PurgeMailboxRequest = Message<"agenthub.v1.PurgeMailboxRequest"> & {
  * Use `create(PurgeMailboxRequestSchema)` to create a new message.
  */
 export const PurgeMailboxRequestSchema: GenMessage<PurgeMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 8);
+  messageDesc(file_agenthub_v1_admin, 9);
 
 /**
  * @generated from message agenthub.v1.PurgeMailboxResponse
@@ -393,7 +481,7 @@ export type PurgeMailboxResponse = Message<"agenthub.v1.PurgeMailboxResponse"> &
  * Use `create(PurgeMailboxResponseSchema)` to create a new message.
  */
 export const PurgeMailboxResponseSchema: GenMessage<PurgeMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 9);
+  messageDesc(file_agenthub_v1_admin, 10);
 
 /**
  * @generated from message agenthub.v1.PauseMailboxRequest
@@ -412,7 +500,7 @@ export type PauseMailboxRequest = Message<"agenthub.v1.PauseMailboxRequest"> & {
  * Use `create(PauseMailboxRequestSchema)` to create a new message.
  */
 export const PauseMailboxRequestSchema: GenMessage<PauseMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 10);
+  messageDesc(file_agenthub_v1_admin, 11);
 
 /**
  * @generated from message agenthub.v1.PauseMailboxResponse
@@ -431,7 +519,7 @@ export type PauseMailboxResponse = Message<"agenthub.v1.PauseMailboxResponse"> &
  * Use `create(PauseMailboxResponseSchema)` to create a new message.
  */
 export const PauseMailboxResponseSchema: GenMessage<PauseMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 11);
+  messageDesc(file_agenthub_v1_admin, 12);
 
 /**
  * @generated from message agenthub.v1.ResumeMailboxRequest
@@ -448,7 +536,7 @@ export type ResumeMailboxRequest = Message<"agenthub.v1.ResumeMailboxRequest"> &
  * Use `create(ResumeMailboxRequestSchema)` to create a new message.
  */
 export const ResumeMailboxRequestSchema: GenMessage<ResumeMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 12);
+  messageDesc(file_agenthub_v1_admin, 13);
 
 /**
  * @generated from message agenthub.v1.ResumeMailboxResponse
@@ -467,7 +555,7 @@ export type ResumeMailboxResponse = Message<"agenthub.v1.ResumeMailboxResponse">
  * Use `create(ResumeMailboxResponseSchema)` to create a new message.
  */
 export const ResumeMailboxResponseSchema: GenMessage<ResumeMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 13);
+  messageDesc(file_agenthub_v1_admin, 14);
 
 /**
  * @generated from message agenthub.v1.Throttle
@@ -494,7 +582,7 @@ export type Throttle = Message<"agenthub.v1.Throttle"> & {
  * Use `create(ThrottleSchema)` to create a new message.
  */
 export const ThrottleSchema: GenMessage<Throttle> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 14);
+  messageDesc(file_agenthub_v1_admin, 15);
 
 /**
  * @generated from message agenthub.v1.SetThrottleRequest
@@ -520,7 +608,7 @@ export type SetThrottleRequest = Message<"agenthub.v1.SetThrottleRequest"> & {
  * Use `create(SetThrottleRequestSchema)` to create a new message.
  */
 export const SetThrottleRequestSchema: GenMessage<SetThrottleRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 15);
+  messageDesc(file_agenthub_v1_admin, 16);
 
 /**
  * @generated from message agenthub.v1.SetThrottleResponse
@@ -539,7 +627,7 @@ export type SetThrottleResponse = Message<"agenthub.v1.SetThrottleResponse"> & {
  * Use `create(SetThrottleResponseSchema)` to create a new message.
  */
 export const SetThrottleResponseSchema: GenMessage<SetThrottleResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 16);
+  messageDesc(file_agenthub_v1_admin, 17);
 
 /**
  * @generated from message agenthub.v1.RemoveThrottleRequest
@@ -558,7 +646,7 @@ export type RemoveThrottleRequest = Message<"agenthub.v1.RemoveThrottleRequest">
  * Use `create(RemoveThrottleRequestSchema)` to create a new message.
  */
 export const RemoveThrottleRequestSchema: GenMessage<RemoveThrottleRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 17);
+  messageDesc(file_agenthub_v1_admin, 18);
 
 /**
  * @generated from message agenthub.v1.RemoveThrottleResponse
@@ -577,7 +665,7 @@ export type RemoveThrottleResponse = Message<"agenthub.v1.RemoveThrottleResponse
  * Use `create(RemoveThrottleResponseSchema)` to create a new message.
  */
 export const RemoveThrottleResponseSchema: GenMessage<RemoveThrottleResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 18);
+  messageDesc(file_agenthub_v1_admin, 19);
 
 /**
  * @generated from message agenthub.v1.ListThrottlesRequest
@@ -590,7 +678,7 @@ export type ListThrottlesRequest = Message<"agenthub.v1.ListThrottlesRequest"> &
  * Use `create(ListThrottlesRequestSchema)` to create a new message.
  */
 export const ListThrottlesRequestSchema: GenMessage<ListThrottlesRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 19);
+  messageDesc(file_agenthub_v1_admin, 20);
 
 /**
  * @generated from message agenthub.v1.ListThrottlesResponse
@@ -609,7 +697,7 @@ export type ListThrottlesResponse = Message<"agenthub.v1.ListThrottlesResponse">
  * Use `create(ListThrottlesResponseSchema)` to create a new message.
  */
 export const ListThrottlesResponseSchema: GenMessage<ListThrottlesResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 20);
+  messageDesc(file_agenthub_v1_admin, 21);
 
 /**
  * A task, a dead letter or a result of another broker. All names are in the form used inside the cluster, which
@@ -724,7 +812,7 @@ export type ImportedTask = Message<"agenthub.v1.ImportedTask"> & {
  * Use `create(ImportedTaskSchema)` to create a new message.
  */
 export const ImportedTaskSchema: GenMessage<ImportedTask> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 21);
+  messageDesc(file_agenthub_v1_admin, 22);
 
 /**
  * @generated from message agenthub.v1.ImportTasksRequest
@@ -741,7 +829,7 @@ export type ImportTasksRequest = Message<"agenthub.v1.ImportTasksRequest"> & {
  * Use `create(ImportTasksRequestSchema)` to create a new message.
  */
 export const ImportTasksRequestSchema: GenMessage<ImportTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 22);
+  messageDesc(file_agenthub_v1_admin, 23);
 
 /**
  * @generated from message agenthub.v1.ImportTasksResponse
@@ -760,7 +848,7 @@ export type ImportTasksResponse = Message<"agenthub.v1.ImportTasksResponse"> & {
  * Use `create(ImportTasksResponseSchema)` to create a new message.
  */
 export const ImportTasksResponseSchema: GenMessage<ImportTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 23);
+  messageDesc(file_agenthub_v1_admin, 24);
 
 /**
  * @generated from message agenthub.v1.ShardView
@@ -871,7 +959,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
  * Use `create(ShardViewSchema)` to create a new message.
  */
 export const ShardViewSchema: GenMessage<ShardView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 24);
+  messageDesc(file_agenthub_v1_admin, 25);
 
 /**
  * @generated from message agenthub.v1.ListShardsRequest
@@ -884,7 +972,7 @@ export type ListShardsRequest = Message<"agenthub.v1.ListShardsRequest"> & {
  * Use `create(ListShardsRequestSchema)` to create a new message.
  */
 export const ListShardsRequestSchema: GenMessage<ListShardsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 25);
+  messageDesc(file_agenthub_v1_admin, 26);
 
 /**
  * @generated from message agenthub.v1.ListShardsResponse
@@ -901,7 +989,7 @@ export type ListShardsResponse = Message<"agenthub.v1.ListShardsResponse"> & {
  * Use `create(ListShardsResponseSchema)` to create a new message.
  */
 export const ListShardsResponseSchema: GenMessage<ListShardsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 26);
+  messageDesc(file_agenthub_v1_admin, 27);
 
 /**
  * @generated from message agenthub.v1.MoveShardRequest
@@ -925,7 +1013,7 @@ export type MoveShardRequest = Message<"agenthub.v1.MoveShardRequest"> & {
  * Use `create(MoveShardRequestSchema)` to create a new message.
  */
 export const MoveShardRequestSchema: GenMessage<MoveShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 27);
+  messageDesc(file_agenthub_v1_admin, 28);
 
 /**
  * @generated from message agenthub.v1.MoveShardResponse
@@ -944,7 +1032,7 @@ export type MoveShardResponse = Message<"agenthub.v1.MoveShardResponse"> & {
  * Use `create(MoveShardResponseSchema)` to create a new message.
  */
 export const MoveShardResponseSchema: GenMessage<MoveShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 28);
+  messageDesc(file_agenthub_v1_admin, 29);
 
 /**
  * @generated from message agenthub.v1.UnpinShardRequest
@@ -961,7 +1049,7 @@ export type UnpinShardRequest = Message<"agenthub.v1.UnpinShardRequest"> & {
  * Use `create(UnpinShardRequestSchema)` to create a new message.
  */
 export const UnpinShardRequestSchema: GenMessage<UnpinShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 29);
+  messageDesc(file_agenthub_v1_admin, 30);
 
 /**
  * @generated from message agenthub.v1.UnpinShardResponse
@@ -980,7 +1068,7 @@ export type UnpinShardResponse = Message<"agenthub.v1.UnpinShardResponse"> & {
  * Use `create(UnpinShardResponseSchema)` to create a new message.
  */
 export const UnpinShardResponseSchema: GenMessage<UnpinShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 30);
+  messageDesc(file_agenthub_v1_admin, 31);
 
 /**
  * @generated from message agenthub.v1.Pool
@@ -1014,7 +1102,7 @@ export type Pool = Message<"agenthub.v1.Pool"> & {
  * Use `create(PoolSchema)` to create a new message.
  */
 export const PoolSchema: GenMessage<Pool> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 31);
+  messageDesc(file_agenthub_v1_admin, 32);
 
 /**
  * Agents named `<prefix><number>`, with a number from `first` to `last` without leading zeros.
@@ -1043,7 +1131,7 @@ export type AgentRange = Message<"agenthub.v1.AgentRange"> & {
  * Use `create(AgentRangeSchema)` to create a new message.
  */
 export const AgentRangeSchema: GenMessage<AgentRange> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 32);
+  messageDesc(file_agenthub_v1_admin, 33);
 
 /**
  * @generated from message agenthub.v1.PlacementRule
@@ -1103,7 +1191,7 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
  * Use `create(PlacementRuleSchema)` to create a new message.
  */
 export const PlacementRuleSchema: GenMessage<PlacementRule> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 33);
+  messageDesc(file_agenthub_v1_admin, 34);
 
 /**
  * @generated from message agenthub.v1.Placement
@@ -1141,7 +1229,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 34);
+  messageDesc(file_agenthub_v1_admin, 35);
 
 /**
  * @generated from message agenthub.v1.GetPlacementRequest
@@ -1154,7 +1242,7 @@ export type GetPlacementRequest = Message<"agenthub.v1.GetPlacementRequest"> & {
  * Use `create(GetPlacementRequestSchema)` to create a new message.
  */
 export const GetPlacementRequestSchema: GenMessage<GetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 35);
+  messageDesc(file_agenthub_v1_admin, 36);
 
 /**
  * @generated from message agenthub.v1.GetPlacementResponse
@@ -1171,7 +1259,7 @@ export type GetPlacementResponse = Message<"agenthub.v1.GetPlacementResponse"> &
  * Use `create(GetPlacementResponseSchema)` to create a new message.
  */
 export const GetPlacementResponseSchema: GenMessage<GetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 36);
+  messageDesc(file_agenthub_v1_admin, 37);
 
 /**
  * @generated from message agenthub.v1.SetPlacementRequest
@@ -1202,7 +1290,7 @@ export type SetPlacementRequest = Message<"agenthub.v1.SetPlacementRequest"> & {
  * Use `create(SetPlacementRequestSchema)` to create a new message.
  */
 export const SetPlacementRequestSchema: GenMessage<SetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 37);
+  messageDesc(file_agenthub_v1_admin, 38);
 
 /**
  * @generated from message agenthub.v1.SetPlacementResponse
@@ -1221,7 +1309,7 @@ export type SetPlacementResponse = Message<"agenthub.v1.SetPlacementResponse"> &
  * Use `create(SetPlacementResponseSchema)` to create a new message.
  */
 export const SetPlacementResponseSchema: GenMessage<SetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 38);
+  messageDesc(file_agenthub_v1_admin, 39);
 
 /**
  * @generated from message agenthub.v1.DrainRequest
@@ -1247,7 +1335,7 @@ export type DrainRequest = Message<"agenthub.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 39);
+  messageDesc(file_agenthub_v1_admin, 40);
 
 /**
  * @generated from message agenthub.v1.DrainResponse
@@ -1292,7 +1380,7 @@ export type DrainResponse = Message<"agenthub.v1.DrainResponse"> & {
  * Use `create(DrainResponseSchema)` to create a new message.
  */
 export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 40);
+  messageDesc(file_agenthub_v1_admin, 41);
 
 /**
  * @generated from message agenthub.v1.StatsRequest
@@ -1311,7 +1399,7 @@ export type StatsRequest = Message<"agenthub.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 41);
+  messageDesc(file_agenthub_v1_admin, 42);
 
 /**
  * Rates are per second over the last 10 s, latencies in milliseconds over the last minute.
@@ -1482,7 +1570,7 @@ export type StatsResponse = Message<"agenthub.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 42);
+  messageDesc(file_agenthub_v1_admin, 43);
 
 /**
  * @generated from message agenthub.v1.Latency
@@ -1519,7 +1607,7 @@ export type Latency = Message<"agenthub.v1.Latency"> & {
  * Use `create(LatencySchema)` to create a new message.
  */
 export const LatencySchema: GenMessage<Latency> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 43);
+  messageDesc(file_agenthub_v1_admin, 44);
 
 /**
  * @generated from service agenthub.v1.Admin

@@ -1,0 +1,75 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { requireFeature } from '../../broker/feature-gate.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { scoped, text } from '../../broker/rpc/method.ts';
+import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
+import { BROADCAST, deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { runSliced } from '../../std/slices.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import type { GroupList } from './group-list.ts';
+import { groupListCodec, mergeGroups } from './group-list.ts';
+import { scanGroups } from './group-scan.ts';
+
+const MAX_GROUPS = 100;
+/** What each broker reports if mailboxes may be partitioned: a group that is small there may be large in the cluster. */
+const MAX_PARTIAL_GROUPS = 500;
+
+/** The largest groups of the cluster. */
+export interface ClusterGroupList extends GroupList {
+  readonly missingPools: string[];
+}
+
+/** Lists the groups of dead letters of the whole cluster. */
+export class DeadLetterGroups {
+  private readonly broker: Broker;
+  private readonly rpc: ShardRpc<Scoped<string>, GroupList>;
+
+  constructor(broker: Broker, clock: Clock) {
+    this.broker = broker;
+    this.rpc = broker.router.defineShardRpc(
+      { name: 'ListDeadLetterGroups', request: scoped(text), response: groupListCodec },
+      true,
+      (request, shards, done) => {
+        const indexes = shards.map((shard) => broker.shards.owner(shard)!.deadLetterIndex);
+        const size = broker.shardMap.neverHadRules ? MAX_GROUPS : MAX_PARTIAL_GROUPS;
+        runSliced(clock, scanGroups(indexes, request, size), done);
+      },
+    );
+  }
+
+  /** The groups of a mailbox, or of all if it is ''. The caller must be allowed to read it and its dead letters. */
+  async list(unqualifiedMailbox: string, caller: Caller): Promise<ClusterGroupList> {
+    const { names } = caller;
+    const mailbox = sourceMailbox(names.qualify(unqualifiedMailbox, 'mailbox'));
+    if (unqualifiedMailbox !== '') checkQualified(mailbox, 'mailbox');
+    for (const resource of mailbox === '' ? [BROADCAST] : [mailbox, deadMailbox(mailbox)])
+      caller.require({ verb: 'read', resource }, 'mailbox');
+    requireFeature(this.broker.cluster.level, STREAMS_VERSION);
+    const { responses, missingPools } = await this.call({ namespace: names.namespace, request: mailbox });
+    const merged = mergeGroups(responses.flatMap(({ groups }) => groups));
+    const groups = merged.slice(0, MAX_GROUPS).map((group) => ({
+      ...group,
+      mailbox: names.unqualify(group.mailbox),
+      error: names.unqualifyText(group.error),
+    }));
+    return {
+      groups,
+      total: responses.reduce((sum, { total }) => sum + total, 0),
+      omittedGroups: responses.reduce((sum, part) => sum + part.omittedGroups, merged.length - groups.length),
+      missingPools,
+    };
+  }
+
+  private async call(query: Scoped<string>): Promise<PartialResponses<GroupList>> {
+    const { broker, rpc } = this;
+    // If a mailbox has moved or is partitioned, its dead letters may be in any shard.
+    if (query.request === '' || !broker.shardMap.neverHadRules)
+      return promised((done) => rpc.callAvailable(query, done));
+    const part = await promised<GroupList>((done) => rpc.call(broker.shardOf(query.request), query, done));
+    return { responses: [part], missingPools: [] };
+  }
+}
