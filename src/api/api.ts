@@ -23,6 +23,7 @@ import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
 import type { ControlStore } from './controls/control-store.ts';
 import { MailboxControls } from './controls/mailbox-controls.ts';
+import { DeadLetterGroups } from './dead-letters/groups.ts';
 import { noticeServices } from './notices/client.ts';
 import { ClusterOverview } from './overview/overview.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
@@ -160,6 +161,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     trees: new TaskTrees({ broker, lookup, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
     taskList: new TaskList(broker, clock),
+    deadLetterGroups: new DeadLetterGroups(broker, clock),
     watch: new TaskWatch(broker),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
     cluster: new ClusterInfo(broker, status, options.logKind),

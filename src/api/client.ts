@@ -10,6 +10,7 @@ import type { Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
+import type { ClusterGroupList, DeadLetterGroups } from './dead-letters/groups.ts';
 import type { NoticeServices } from './notices/client.ts';
 import { NoticeClient } from './notices/client.ts';
 import { OverviewClient } from './overview/client.ts';
@@ -148,6 +149,11 @@ export class Client {
     );
   }
 
+  /** Returns the largest groups of dead letters of a mailbox, or of all if it is ''. Authorized like listing them. */
+  listDeadLetterGroups(mailbox: string): Promise<ClusterGroupList> {
+    return this.#services.deadLetterGroups.list(mailbox, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
   /** Cancels a task that the caller has requested, or whose mailbox the caller may manage. */
   cancelTask(request: pb.CancelTaskRequest): Promise<pb.CancelTaskResponse> {
     return this.#caller.names.call(request, async (qualified) => {
@@ -262,6 +268,7 @@ export interface ClientServices {
   readonly trees: TaskTrees;
   readonly taskTokens: TaskTokens;
   readonly taskList: TaskList;
+  readonly deadLetterGroups: DeadLetterGroups;
   readonly watch: TaskWatch;
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;

@@ -133,6 +133,8 @@ POST /v1/brokers/{broker}/drain                         401   401    401      40
 DELETE /v1/brokers/{broker}/drain                       401   401    401      403    ok       ok     403     403          403      403
 GET /v1/overview                                        401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/flows                                           401   401    401      403    ok       ok     ok      ok           403      ok
+DELETE /v1/mailboxes/{mailbox}/tasks                    401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/dead-letter-groups (of mine)                    401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok
@@ -388,6 +390,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   },
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),
+  'GET /v1/dead-letter-groups': http('GET /v1/dead-letter-groups?mailbox=mine'),
   'GET /v1/tasks': http('GET /v1/tasks?requester=mine'),
   ...unary(Broker.method.locate, { mailbox: 'mine' }),
   ...unary(Broker.method.describeCluster, {}),

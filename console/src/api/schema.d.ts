@@ -15,7 +15,8 @@ export interface paths {
          * @description The body is the payload. With `Accept: text/event-stream`, the response has the events of the task. With `ifBusy=reject`, a busy `serialKey` is a 409.
          */
         post: operations["publishTask"];
-        delete?: never;
+        /** Delete the queued, delayed and suspended tasks of a mailbox */
+        delete: operations["purgeMailbox"];
         options?: never;
         head?: never;
         patch?: never;
@@ -284,6 +285,23 @@ export interface paths {
         post: operations["startDrain"];
         /** Cancel a drain, so that the broker accepts tasks again */
         delete: operations["cancelDrain"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/dead-letter-groups": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Group dead letters by mailbox, reason and error */
+        get: operations["listDeadLetterGroups"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -655,6 +673,20 @@ export interface components {
             paused: boolean;
             /** @description The limits of the throttles that match it, such as `5` and `60/1m`. */
             limits: string[];
+            /** @description One for each of `limits`. */
+            usage: components["schemas"]["LimitUsage"][];
+            /**
+             * Format: date-time
+             * @description No task starts before this time, because a worker has asked to retry later.
+             */
+            heldUntil?: string;
+        };
+        LimitUsage: {
+            /** @description As in `limits`. */
+            limit: string;
+            /** @description The tasks or the cost that are running, or have started within the period. May exceed `max`. */
+            used: number;
+            max: number;
         };
         Agent: {
             agent: string;
@@ -774,6 +806,22 @@ export interface components {
             leasesLeft: number;
             /** @description Tasks, results and dead letters in its shards. Those left after the drain stay there. */
             tasksLeft: number;
+        };
+        DeadLetterGroup: {
+            /** @description The key that selects the group in the routes for dead letters. */
+            group: string;
+            mailbox: string;
+            reason: string;
+            /** @description The error of the newest dead letter, truncated to 1000 characters. */
+            error: string;
+            count: number;
+            /** Format: date-time */
+            firstAt: string;
+            /**
+             * Format: date-time
+             * @description As `until`, it selects the dead letters that were counted.
+             */
+            lastAt: string;
         };
         Throttle: {
             /** @description A mailbox or a glob. Each mailbox that matches has the limits to itself. */
@@ -981,6 +1029,113 @@ export interface operations {
                         deadline?: string;
                         /** Format: date-time */
                         startedAt?: string;
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    purgeMailbox: {
+        parameters: {
+            query?: {
+                /** @description The ids of the tasks. Default: all except schedules. */
+                id?: string[];
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description How many were deleted. Running tasks stay. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        purged: number;
                     };
                 };
             };
@@ -2307,6 +2462,10 @@ export interface operations {
             query?: {
                 /** @description Only names that start with this. */
                 prefix?: string;
+                /** @description Only names that contain this. */
+                contains?: string;
+                /** @description `tasks` omits the mailboxes for dead letters, results and broadcasts. */
+                kind?: "tasks";
                 /** @description Sort by number of tasks instead of by name. */
                 fullestFirst?: boolean;
                 pageSize?: number;
@@ -3129,11 +3288,123 @@ export interface operations {
             };
         };
     };
+    listDeadLetterGroups: {
+        parameters: {
+            query?: {
+                /** @description Default: all mailboxes. */
+                mailbox?: string;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The largest groups. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @description At most 100, largest first. */
+                        groups: components["schemas"]["DeadLetterGroup"][];
+                        /** @description The number of dead letters, including those of omitted groups. */
+                        total: number;
+                        omittedGroups: number;
+                        /** @description Pools without a live broker, whose entries are missing. */
+                        missingPools: string[];
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     listDeadLetters: {
         parameters: {
             query?: {
                 /** @description Include the payloads. */
                 payload?: boolean;
+                /** @description Only the dead letters of the group with this key. */
+                group?: string;
                 pageSize?: number;
                 /** @description `nextPageToken` of the previous page, with the same filters. */
                 pageToken?: string;
@@ -3248,6 +3519,10 @@ export interface operations {
             query?: {
                 /** @description The ids of the dead letters. Default: all. */
                 id?: string[];
+                /** @description Only the dead letters of the group with this key. */
+                group?: string;
+                /** @description Only those that were dead-lettered at or before this time. */
+                until?: string;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -3355,6 +3630,10 @@ export interface operations {
             query?: {
                 /** @description The ids of the dead letters. Default: all. */
                 id?: string[];
+                /** @description Only the dead letters of the group with this key. */
+                group?: string;
+                /** @description Only those that were dead-lettered at or before this time. */
+                until?: string;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

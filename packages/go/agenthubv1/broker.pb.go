@@ -1355,9 +1355,11 @@ type ListTasksRequest struct {
 	PageToken   string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	IncludeTask bool   `protobuf:"varint,7,opt,name=include_task,json=includeTask,proto3" json:"include_task,omitempty"`
 	// Only the tasks of this conversation. Needs feature level 3.
-	ContextId     string `protobuf:"bytes,8,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ContextId string `protobuf:"bytes,8,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
+	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+	DeadLetterGroup string `protobuf:"bytes,9,opt,name=dead_letter_group,json=deadLetterGroup,proto3" json:"dead_letter_group,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListTasksRequest) Reset() {
@@ -1442,6 +1444,13 @@ func (x *ListTasksRequest) GetIncludeTask() bool {
 func (x *ListTasksRequest) GetContextId() string {
 	if x != nil {
 		return x.ContextId
+	}
+	return ""
+}
+
+func (x *ListTasksRequest) GetDeadLetterGroup() string {
+	if x != nil {
+		return x.DeadLetterGroup
 	}
 	return ""
 }
@@ -2842,7 +2851,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"J\n" +
 	"\x12CancelTaskResponse\x124\n" +
-	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\x8c\x02\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xb8\x02\n" +
 	"\x10ListTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12.\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x16.agenthub.v1.TaskStateR\x06states\x12\x12\n" +
@@ -2853,7 +2862,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"page_token\x18\x06 \x01(\tR\tpageToken\x12!\n" +
 	"\finclude_task\x18\a \x01(\bR\vincludeTask\x12\x1d\n" +
 	"\n" +
-	"context_id\x18\b \x01(\tR\tcontextId\"\x8d\x01\n" +
+	"context_id\x18\b \x01(\tR\tcontextId\x12*\n" +
+	"\x11dead_letter_group\x18\t \x01(\tR\x0fdeadLetterGroup\"\x8d\x01\n" +
 	"\x11ListTasksResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TaskViewR\x05tasks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12#\n" +

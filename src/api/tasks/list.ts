@@ -8,6 +8,7 @@ import type { Codec, RpcMethod, Scoped } from '../../broker/rpc/method.ts';
 import { message, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
 import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
+import { checkGroupKey } from '../../core/dead-letter-group.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { BROADCAST, deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
@@ -73,6 +74,10 @@ export class TaskList {
     parseToken(request.pageToken);
     // An older broker would ignore the filter.
     if (request.contextId !== '') requireFeature(broker.cluster.level, STREAMS_VERSION);
+    if (request.deadLetterGroup !== '') {
+      checkGroupKey(request.deadLetterGroup);
+      requireFeature(broker.cluster.level, STREAMS_VERSION);
+    }
     for (const state of states) {
       if (TaskStateSchema.value[state]) continue;
       throw new HubError('invalid', `states has the unknown state ${state}`, { field: 'states' });
@@ -134,6 +139,8 @@ export class TaskList {
       if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
       if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
       if (states.size > 0 && !states.has(stateOf(owner, slot, now))) return false;
+      if (request.deadLetterGroup !== '' && owner.deadLetterIndex.keyOf(slot) !== request.deadLetterGroup)
+        return false;
       if (request.contextId !== '' && fieldsOf(owner.state, slot).contextId !== request.contextId)
         return false;
       return request.requester === '' || fieldsOf(owner.state, slot).requester === request.requester;

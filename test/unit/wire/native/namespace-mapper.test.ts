@@ -54,6 +54,8 @@ ListTasksRequest.context_id Card.a2a_card
 Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by
 Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
 ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
+LimitUsage.limit ListMailboxesRequest.contains ListTasksRequest.dead_letter_group PurgeMailboxRequest.group
+ReplayDeadLettersRequest.group
 MailboxView.limits Throttle.mailboxes Throttle.limits SetThrottleRequest.mailboxes SetThrottleRequest.limits
 RemoveThrottleRequest.mailboxes
 `;
