@@ -23,6 +23,8 @@ const MAX_CACHED = 10_000;
 /** The header in which a call names a namespace other than the caller's own. */
 const NAMESPACE_KEY = 'agenthub-namespace';
 
+const CHOOSE_NAMESPACE: Action = { verb: 'admin', resource: 'namespaces' };
+
 /** An authenticated caller. */
 export interface Caller {
   readonly principal: Principal;
@@ -37,6 +39,8 @@ export interface Caller {
   currentPermissions(): Permissions;
   /** Whether the credentials have not been revoked. Does not check their expiry. */
   isStillValid(): boolean;
+  /** Whether its calls may name any namespace. */
+  mayChooseNamespace(): boolean;
   /** Audits and throws HubError `permission` unless the current permissions allow the action. */
   require(action: Action, field: string): void;
   /** Audits the refusal, and throws it. */
@@ -112,6 +116,7 @@ export class AccessControl {
       permissionsOf: () => permissions,
       renewed: () => principal,
       isStillValid: () => true,
+      mayChooseNamespace: () => false,
     };
     return new AuthenticatedCaller(authority, principal, principal.namespace, peer, action);
   }
@@ -120,6 +125,11 @@ export class AccessControl {
   isStillValid(principal: Principal, namespace: string): boolean {
     const now = this.options.authenticator.renewed(principal);
     return now !== undefined && !this.namespaceRefusal(now, namespace);
+  }
+
+  /** Whether the principal's calls may name any namespace. The permissions in its own namespace decide. */
+  mayChooseNamespace(principal: Principal): boolean {
+    return this.permissionsOf(principal, this.namespaceOf(principal)).may(CHOOSE_NAMESPACE);
   }
 
   /** The principal's own namespace: the one in its credentials or, if they name none, the one configured for it. */
@@ -141,10 +151,7 @@ export class AccessControl {
     }
     if (!isNamespace(namespace) && namespace !== WEBHOOKS_NAMESPACE)
       return new HubError('invalid', NAMESPACE_ADVICE, { field });
-    return this.permissionsOf(principal, ownNamespace).refusal(
-      { verb: 'admin', resource: 'namespaces' },
-      field,
-    );
+    return this.permissionsOf(principal, ownNamespace).refusal(CHOOSE_NAMESPACE, field);
   }
 
   /** The principal with its current groups. */
@@ -166,7 +173,10 @@ export class AccessControl {
 }
 
 /** What determines the rights of a caller. */
-type Authority = Pick<AccessControl, 'audit' | 'multiTenant' | 'permissionsOf' | 'renewed' | 'isStillValid'>;
+type Authority = Pick<
+  AccessControl,
+  'audit' | 'multiTenant' | 'permissionsOf' | 'renewed' | 'isStillValid' | 'mayChooseNamespace'
+>;
 
 /** An authenticated caller, with the RPC or route that the audit log names. */
 class AuthenticatedCaller implements Caller {
@@ -200,6 +210,10 @@ class AuthenticatedCaller implements Caller {
 
   isStillValid(): boolean {
     return this.access.isStillValid(this.principal, this.names.namespace);
+  }
+
+  mayChooseNamespace(): boolean {
+    return this.access.mayChooseNamespace(this.access.renewed(this.principal));
   }
 
   require(requested: Action, field: string): void {

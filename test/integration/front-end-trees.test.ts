@@ -279,6 +279,9 @@ describe('the HTTP API', () => {
     expect((await http.get(`${path}?explain=true`)).json.wait).toEqual({
       cause: 'serial-key',
       blockedBy: 'turn',
+      ahead: 1,
+      workers: 1,
+      willing: 1,
       chain: [
         { mailbox: 'chat', id: 'turn', cause: 'subtasks' },
         { mailbox: 'chat', id: 'aside', cause: 'serial-key' },

@@ -46,6 +46,8 @@ describe('publishing', () => {
       ...json,
       state: 'queued',
       type: 'idle',
+      priority: 'medium',
+      maxAttempts: 5,
       attempts: 0,
       acceptedAt: TIME,
     });

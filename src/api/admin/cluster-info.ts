@@ -1,5 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
+import { requireOperation } from '../../auth/operations.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { shardUnavailable } from '../../broker/rpc/unavailable.ts';
 import { checkQualified } from '../../core/namespace.ts';
@@ -32,7 +33,7 @@ export class ClusterInfo {
   /** Describes the cluster. Callers outside the default namespace see no load, because it includes other namespaces. */
   async describe(caller: Caller): Promise<DescribeClusterResponse> {
     const { broker, members } = this;
-    if (caller.permissions.limited) caller.require({ verb: 'admin', resource: 'describeCluster' }, '');
+    requireOperation(caller, 'describeCluster');
     return create(DescribeClusterResponseSchema, {
       log: this.logKind,
       durability: durabilityOf(broker.log.durability),

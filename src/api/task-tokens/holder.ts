@@ -13,6 +13,9 @@ import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../wire/native/event-page.ts';
 import type { TaskClient } from '../client.ts';
+import type { TaskAction } from '../tasks/actions.ts';
+import { possibleChanges } from '../tasks/actions.ts';
+import type { KnownTask } from '../tasks/rerun.ts';
 import { identityOf, notIdentifiable } from './task-identity.ts';
 import type { TaskClaims, TaskGrant } from './token.ts';
 import { tokenExpired } from './token.ts';
@@ -41,6 +44,11 @@ export class TokenHolder implements TaskClient {
     if (!request.includeResult) delete response.result;
     if (!request.includeHistory) delete response.record;
     return response;
+  }
+
+  taskActions(known: KnownTask): TaskAction[] {
+    const { allow } = this.#claims;
+    return possibleChanges(known).filter((action) => allow.includes(action === 'answer' ? 'input' : action));
   }
 
   async *events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {

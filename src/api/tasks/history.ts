@@ -1,7 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { BROADCAST, replyMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
@@ -16,6 +15,7 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { pageSize } from '../page.ts';
 import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
+import { requireSearchAccess } from './task-access.ts';
 
 const SEARCHABLE: ReadonlySet<TaskState> = new Set([
   TaskState.SUCCEEDED,
@@ -84,15 +84,10 @@ export class TaskHistory {
    */
   async search(request: pb.SearchTasksRequest, caller: Caller): Promise<pb.SearchTasksResponse> {
     const { broker, clock } = this;
-    const { mailbox, requester, states } = request;
+    const { mailbox, states } = request;
     const permissions = caller.currentPermissions();
     if (mailbox !== '') checkQualified(mailbox, 'mailbox');
-    const isAllowed =
-      (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) ||
-      (mailbox !== '' && permissions.may({ verb: 'manage', resource: mailbox }));
-    // Even an empty page would show whether results that the caller may not read contain the text.
-    const scope = mailbox === '' || request.text !== '' ? BROADCAST : mailbox;
-    if (!isAllowed) caller.require({ verb: 'read', resource: scope }, 'mailbox');
+    requireSearchAccess(caller, request);
     if (!states.every((state) => SEARCHABLE.has(state)))
       throw invalid(
         'states',

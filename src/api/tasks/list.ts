@@ -11,7 +11,7 @@ import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
 import { checkGroupKey } from '../../core/dead-letter-group.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
-import { BROADCAST, deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
@@ -29,9 +29,9 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { pageSize } from '../page.ts';
 import { redact } from './lookup.ts';
-
-/** The size limit of a page with more than one task, in bytes, so that it fits into one message between brokers. */
-const PAGE_BYTES = 3 * 1024 * 1024;
+import type { PageOfShards } from './partial-pages.ts';
+import { mergePages, PAGE_BYTES } from './partial-pages.ts';
+import { isRequestedBy, requireListAccess } from './task-access.ts';
 
 const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING, TaskState.SUSPENDED];
 
@@ -41,12 +41,7 @@ interface Position {
   readonly order: number;
 }
 
-/** The first tasks of some shards after a given position. */
-interface PartialPage {
-  readonly rows: readonly (Position & { readonly view: TaskView })[];
-  /** The position after which there are more tasks, or `undefined` if there are no more. */
-  readonly until: Position | undefined;
-}
+type PartialPage = PageOfShards<Position, Position & { readonly view: TaskView }>;
 
 /** Lists the tasks of the whole cluster, by shard and then in the order of their acceptance. */
 export class TaskList {
@@ -68,7 +63,7 @@ export class TaskList {
    */
   list(request: ListTasksRequest, caller: Caller, done: Done<ListTasksResponse>): void {
     const { broker, rpc } = this;
-    const { mailbox, requester, states } = request;
+    const { mailbox, states } = request;
     const { permissions, names } = caller;
     const size = pageSize(request.pageSize);
     parseToken(request.pageToken);
@@ -92,10 +87,8 @@ export class TaskList {
       }
     };
     if (mailbox !== '') checkQualified(mailbox, 'mailbox');
-    const isRequester = requester !== '' && permissions.may({ verb: 'be', resource: requester });
-    if (!isRequester)
-      caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
-    if (!isRequester && mailbox !== '') {
+    requireListAccess(caller, request);
+    if (mailbox !== '' && !isRequestedBy(permissions, request)) {
       const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
       else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
@@ -172,19 +165,7 @@ export class TaskList {
 
 /** Merges the partial pages into one, and computes the token of the next page. */
 function pageOf(parts: readonly PartialPage[], size: number): ListTasksResponse {
-  // A truncated part may have more tasks before those that other parts list, so the page ends at the first truncation.
-  const until = parts
-    .flatMap((part) => (part.until ? [part.until] : []))
-    .reduce<Position | undefined>(
-      (first, one) => (!first || compare(one, first) < 0 ? one : first),
-      undefined,
-    );
-  const rows = parts
-    .flatMap((part) => part.rows)
-    .filter((row) => !until || compare(row, until) <= 0)
-    .sort(compare);
-  const page = rows.slice(0, size);
-  const next = rows.length > size ? page.at(-1) : until;
+  const { rows: page, until: next } = mergePages(parts, size, compare);
   return create(ListTasksResponseSchema, {
     tasks: page.map(({ view }) => view),
     nextPageToken: next ? `${next.shard}.${next.order}` : '',

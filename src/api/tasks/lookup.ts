@@ -40,6 +40,7 @@ import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { mayReadOutput } from './output-access.ts';
+import { isRequestedBy, mayChangeTask } from './task-access.ts';
 
 /**
  * How many tasks with the same id a broker returns for a caller with limited permissions, so that tasks which the
@@ -157,13 +158,11 @@ export class TaskLookup {
     done: Done<string | undefined>,
   ): void {
     const permissions = caller.currentPermissions();
-    if (mailbox !== '' && (!permissions.limited || permissions.may({ verb: 'manage', resource: mailbox })))
+    if (mailbox !== '' && (!permissions.limited || mayChangeTask(permissions, { mailbox, requester: '' })))
       return done(undefined, mailbox);
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const isAllowed = (view: TaskView): boolean =>
-      isRequestedBy(permissions, view) ||
-      permissions.may({ verb: 'manage', resource: view.mailbox }) ||
-      isKnownEnd(permissions, view);
+      mayChangeTask(permissions, view) || isKnownEnd(permissions, view);
     this.find(request, caller, isAllowed, (error, response) => {
       if (error) return done(error, undefined);
       if (response.task) return done(undefined, response.task.mailbox);
@@ -306,10 +305,6 @@ export function maySeeDetails(permissions: Permissions, view: TaskView): boolean
 
 function maySee(permissions: Permissions, view: TaskView): boolean {
   return maySeeDetails(permissions, view) || isKnownEnd(permissions, view);
-}
-
-function isRequestedBy(permissions: Permissions, { requester }: TaskView): boolean {
-  return requester !== '' && permissions.may({ verb: 'be', resource: requester });
 }
 
 /**

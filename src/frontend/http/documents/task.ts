@@ -1,4 +1,5 @@
 import { z } from '@hono/zod-openapi';
+import type { UnfinishedTask } from '../../../api/tasks/unfinished.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -8,8 +9,12 @@ import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { keysDocument, keysSchema } from '../task-keys.ts';
 import { parentDocument, parentSchema } from '../task-parent.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
+import { priorityName, prioritySchema } from './priority.ts';
 import { timeOf, timeSchema } from './time.ts';
-import { waitDocument, waitSchema } from './wait.ts';
+import { causeOf, waitDocument, waitSchema } from './wait.ts';
+
+/** The states of a task that has not ended. */
+export const UNFINISHED_STATES = ['queued', 'delayed', 'running', 'suspended'] as const;
 
 /** The states in which a task ends. */
 export const END_STATES = ['succeeded', 'failed', 'cancelled', 'expired', 'delivered'] as const;
@@ -31,19 +36,33 @@ export const taskSchema = z
     mailbox: z.string(),
     ...endSchema.shape,
     state: z
-      .enum(['queued', 'delayed', 'running', 'suspended', ...END_STATES, 'finished'])
+      .enum([...UNFINISHED_STATES, ...END_STATES, 'finished'])
       .describe(
         '`suspended` waits for input. `finished` has ended in a way that the broker no longer knows.',
       ),
     type: z.string().optional(),
     requester: z.string().optional(),
     context: z.string().optional(),
+    priority: prioritySchema.optional(),
+    maxAttempts: z.int().optional(),
+    schedule: z
+      .literal(true)
+      .optional()
+      .describe('The task is never delivered, but creates a run at `notBefore`.'),
     ...keysSchema.shape,
     cost: z.int().optional().describe("The publisher's estimate."),
     ...parentSchema.shape,
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
     question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
+    progress: z
+      .object({ percent: z.int().optional(), message: z.string().optional() })
+      .optional()
+      .describe('The latest progress of an unfinished task.'),
+    actions: z
+      .array(z.enum(['cancel', 'answer', 'rerun']))
+      .optional()
+      .describe('With `?actions=true`: what the caller may do, and the state allows.'),
     wait: waitSchema.optional(),
     deadLetter: z.object({ reason: z.string(), stack: z.string().optional() }).optional(),
     acceptedAt: timeSchema.optional(),
@@ -68,6 +87,7 @@ export function taskDocument(
   return {
     ...live,
     ...stored,
+    maxAttempts: live.maxAttempts ?? stored.maxAttempts,
     ...(isKeptWhole ? endDocument(result) : {}),
     payload: withPayload ? (live.payload ?? payload) : undefined,
     wait: wait && waitDocument(wait),
@@ -87,6 +107,7 @@ export function viewDocument(view: TaskView): TaskDocument {
     serialKey: view.serialKey || undefined,
     fairnessKey: view.fairnessKey || undefined,
     ...(task && publishedFields(task, 0)),
+    ...deliveryFields(view),
     question: question && { number: view.questionNumber, ...content, at: timeOf(question.atMs) },
     error: view.deadError || undefined,
     deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },
@@ -100,12 +121,24 @@ export function viewDocument(view: TaskView): TaskDocument {
   };
 }
 
+/** The document for a task in a list of unfinished ones. */
+export function unfinishedDocument({ view, payloadBytes }: UnfinishedTask): TaskDocument {
+  return {
+    ...viewDocument(view),
+    payload: view.task && payloadDocument(view.task, payloadBytes),
+    wait: { cause: causeOf(view.waitsFor) },
+  };
+}
+
 /** The document for an ended task in the history. */
 export function recordDocument(record: TaskRecord): TaskDocument {
   const { task, result, payloadBytes, resultBytes } = record;
   return {
     ...resultDocument(result!, resultBytes),
     ...(task && publishedFields(task, payloadBytes)),
+    priority: task && priorityName(task.priority),
+    maxAttempts: task?.maxAttempts || undefined,
+    schedule: task?.repeat && true,
     acceptedAt: timeOf(record.acceptedAtMs),
     startedAt: timeOf(record.startedAtMs),
   };
@@ -173,6 +206,21 @@ export function stateName(state: TaskState): TaskDocument['state'] {
 function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
   if (state !== TaskState.DEAD) return stateName(state);
   return deadReason === 'deadline' || deadReason === 'retention' ? 'expired' : 'failed';
+}
+
+/** The view of an ended task other than a dead letter is that of its result, which does not have these fields. */
+function deliveryFields(
+  view: TaskView,
+): Pick<TaskDocument, 'priority' | 'maxAttempts' | 'schedule' | 'progress'> {
+  const isUnfinished = UNFINISHED_STATES.some((name) => name === STATES[view.state]);
+  if (!isUnfinished && view.state !== TaskState.DEAD) return {};
+  const progress = isUnfinished ? view.progress : undefined;
+  return {
+    priority: priorityName(view.priority),
+    maxAttempts: view.maxAttempts || undefined,
+    schedule: view.repeat && true,
+    progress: progress && { percent: progress.percent || undefined, message: progress.message || undefined },
+  };
 }
 
 function publishedFields(

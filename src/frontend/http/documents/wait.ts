@@ -24,6 +24,14 @@ const CAUSES = {
   subtasks: WaitCause.SUBTASKS,
 };
 
+/** The causes for which the broker does not count workers. */
+const OUTSIDE_QUEUE: ReadonlySet<WaitCause> = new Set([
+  WaitCause.WORK,
+  WaitCause.SUBTASKS,
+  WaitCause.INPUT,
+  WaitCause.ENDING,
+]);
+
 /** Why a task has not ended. */
 export const causeSchema = keyOf(CAUSES).openapi('WaitCause');
 
@@ -32,6 +40,17 @@ export const waitSchema = z.object({
   cause: causeSchema,
   until: timeSchema.optional().describe('The task is not delivered before this time.'),
   blockedBy: z.string().optional().describe('The id of the task that has its serial key.'),
+  ahead: z
+    .int()
+    .optional()
+    .describe('How many tasks come before it, if any. 100,000 stands for that many or more.'),
+  workers: z.int().optional().describe('For a queued or delayed task: how many workers its mailbox has.'),
+  willing: z.int().optional().describe('How many of those accept its type.'),
+  holderGone: z
+    .literal(true)
+    .optional()
+    .describe('The worker that holds it has lost its connection, or detached.'),
+  error: z.string().optional().describe('The error of its latest attempt.'),
   chain: z
     .array(z.object({ mailbox: z.string(), id: z.string(), cause: causeSchema }))
     .optional()
@@ -45,18 +64,17 @@ export const waitSchema = z.object({
 });
 
 /** The document for the wait of a task. */
-export function waitDocument({
-  cause,
-  untilMs,
-  blockedBy,
-  chain,
-  cycle,
-}: TaskWait): z.infer<typeof waitSchema> {
+export function waitDocument(wait: TaskWait): z.infer<typeof waitSchema> {
+  const { cause, untilMs, blockedBy, ahead, workers, willing, holderGone, error, chain, cycle } = wait;
   const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: causeOf(step.cause) }));
   return {
     cause: causeOf(cause),
     until: timeOf(untilMs),
     blockedBy: blockedBy || undefined,
+    ahead: ahead || undefined,
+    ...(OUTSIDE_QUEUE.has(cause) ? {} : { workers, willing }),
+    holderGone: holderGone || undefined,
+    error: error || undefined,
     chain: steps.length > 0 ? steps : undefined,
     cycle: cycle || undefined,
   };

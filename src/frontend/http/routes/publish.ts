@@ -15,8 +15,10 @@ import { readBody } from '../../../transport/http/api/body.ts';
 import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
+import { PRIORITIES, prioritySchema } from '../documents/priority.ts';
 import { endedDocument, taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
+import { checkNewTaskId, locationHeader, locationOf } from '../location.ts';
 import {
   commonHeaders,
   headerPairs,
@@ -46,8 +48,7 @@ export function addPublishRoute(app: App): void {
     if (wantsEvents || query.wait !== undefined) client.requireOutputAccess(mailbox, newTask.requester);
     const name = await publish(client, env, newTask, query);
     const accepted = { id: name.taskId, mailbox };
-    const location = `/v1/mailboxes/${encodeURIComponent(mailbox)}/tasks/${encodeURIComponent(name.taskId)}`;
-    env.response.setHeader('location', location);
+    env.response.setHeader('location', locationOf(accepted));
     try {
       if (wantsEvents)
         return await sendEvents(env, client.events(create(ReadEventsRequestSchema, name), env.signal));
@@ -71,14 +72,6 @@ export function addPublishRoute(app: App): void {
 
 const DAY_MS = 86_400_000;
 
-const PRIORITIES = {
-  low: Priority.LOW,
-  medium: Priority.MEDIUM,
-  high: Priority.HIGH,
-  critical: Priority.CRITICAL,
-  urgent: Priority.URGENT,
-};
-
 const DURABILITIES = {
   memory: Durability.MEMORY,
   stored: Durability.STORED,
@@ -93,7 +86,7 @@ const querySchema = z.strictObject({
     .describe(
       "The agent whose permissions apply to the task's events and result. Default: the caller, under a policy.",
     ),
-  priority: keyOf(PRIORITIES).optional().describe('Default: that of the `parent`, or `medium`.'),
+  priority: prioritySchema.optional().describe('Default: that of the `parent`, or `medium`.'),
   context: text.optional().describe('The conversation that the task belongs to.'),
   header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
   delay: milliseconds(0, 3650 * DAY_MS, 'Time before the task may be delivered.'),
@@ -123,8 +116,6 @@ const headersSchema = commonHeaders.extend({
   tracestate: z.string().optional(),
 });
 
-const location = z.object({ Location: z.string().describe('The path of the task.') });
-
 const endedSchema = taskSchema.extend({ incomplete: EVENT_SCHEMAS.EndEvent.shape.incomplete });
 
 const route = createRoute({
@@ -140,7 +131,7 @@ const route = createRoute({
   responses: {
     200: {
       description: 'The task has ended within `wait`, in any state; or its events.',
-      headers: location,
+      headers: locationHeader,
       content: {
         'application/json': { schema: endedSchema },
         ...EVENT_STREAM_CONTENT,
@@ -151,7 +142,7 @@ const route = createRoute({
         'The task is durable. After `wait`, the response also has its state, and its question if it is suspended.',
         z.object(taskSchema.shape).partial().required({ id: true, mailbox: true }),
       ),
-      headers: location,
+      headers: locationHeader,
     },
     ...PROBLEMS,
   },
@@ -167,7 +158,7 @@ function taskOf(
 ): Task {
   if (mailbox === BROADCAST)
     throw invalid('mailbox', 'a broadcast has no result to read; publish it over gRPC');
-  if (id === '.' || id === '..') throw invalid('idempotency-key', `a URL can't name the task "${id}"`);
+  checkNewTaskId(id);
   const trace = traceContextOf(traceparent, tracestate);
   return create(TaskSchema, {
     id,

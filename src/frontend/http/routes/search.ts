@@ -4,17 +4,42 @@ import type { SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb
 import { SearchTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
-import { END_STATES, recordDocument, taskSchema } from '../documents/task.ts';
+import {
+  END_STATES,
+  recordDocument,
+  taskSchema,
+  UNFINISHED_STATES,
+  unfinishedDocument,
+} from '../documents/task.ts';
 import { formatTime, timeSchema } from '../documents/time.ts';
-import { commonHeaders, headerPairs, paging, text, words } from '../parameters.ts';
-import { json, jsonResponse, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+import { boolean, commonHeaders, headerPairs, paging, text, words } from '../parameters.ts';
+import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
 
-/** Adds the route that searches the history. */
+/** Adds the routes that search ended and unfinished tasks. */
 export function addSearchRoute(app: App): void {
-  app.openapi(route, async (context) => {
-    const response = await context.var.client.searchTasks(requestOf(context.req.valid('query')));
+  app.openapi(unfinishedRoute, async (context) => {
+    const { client } = context.var;
+    const query = context.req.valid('query');
+    const page = await client.searchUnfinishedTasks(requestOf(query));
     return json(context, 200, {
-      tasks: response.records.map(recordDocument),
+      tasks: page.tasks.map((task) => ({
+        ...unfinishedDocument(task),
+        ...(query.actions && { actions: client.taskActions({ task: task.view }) }),
+      })),
+      ...nextPageOf(page),
+      missingPools: page.missingPools,
+    });
+  });
+
+  app.openapi(route, async (context) => {
+    const { client } = context.var;
+    const query = context.req.valid('query');
+    const response = await client.searchTasks(requestOf(query));
+    return json(context, 200, {
+      tasks: response.records.map((record) => ({
+        ...recordDocument(record),
+        ...(query.actions && { actions: client.taskActions({ record }) }),
+      })),
       ...nextPageOf(response),
       gaps: response.gaps.map(({ sinceMs, untilMs }) => ({
         since: formatTime(sinceMs),
@@ -25,6 +50,10 @@ export function addSearchRoute(app: App): void {
 }
 
 const STATES = {
+  queued: TaskState.QUEUED,
+  delayed: TaskState.DELAYED,
+  running: TaskState.RUNNING,
+  suspended: TaskState.SUSPENDED,
   succeeded: TaskState.SUCCEEDED,
   failed: TaskState.FAILED,
   cancelled: TaskState.CANCELLED,
@@ -44,7 +73,16 @@ const querySchema = z.strictObject({
   header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
   idPrefix: text.optional(),
   text: text.optional().describe('Occurs in the error, or in the first 16 KiB of the payload or the result.'),
+  actions: boolean.optional().describe('Include `actions` in each task.'),
   ...paging,
+});
+
+const unfinishedQuerySchema = querySchema.extend({
+  state: words(UNFINISHED_STATES).optional(),
+  since: timeSchema.optional().describe('The task was accepted at or after this time.'),
+  until: timeSchema.optional().describe('The task was accepted before this time.'),
+  executor: text.optional().describe('The agent that holds the task.'),
+  text: text.optional().describe('Occurs in the first 16 KiB of the payload.'),
 });
 
 const route = createRoute({
@@ -76,7 +114,27 @@ const route = createRoute({
   },
 });
 
-function requestOf(query: z.output<typeof querySchema>): SearchTasksRequest {
+const unfinishedRoute = createRoute({
+  method: 'get',
+  path: '/v1/unfinished-tasks',
+  operationId: 'searchUnfinishedTasks',
+  tags: ['tasks'],
+  summary: 'Search the tasks that have not ended, newest first',
+  description:
+    'A task must match all filters. Under a policy, name a mailbox that the caller may read, or a requester that it ' +
+    'may be. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.',
+  middleware: [authenticate] as const,
+  request: { query: unfinishedQuerySchema, headers: commonHeaders },
+  responses: {
+    200: jsonResponse(
+      'One page, which may be short or empty although there are more.',
+      z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools }),
+    ),
+    ...PROBLEMS,
+  },
+});
+
+function requestOf(query: z.output<typeof querySchema | typeof unfinishedQuerySchema>): SearchTasksRequest {
   return create(SearchTasksRequestSchema, {
     mailbox: query.mailbox ?? '',
     type: query.type ?? '',

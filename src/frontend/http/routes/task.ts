@@ -24,10 +24,16 @@ import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } 
 export function addTaskRoutes(app: App): void {
   app.openapi(getRoute, async (context) => {
     const { mailbox, id: taskId } = context.req.valid('param');
-    const { payload: includeTask = false, explain = false } = context.req.valid('query');
+    const { client } = context.var;
+    const { payload = false, explain = false, actions = false } = context.req.valid('query');
+    // Whether a dead letter can be rerun depends on the task itself.
+    const includeTask = payload || actions;
     const request = { mailbox, taskId, includeTask, explain, includeResult: true, includeHistory: true };
-    const response = await context.var.client.getTask(create(GetTaskRequestSchema, request));
-    return json(context, 200, taskDocument(response, includeTask));
+    const response = await client.getTask(create(GetTaskRequestSchema, request));
+    return json(context, 200, {
+      ...taskDocument(response, payload),
+      ...(actions && { actions: client.taskActions(response) }),
+    });
   });
 
   app.openapi(eventsRoute, (context) => {
@@ -89,6 +95,7 @@ const getRoute = createRoute({
       explain: boolean
         .optional()
         .describe('Include `wait`: what an unfinished task waits for. Not with a task token.'),
+      actions: boolean.optional().describe('Include `actions`.'),
     }),
     headers: commonHeaders,
   },

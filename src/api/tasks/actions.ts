@@ -1,0 +1,37 @@
+import type { Caller } from '../../auth/access-control.ts';
+import { HubError } from '../../std/errors.ts';
+import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { KnownTask } from './rerun.ts';
+import { rerunOf } from './rerun.ts';
+import { mayChangeTask } from './task-access.ts';
+import { isUnfinished } from '../trees/status.ts';
+
+/** What can be done with a task. */
+export type TaskAction = 'cancel' | 'answer' | 'rerun';
+
+/** What the caller may do with a task that it has read, as far as the task's state allows it. */
+export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
+  const permissions = caller.currentPermissions();
+  const qualify = (name: string): string => caller.names.qualify(name, 'mailbox');
+  const { task: view } = known;
+  if (view && isUnfinished(view)) {
+    const names = { mailbox: qualify(view.mailbox), requester: qualify(view.requester) };
+    return mayChangeTask(permissions, names) ? possibleChanges(known) : [];
+  }
+  const rerun = rerunOf(caller, known);
+  if (rerun instanceof HubError) return [];
+  const { to, type, requester } = rerun;
+  const isAllowed = permissions.may({
+    verb: 'publish',
+    resource: qualify(to),
+    type,
+    requester: qualify(requester),
+  });
+  return isAllowed ? ['rerun'] : [];
+}
+
+/** The actions that the state of an unfinished task allows; none for an ended task. */
+export function possibleChanges({ task: view }: KnownTask): ('cancel' | 'answer')[] {
+  if (!isUnfinished(view)) return [];
+  return view?.state === TaskState.SUSPENDED ? ['cancel', 'answer'] : ['cancel'];
+}

@@ -1,0 +1,48 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
+import { BROADCAST, replyMailbox } from '../../core/mailbox-name.ts';
+
+/** The qualified names of a task, or of a filter for tasks. '' means none. */
+interface TaskNames {
+  readonly mailbox: string;
+  readonly requester: string;
+}
+
+/** Whether the principal may act as the requester. */
+export function isRequestedBy(
+  permissions: Permissions,
+  { requester }: Pick<TaskNames, 'requester'>,
+): boolean {
+  return requester !== '' && permissions.may({ verb: 'be', resource: requester });
+}
+
+/** Whether the principal may cancel a task, and answer its question. */
+export function mayChangeTask(permissions: Permissions, task: TaskNames): boolean {
+  return isRequestedBy(permissions, task) || permissions.may({ verb: 'manage', resource: task.mailbox });
+}
+
+/** Audits and throws `permission` unless the caller may act as the requester of a filter, or read its mailbox. */
+export function requireListAccess(caller: Caller, filter: TaskNames): void {
+  if (isRequestedBy(caller.currentPermissions(), filter)) return;
+  caller.require({ verb: 'read', resource: filter.mailbox || BROADCAST }, 'mailbox');
+}
+
+/** Audits and throws `permission` unless the caller may search with this filter. */
+export function requireSearchAccess(
+  caller: Caller,
+  { mailbox, requester, text }: TaskNames & { readonly text: string },
+): void {
+  const permissions = caller.currentPermissions();
+  if (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) return;
+  if (mailbox !== '' && permissions.may({ verb: 'manage', resource: mailbox })) return;
+  // Even an empty page would show whether results that the caller may not read contain the text.
+  caller.require({ verb: 'read', resource: mailbox === '' || text !== '' ? BROADCAST : mailbox }, 'mailbox');
+}
+
+/** See `Client.defaultRequester`. The name is unqualified. */
+export function defaultRequesterOf({ principal, permissions, names }: Caller): string {
+  const name = principal.name.slice(principal.name.indexOf(':') + 1);
+  return permissions.limited && permissions.may({ verb: 'be', resource: names.qualify(name, 'requester') })
+    ? name
+    : '';
+}

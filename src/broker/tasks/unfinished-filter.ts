@@ -1,0 +1,78 @@
+import { isIn } from '../../core/namespace.ts';
+import { withoutPartition } from '../../core/placement/rules.ts';
+import { Kind, State } from '../../core/shard/task-table.ts';
+import { INDEXED_PAYLOAD_BYTES } from '../../history/history.ts';
+import type { SearchTasksRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskMatcher } from '../../wire/native/task-matcher.ts';
+import { entryBodyStart } from '../../wire/records/entry.ts';
+import type { Owner } from '../owner/owner.ts';
+import type { Scoped } from '../rpc/method.ts';
+import { stateOf } from './views.ts';
+
+/** The work of reading a mailbox name or an envelope, and the payload bytes that count as one more unit. */
+const READ_WORK = 20;
+const BYTES_PER_WORK = 16;
+
+const Verdict = { unknown: 0, included: 1, excluded: 2 } as const;
+
+/** Tests the unfinished tasks of one shard against the filters of a search, other than its times. */
+export class UnfinishedFilter {
+  /** The work so far, in units of about one comparison of a column. */
+  work = 0;
+  private readonly owner: Owner;
+  private readonly namespace: string;
+  private readonly request: SearchTasksRequest;
+  private readonly now: number;
+  private readonly matcher: TaskMatcher;
+  /** The latest {@link Verdict} for each mailbox id, which saves reading its name for each task. */
+  private readonly verdicts: Uint8Array;
+
+  constructor(owner: Owner, { namespace, request }: Scoped<SearchTasksRequest>, now: number) {
+    this.owner = owner;
+    this.namespace = namespace;
+    this.request = request;
+    this.now = now;
+    this.matcher = new TaskMatcher(request, INDEXED_PAYLOAD_BYTES);
+    this.verdicts = new Uint8Array(owner.state.mailboxes.end);
+  }
+
+  /** Whether the slot holds an unfinished task that matches. The cheapest tests come first. */
+  matches(slot: number): boolean {
+    const { owner } = this;
+    const { tasks, types } = owner.state;
+    const { type, states, executor } = this.request;
+    if (tasks.state[slot] === State.free || tasks.state[slot] === State.dead) return false;
+    if (tasks.kind[slot] !== Kind.task && tasks.kind[slot] !== Kind.schedule) return false;
+    const mailbox = tasks.mailbox[slot]!;
+    const verdict = this.verdicts[mailbox];
+    if (verdict === Verdict.excluded) return false;
+    this.work += 2;
+    if (type !== '' && types.text(tasks.type[slot]!) !== type) return false;
+    if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return false;
+    if (executor !== '' && !(owner.leaseTable.isHeld(slot) && owner.leaseTable.executor(slot) === executor))
+      return false;
+    if (this.matcher.isEmpty) return this.isInMailbox(mailbox);
+    if (verdict !== Verdict.included && !this.isInMailbox(mailbox)) return false;
+    // During a scan, the id of a mailbox may pass to one in another namespace.
+    return this.matchesEnvelope(slot) && this.isInMailbox(mailbox);
+  }
+
+  private isInMailbox(id: number): boolean {
+    const { mailbox } = this.request;
+    const name = this.owner.state.mailboxes.name(id);
+    this.work += READ_WORK;
+    const isMatch =
+      mailbox === '' ? isIn(this.namespace, name) : name === mailbox || withoutPartition(name) === mailbox;
+    if (id < this.verdicts.length) this.verdicts[id] = isMatch ? Verdict.included : Verdict.excluded;
+    return isMatch;
+  }
+
+  private matchesEnvelope(slot: number): boolean {
+    const { tasks, batches } = this.owner.state;
+    const bytes = batches.bytes(tasks.batch[slot]!);
+    const offset = tasks.offset[slot]!;
+    const length = tasks.length[slot]!;
+    this.work += READ_WORK + length / BYTES_PER_WORK;
+    return this.matcher.matches(bytes, entryBodyStart(bytes, offset), offset + length);
+  }
+}
