@@ -42,6 +42,7 @@ import { TaskList } from './tasks/list.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
+import { UnfinishedTasks } from './tasks/unfinished.ts';
 import { TaskWatch } from './tasks/watch.ts';
 import { TaskEvents } from './tasks/events.ts';
 import { TaskHistory } from './tasks/history.ts';
@@ -162,6 +163,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
     taskList: new TaskList(broker, clock),
     deadLetterGroups: new DeadLetterGroups(broker, clock),
+    unfinished: new UnfinishedTasks(broker, clock),
     watch: new TaskWatch(broker),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
     cluster: new ClusterInfo(broker, status, options.logKind),

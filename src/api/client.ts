@@ -11,6 +11,7 @@ import type { AdminServices } from './admin/admin.ts';
 import { AdminClient } from './admin/admin.ts';
 import type { ClusterInfo } from './admin/cluster-info.ts';
 import type { ClusterGroupList, DeadLetterGroups } from './dead-letters/groups.ts';
+import { CallerAccess } from './caller-access.ts';
 import type { NoticeServices } from './notices/client.ts';
 import { NoticeClient } from './notices/client.ts';
 import { OverviewClient } from './overview/client.ts';
@@ -23,13 +24,19 @@ import type { LocalHubDependencies, LocalHubOptions } from './sessions/local-hub
 import type { StreamSink } from './sessions/subscription.ts';
 import type { SubscriptionRequest, Subscriptions } from './sessions/subscriptions.ts';
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
+import type { TaskAction } from './tasks/actions.ts';
+import { taskActions } from './tasks/actions.ts';
 import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
 import { requireOutputAccess } from './tasks/output-access.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
 import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts';
 import { publishTask } from './tasks/publish-task.ts';
+import type { KnownTask, RerunRequest } from './tasks/rerun.ts';
+import { prepareRerun } from './tasks/rerun.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
+import { defaultRequesterOf } from './tasks/task-access.ts';
+import type { UnfinishedPage, UnfinishedTasks } from './tasks/unfinished.ts';
 import type { TaskWatch } from './tasks/watch.ts';
 import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
@@ -61,6 +68,11 @@ export class Client {
     return new OverviewClient(this.#services.overview, this.#caller);
   }
 
+  /** Who the caller is, and what it may do. */
+  get access(): CallerAccess {
+    return new CallerAccess(this.#caller);
+  }
+
   /** The cards that describe agents. */
   get registry(): RegistryClient {
     return new RegistryClient(this.#services.registry, this.#caller);
@@ -81,11 +93,7 @@ export class Client {
    * limits it and lets it be that agent. Otherwise ''.
    */
   get defaultRequester(): string {
-    const { principal, permissions, names } = this.#caller;
-    const name = principal.name.slice(principal.name.indexOf(':') + 1);
-    return permissions.limited && permissions.may({ verb: 'be', resource: names.qualify(name, 'requester') })
-      ? name
-      : '';
+    return defaultRequesterOf(this.#caller);
   }
 
   /**
@@ -218,6 +226,23 @@ export class Client {
     );
   }
 
+  /** Returns one page of unfinished tasks, newest first. The times in the request are those of acceptance. */
+  searchUnfinishedTasks(request: pb.SearchTasksRequest): Promise<UnfinishedPage> {
+    return this.#services.unfinished.search(request, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
+  /** What the caller may do with a task that it has read. To offer a rerun, a view must include the task. */
+  taskActions(known: KnownTask): TaskAction[] {
+    return taskActions(this.#caller, known);
+  }
+
+  /** Publishes a copy of an ended task whose payload the caller may read. Resolves when the copy is durable. */
+  async rerunTask(request: RerunRequest): Promise<{ id: string; mailbox: string }> {
+    const task = await prepareRerun(this.#services.history, request, this.#caller);
+    const { id } = await this.publishTask(task);
+    return { id, mailbox: task.to };
+  }
+
   /** Returns the task events of a mailbox after the request's cursor. */
   watchTasks(request: pb.WatchTasksRequest): Promise<pb.WatchTasksResponse> {
     return this.#caller.names.call(request, (qualified) =>
@@ -253,7 +278,7 @@ export class Client {
 }
 
 /** The operations on one task, which a task token can allow. */
-export type TaskClient = Pick<Client, 'getTask' | 'events' | 'sendInput' | 'cancelTask'>;
+export type TaskClient = Pick<Client, 'getTask' | 'taskActions' | 'events' | 'sendInput' | 'cancelTask'>;
 
 /** What all clients of a broker share. */
 export interface ClientServices {
@@ -269,6 +294,7 @@ export interface ClientServices {
   readonly taskTokens: TaskTokens;
   readonly taskList: TaskList;
   readonly deadLetterGroups: DeadLetterGroups;
+  readonly unfinished: UnfinishedTasks;
   readonly watch: TaskWatch;
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;

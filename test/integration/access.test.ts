@@ -122,6 +122,10 @@ GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      40
 POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/tokens          401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/rerun           401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/unfinished-tasks (of mine)                      401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/caller                                          401   401    401      ok     ok       ok     ok      ok           403      ok
+GET /v1/permissions (on mine)                           401   401    401      ok     ok       ok     ok      ok           403      ok
 GET /v1/tasks (of mine)                                 401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes                                       401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/agents                                          401   401    401      403    ok       ok     ok      ok           403      ok
@@ -391,6 +395,8 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),
   'GET /v1/dead-letter-groups': http('GET /v1/dead-letter-groups?mailbox=mine'),
+  'GET /v1/unfinished-tasks': http('GET /v1/unfinished-tasks?requester=mine'),
+  'GET /v1/permissions': http('GET /v1/permissions?mailbox=mine'),
   'GET /v1/tasks': http('GET /v1/tasks?requester=mine'),
   ...unary(Broker.method.locate, { mailbox: 'mine' }),
   ...unary(Broker.method.describeCluster, {}),

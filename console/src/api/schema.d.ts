@@ -96,6 +96,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/mailboxes/{mailbox}/tasks/{id}/rerun": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Publish a copy of an ended task
+         * @description The caller must be allowed to read the payload, and to publish. It is a 409 if the task is unfinished, its whole payload is not stored, or it has `no_replay`, like every sub-task that is not detached.
+         */
+        post: operations["rerunTask"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/mailboxes/{mailbox}/tasks/{id}/tree": {
         parameters: {
             query?: never;
@@ -130,6 +150,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/unfinished-tasks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Search the tasks that have not ended, newest first
+         * @description A task must match all filters. Under a policy, name a mailbox that the caller may read, or a requester that it may be. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.
+         */
+        get: operations["searchUnfinishedTasks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/tasks": {
         parameters: {
             query?: never;
@@ -142,6 +182,43 @@ export interface paths {
          * @description A task must match all filters. Under a policy, name a mailbox or a requester that the caller may read. Payloads and results are truncated to 16 KiB.
          */
         get: operations["searchTasks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/caller": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Describe the caller and what it may do */
+        get: operations["getCaller"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/permissions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List what the caller may do with some mailboxes
+         * @description Administrative actions are absent on a port that does not serve them.
+         */
+        get: operations["getPermissions"];
         put?: never;
         post?: never;
         delete?: never;
@@ -285,6 +362,40 @@ export interface paths {
         post: operations["startDrain"];
         /** Cancel a drain, so that the broker accepts tasks again */
         delete: operations["cancelDrain"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/overview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get totals, recent rates and latencies, and the mailboxes that need attention */
+        get: operations["getOverview"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/flows": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List who has recently sent tasks to whom */
+        get: operations["listFlows"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -517,6 +628,14 @@ export interface components {
             type?: string;
             requester?: string;
             context?: string;
+            /** @enum {string} */
+            priority?: "low" | "medium" | "high" | "critical" | "urgent";
+            maxAttempts?: number;
+            /**
+             * @description The task is never delivered, but creates a run at `notBefore`.
+             * @enum {boolean}
+             */
+            schedule?: true;
             serialKey?: string;
             /** @enum {string} */
             ifBusy?: "queue" | "replace" | "interrupt" | "reject";
@@ -554,6 +673,13 @@ export interface components {
                 /** Format: date-time */
                 at?: string;
             };
+            /** @description The latest progress of an unfinished task. */
+            progress?: {
+                percent?: number;
+                message?: string;
+            };
+            /** @description With `?actions=true`: what the caller may do, and the state allows. */
+            actions?: ("cancel" | "answer" | "rerun")[];
             wait?: {
                 cause: components["schemas"]["WaitCause"];
                 /**
@@ -563,6 +689,19 @@ export interface components {
                 until?: string;
                 /** @description The id of the task that has its serial key. */
                 blockedBy?: string;
+                /** @description How many tasks come before it, if any. 100,000 stands for that many or more. */
+                ahead?: number;
+                /** @description For a queued or delayed task: how many workers its mailbox has. */
+                workers?: number;
+                /** @description How many of those accept its type. */
+                willing?: number;
+                /**
+                 * @description The worker that holds it has lost its connection, or detached.
+                 * @enum {boolean}
+                 */
+                holderGone?: true;
+                /** @description The error of its latest attempt. */
+                error?: string;
                 /** @description If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. */
                 chain?: {
                     mailbox: string;
@@ -634,6 +773,24 @@ export interface components {
             /** @description The budget of the requested task. */
             budget?: number;
         };
+        Caller: {
+            principal: string;
+            /** @description The namespace of this request, such as `default`. */
+            namespace: string;
+            /** @description This port serves the administration routes. */
+            administration: boolean;
+            /** @description It may list and search tasks without naming a mailbox or a requester. */
+            readsAll: boolean;
+            /** @description The requester of the tasks that it publishes without one. */
+            requester?: string;
+            /** @description Those of `listMailboxes`, `listAgents`, `stats`, `describeCluster`, `listShards`, `listThrottles`, `setThrottle`, `removeThrottle` and `drain` that it may call on this port, and `namespaces` if it may name any namespace. */
+            admin: string[];
+        };
+        /**
+         * @description `publish`: tasks of at least one type. `cancel`: cancelling and answering any task of the mailbox. `pause` and `throttle` include undoing them.
+         * @enum {string}
+         */
+        Action: "publish" | "cancel" | "pause" | "throttle" | "purge" | "replay" | "delete-dead-letters";
         Card: {
             mailbox: string;
             description: string;
@@ -807,6 +964,81 @@ export interface components {
             /** @description Tasks, results and dead letters in its shards. Those left after the drain stay there. */
             tasksLeft: number;
         };
+        Overview: {
+            totals: {
+                /** @description Mailboxes for tasks, without those for results and dead letters. */
+                mailboxes: number;
+                /** @description Including delayed tasks. */
+                queued: number;
+                running: number;
+                suspended: number;
+                deadLetters: number;
+                /** @description Attachments of workers to mailboxes. */
+                workers: number;
+            };
+            /** @description Of all namespaces together. Only in the default namespace. */
+            latency?: {
+                wait: components["schemas"]["Latency"];
+                processing: components["schemas"]["Latency"];
+                endToEnd: components["schemas"]["Latency"];
+            };
+            /** @description One every 3 seconds over the last 10 minutes, oldest first. */
+            samples: components["schemas"]["Sample"][];
+            attention: {
+                unserved: components["schemas"]["Attention"];
+                growing: components["schemas"]["Attention"];
+                paused: components["schemas"]["Attention"];
+                deadLetters: components["schemas"]["Attention"];
+                questions: components["schemas"]["Attention"];
+            };
+            /** @description Pools without a live broker, whose entries are missing. */
+            missingPools: string[];
+            /** @description Brokers whose numbers are missing. */
+            missingBrokers: string[];
+        };
+        /** @description In milliseconds, over the last minute. In a cluster, the values of the slowest broker. */
+        Latency: {
+            p50: number;
+            p90: number;
+            p99: number;
+            max: number;
+            count: number;
+        };
+        Sample: {
+            /** Format: date-time */
+            at: string;
+            /** @description Tasks per second. */
+            accepted: number;
+            /** @description Tasks per second. Only in the default namespace. */
+            completed?: number;
+            /** @description Tasks per second that failed for good or expired. Only in the default namespace. */
+            failed?: number;
+            queued: number;
+            running: number;
+            /** @description End-to-end latency of the minute before, in milliseconds. */
+            p50?: number;
+            p99?: number;
+        };
+        Attention: {
+            /** @description How many mailboxes are affected. */
+            mailboxes: number;
+            tasks: number;
+            /** @description Up to five mailboxes, most tasks first. */
+            top: {
+                mailbox: string;
+                tasks: number;
+                /** @description The age of the oldest ready task, or of the oldest question. */
+                oldestMs?: number;
+                growthPerMinute?: number;
+            }[];
+        };
+        Flow: {
+            /** @description Empty for tasks without a requester. */
+            requester: string;
+            mailbox: string;
+            /** @description An estimate under heavy load. */
+            tasks: number;
+        };
         DeadLetterGroup: {
             /** @description The key that selects the group in the routes for dead letters. */
             group: string;
@@ -959,6 +1191,14 @@ export interface operations {
                         type?: string;
                         requester?: string;
                         context?: string;
+                        /** @enum {string} */
+                        priority?: "low" | "medium" | "high" | "critical" | "urgent";
+                        maxAttempts?: number;
+                        /**
+                         * @description The task is never delivered, but creates a run at `notBefore`.
+                         * @enum {boolean}
+                         */
+                        schedule?: true;
                         serialKey?: string;
                         /** @enum {string} */
                         ifBusy?: "queue" | "replace" | "interrupt" | "reject";
@@ -996,6 +1236,13 @@ export interface operations {
                             /** Format: date-time */
                             at?: string;
                         };
+                        /** @description The latest progress of an unfinished task. */
+                        progress?: {
+                            percent?: number;
+                            message?: string;
+                        };
+                        /** @description With `?actions=true`: what the caller may do, and the state allows. */
+                        actions?: ("cancel" | "answer" | "rerun")[];
                         wait?: {
                             cause: components["schemas"]["WaitCause"];
                             /**
@@ -1005,6 +1252,19 @@ export interface operations {
                             until?: string;
                             /** @description The id of the task that has its serial key. */
                             blockedBy?: string;
+                            /** @description How many tasks come before it, if any. 100,000 stands for that many or more. */
+                            ahead?: number;
+                            /** @description For a queued or delayed task: how many workers its mailbox has. */
+                            workers?: number;
+                            /** @description How many of those accept its type. */
+                            willing?: number;
+                            /**
+                             * @description The worker that holds it has lost its connection, or detached.
+                             * @enum {boolean}
+                             */
+                            holderGone?: true;
+                            /** @description The error of its latest attempt. */
+                            error?: string;
                             /** @description If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. */
                             chain?: {
                                 mailbox: string;
@@ -1226,6 +1486,8 @@ export interface operations {
                 payload?: boolean;
                 /** @description Include `wait`: what an unfinished task waits for. Not with a task token. */
                 explain?: boolean;
+                /** @description Include `actions`. */
+                actions?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -1687,6 +1949,117 @@ export interface operations {
             };
         };
     };
+    rerunTask: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+                /** @description The id of the new task. Sending it again has no effect. */
+                "idempotency-key"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+                /** @description The id of the task. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The new task is durable. */
+            202: {
+                headers: {
+                    /** @description The path of the task. */
+                    Location: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        id: string;
+                        mailbox: string;
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     getTaskTree: {
         parameters: {
             query?: never;
@@ -1905,6 +2278,134 @@ export interface operations {
             };
         };
     };
+    searchUnfinishedTasks: {
+        parameters: {
+            query?: {
+                mailbox?: string;
+                type?: string;
+                state?: ("queued" | "delayed" | "running" | "suspended")[];
+                /** @description The task was accepted at or after this time. */
+                since?: string;
+                /** @description The task was accepted before this time. */
+                until?: string;
+                requester?: string;
+                /** @description The agent that holds the task. */
+                executor?: string;
+                /** @description The conversation. */
+                context?: string;
+                /** @description A header of the task, as `name=value`. */
+                header?: string[];
+                idPrefix?: string;
+                /** @description Occurs in the first 16 KiB of the payload. */
+                text?: string;
+                /** @description Include `actions` in each task. */
+                actions?: boolean;
+                pageSize?: number;
+                /** @description `nextPageToken` of the previous page, with the same filters. */
+                pageToken?: string;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page, which may be short or empty although there are more. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        tasks: components["schemas"]["Task"][];
+                        /** @description `pageToken` for the next page. Absent on the last page. */
+                        nextPageToken?: string;
+                        /** @description Pools without a live broker, whose entries are missing. */
+                        missingPools: string[];
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     searchTasks: {
         parameters: {
             query?: {
@@ -1924,6 +2425,8 @@ export interface operations {
                 idPrefix?: string;
                 /** @description Occurs in the error, or in the first 16 KiB of the payload or the result. */
                 text?: string;
+                /** @description Include `actions` in each task. */
+                actions?: boolean;
                 pageSize?: number;
                 /** @description `nextPageToken` of the previous page, with the same filters. */
                 pageToken?: string;
@@ -1953,6 +2456,212 @@ export interface operations {
                             since: string;
                             /** Format: date-time */
                             until: string;
+                        }[];
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    getCaller: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Caller"];
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    getPermissions: {
+        parameters: {
+            query: {
+                /** @description The mailboxes, which need not exist. */
+                mailbox: string[];
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The mailboxes, in the order of the request. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        mailboxes: {
+                            mailbox: string;
+                            actions: components["schemas"]["Action"][];
                         }[];
                     };
                 };
@@ -3208,6 +3917,211 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Drain"];
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    getOverview: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The overview, up to 2 seconds old. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Overview"];
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listFlows: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The largest flows. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @description Up to 200, most tasks first. */
+                        flows: components["schemas"]["Flow"][];
+                        /** @description How far back the numbers reach. */
+                        windowMs: number;
+                        /** @description There are more flows, or a broker did not respond. */
+                        truncated: boolean;
+                    };
                 };
             };
             /** @description The request is invalid. */

@@ -1,10 +1,10 @@
 import type { Message } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
+import { requireOperation } from '../../auth/operations.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { truncateMessage } from '../../std/errors.ts';
-import { hasWildcard } from '../../std/glob.ts';
 import type { StoredThrottle } from '../../wire/documents/controls-document.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -192,7 +192,7 @@ export class AdminClient {
     const { names } = this.#caller;
     return names.call(request, (qualified) => {
       const { mailbox } = qualified;
-      if (!this.#manages(mailbox)) this.#require(operation);
+      this.#require(operation, mailbox);
       return this.#caller.audited(operation, names.unqualify(mailbox), () => run(qualified));
     });
   }
@@ -206,14 +206,14 @@ export class AdminClient {
   ): Promise<Response> {
     const { names } = this.#caller;
     return names.call(request, ({ mailboxes, limits = [] }) => {
-      if (hasWildcard(mailboxes) || limits.some(isSharedLimit)) this.#require(operation);
-      else this.#requireControl(operation, names.qualify(mailboxes, 'mailboxes'));
+      if (limits.some(isSharedLimit)) this.#require(operation);
+      else this.#require(operation, names.qualify(mailboxes, 'mailboxes'));
       return this.#caller.audited(operation, truncateMessage(target), () => run(names.namespace));
     });
   }
 
   #setPaused(operation: 'pauseMailbox' | 'resumeMailbox', qualifiedMailbox: string): Promise<boolean> {
-    this.#requireControl(operation, qualifiedMailbox);
+    this.#require(operation, qualifiedMailbox);
     const { names } = this.#caller;
     const mailbox = names.unqualify(qualifiedMailbox);
     return this.#caller.audited(operation, mailbox, () =>
@@ -221,18 +221,8 @@ export class AdminClient {
     );
   }
 
-  /** Acting as the agent of the mailbox is not sufficient, or an agent could lift what an operator has imposed on it. */
-  #requireControl(operation: Operation, mailbox: string): void {
-    if (!this.#caller.permissions.hasManageRule(mailbox)) this.#require(operation);
-  }
-
-  #manages(mailbox: string): boolean {
-    const { permissions } = this.#caller;
-    return permissions.limited && permissions.may({ verb: 'manage', resource: mailbox });
-  }
-
-  #require(operation: Operation): void {
-    this.#caller.require({ verb: 'admin', resource: operation }, '');
+  #require(operation: Operation, mailbox?: string): void {
+    requireOperation(this.#caller, operation, mailbox);
   }
 }
 
