@@ -1,0 +1,71 @@
+import type { UseQueryResult } from '@tanstack/react-query';
+import { QueryClient, useQuery } from '@tanstack/react-query';
+import { useRef } from 'react';
+import { createStore, useStore } from '../store.ts';
+import type { RequestOptions } from './request.ts';
+import { request, statusOf } from './request.ts';
+import type { ParametersOf, ResponseOf, Route } from './types.ts';
+
+/** The interval is at least this many times the response time, which limits the load on a slow broker. */
+const IDLE_FACTOR = 10;
+const MAX_INTERVAL_MS = 30_000;
+
+/** Whether the screens refresh themselves. */
+export const isLive = createStore(true);
+
+/** The cache of all responses. */
+export const responses = new QueryClient({
+  defaultOptions: {
+    queries: {
+      retry: false,
+      // A broker on this machine works without a network.
+      networkMode: 'always',
+      // A screen that is opened again must not start with old data.
+      gcTime: 5000,
+      // Structural sharing would turn the exact numbers of `parseJson` into plain objects.
+      structuralSharing: false,
+    },
+  },
+});
+
+/** How a route is polled. */
+export interface Polling {
+  readonly enabled?: boolean;
+  /** Keeps the latest response. */
+  readonly frozen?: boolean;
+  readonly intervalMs?: number;
+  /** Shows the response for the previous parameters until the one for the new parameters has arrived. */
+  readonly keepPrevious?: boolean;
+}
+
+/** Gets a route, and gets it again at an interval while the page is visible. */
+export function usePolled<R extends Route<'get'>>(
+  route: R,
+  parameters: ParametersOf<'get', R>,
+  { enabled = true, frozen = false, intervalMs = 2000, keepPrevious = false }: Polling = {},
+): UseQueryResult<ResponseOf<'get', R>> {
+  const polls = useStore(isLive) && !frozen;
+  const responseMs = useRef(0);
+  return useQuery<ResponseOf<'get', R>>({
+    queryKey: [route, parameters],
+    async queryFn({ signal }) {
+      const start = performance.now();
+      const response = await request('get', route, { ...parameters, signal } as RequestOptions<'get', R>);
+      responseMs.current = performance.now() - start;
+      return response;
+    },
+    enabled,
+    refetchOnWindowFocus: polls,
+    refetchInterval({ state }) {
+      // The broker writes each refusal to its audit log.
+      if (!polls || [400, 401, 403].includes(statusOf(state.error) ?? 0)) return false;
+      return Math.min(MAX_INTERVAL_MS, Math.max(intervalMs, IDLE_FACTOR * responseMs.current));
+    },
+    ...(keepPrevious && { placeholderData: (previous) => previous }),
+  });
+}
+
+/** Gets all that is shown again, after an action has changed something. */
+export function refresh(): void {
+  void responses.invalidateQueries();
+}

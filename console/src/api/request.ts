@@ -1,0 +1,90 @@
+import { createStore } from '../store.ts';
+import { parseJson } from './json.ts';
+import { token } from './token.ts';
+import type { Method, ParametersOf, ResponseOf, Route } from './types.ts';
+import type { Query } from './url.ts';
+import { routeUrl } from './url.ts';
+
+/** A request that takes longer counts as a lost connection. */
+const TIMEOUT_MS = 20_000;
+
+/** When a request first failed to reach the broker; `undefined` if the latest one has reached it. */
+export const disconnectedSince = createStore<number | undefined>(undefined);
+
+/** The broker's time minus the browser's, in milliseconds, if their clocks differ noticeably. */
+export const clockOffset = createStore(0);
+
+/** A refusal by the broker, or with status 0 a request that did not reach it. */
+export class ApiError extends Error {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** The HTTP status of a failed request: 0 if the broker did not answer, and `undefined` for other errors. */
+export function statusOf(error: unknown): number | undefined {
+  return error instanceof ApiError ? error.status : undefined;
+}
+
+/** The parameters of a route, with the body and the headers of the request. */
+export type RequestOptions<M extends Method, R extends Route<M>> = ParametersOf<M, R> & {
+  readonly body?: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly signal?: AbortSignal;
+};
+
+/** Calls a route of the HTTP API and returns its JSON. @throws ApiError */
+export async function request<M extends Method, R extends Route<M>>(
+  method: M,
+  route: R,
+  options: RequestOptions<M, R>,
+): Promise<ResponseOf<M, R>> {
+  const signal = AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), options.signal ?? []].flat());
+  const response = await send(method, route, { ...options, signal });
+  return parseJson(await response.text().catch(unreachable)) as ResponseOf<M, R>;
+}
+
+/** Like {@link request}, but without a time limit, and returns the response before its body has arrived. */
+export async function send<M extends Method, R extends Route<M>>(
+  method: M,
+  route: R,
+  { path, query, body, headers, signal }: RequestOptions<M, R>,
+): Promise<Response> {
+  const response = await fetch(routeUrl(route, path as Record<string, string>, query as Query), {
+    method,
+    headers: { ...headers, ...(token.get() === '' ? {} : { authorization: `Bearer ${token.get()}` }) },
+    body: body ?? null,
+    signal: signal ?? null,
+  }).catch(unreachable);
+  const isProblem = response.headers.get('content-type')?.startsWith('application/problem+json');
+  if (!response.ok && !isProblem) {
+    if (response.status >= 500) unreachable(undefined);
+    throw new ApiError(response.status, `A proxy has answered with status ${response.status}`);
+  }
+  disconnectedSince.set(undefined);
+  adjustClock(response);
+  if (response.ok) return response;
+  const { detail } = (await response.json().catch(unreachable)) as { detail: string };
+  throw new ApiError(response.status, detail);
+}
+
+/** A new `Idempotency-Key`. `crypto.randomUUID` exists only on HTTPS and localhost. */
+export function newKey(): string {
+  const random = crypto.getRandomValues(new Uint8Array(8));
+  return `console-${Array.from(random, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+}
+
+function unreachable(cause: unknown): never {
+  if (cause instanceof DOMException && cause.name === 'AbortError') throw cause;
+  disconnectedSince.set(disconnectedSince.get() ?? Date.now());
+  throw new ApiError(0, 'The broker does not answer');
+}
+
+/** `Date` has a resolution of one second, so smaller differences are ignored. */
+function adjustClock({ headers }: Response): void {
+  const offset = Date.parse(headers.get('date') ?? '') + 500 - Date.now();
+  if (Math.abs(offset - clockOffset.get()) > 3000) clockOffset.set(Math.abs(offset) > 3000 ? offset : 0);
+}

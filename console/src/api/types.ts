@@ -1,0 +1,52 @@
+import type { components, paths } from './schema.d.ts';
+
+type Schemas = components['schemas'];
+
+export type Agent = Schemas['Agent'];
+export type Broker = Schemas['Broker'];
+export type Caller = Schemas['Caller'];
+export type Card = Schemas['Card'];
+export type Content = Schemas['Content'];
+export type DeadLetterGroup = Schemas['DeadLetterGroup'];
+export type Mailbox = Schemas['Mailbox'];
+export type Overview = Schemas['Overview'];
+export type Shard = Schemas['Shard'];
+export type Task = Schemas['Task'];
+export type TaskTree = Schemas['TaskTree'];
+export type WaitCause = Schemas['WaitCause'];
+export type Flow = ResponseOf<'get', '/v1/flows'>['flows'][number];
+export type MailboxAction = ResponseOf<'get', '/v1/permissions'>['mailboxes'][number]['actions'][number];
+
+/** What identifies a task. */
+export type TaskRef = Pick<Task, 'mailbox' | 'id'>;
+
+/** A server-sent event of a task. */
+export type TaskEvent =
+  | { readonly name: 'attempt'; readonly data: Schemas['AttemptEvent'] }
+  | { readonly name: 'output'; readonly data: Content }
+  | { readonly name: 'question'; readonly data: Schemas['QuestionEvent'] }
+  | { readonly name: 'input'; readonly data: Schemas['InputEvent'] }
+  | { readonly name: 'end'; readonly data: Schemas['EndEvent'] };
+
+export type Method = 'get' | 'post' | 'put' | 'delete';
+
+/** The routes that have a method. */
+export type Route<M extends Method> = {
+  [R in keyof paths]: paths[R][M] extends { responses: unknown } ? R : never;
+}[keyof paths];
+
+/** The path and query parameters of a route. A query parameter that is `undefined` is not sent. */
+export type ParametersOf<M extends Method, R extends Route<M>> = paths[R][M] extends {
+  parameters: infer P extends { path?: unknown; query?: unknown };
+}
+  ? Pick<P, 'path'> & { query?: Optional<NonNullable<P['query']>> }
+  : never;
+
+/** The JSON that a route returns if it succeeds. */
+export type ResponseOf<M extends Method, R extends Route<M>> = paths[R][M] extends { responses: infer All }
+  ? JsonOf<All[keyof All & (200 | 202)]>
+  : never;
+
+type JsonOf<Response> = Response extends { content: { 'application/json': infer Body } } ? Body : never;
+
+type Optional<T> = { [Name in keyof T]?: T[Name] | undefined };

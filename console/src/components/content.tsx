@@ -1,0 +1,45 @@
+import type { ReactNode } from 'react';
+import { useState } from 'react';
+import type { Content } from '../api/types.ts';
+import { bytes, number } from '../format.ts';
+
+/** Laying out megabytes of text would freeze the page. */
+const VISIBLE_CHARACTERS = 20_000;
+const PREVIEW_CHARACTERS = 200;
+
+/** A payload, a result, a question or an answer. It is always shown as text, whatever its content type says. */
+export function ContentView({ content }: { readonly content: Content }): ReactNode {
+  const [showsAll, setShowsAll] = useState(false);
+  const text = textOf(content, 2);
+  const isCut = !showsAll && text.length > VISIBLE_CHARACTERS;
+  return (
+    <div className="content">
+      {text === '' && !content.truncated ? (
+        <p className="muted">Empty</p>
+      ) : (
+        <pre className={content.text === undefined ? undefined : 'prose'} dir="auto">
+          {isCut ? `${text.slice(0, VISIBLE_CHARACTERS)}…` : text}
+        </pre>
+      )}
+      {isCut && (
+        <button type="button" onClick={() => setShowsAll(true)}>
+          Show all {number(text.length)} characters
+        </button>
+      )}
+      {content.truncated && <small>Truncated: this is only the beginning.</small>}
+    </div>
+  );
+}
+
+/** The beginning of some content, for one line of a list. */
+export function previewOf(content: Content | undefined): string {
+  return content ? textOf(content, 0).slice(0, PREVIEW_CHARACTERS) : '';
+}
+
+function textOf({ text, json, data, contentType }: Content, indent: number): string {
+  if (text !== undefined) return text;
+  if (json !== undefined) return JSON.stringify(json, undefined, indent);
+  if (!data) return '';
+  const size = Math.floor((data.replace(/=+$/, '').length * 3) / 4);
+  return `${bytes(size)} of ${contentType ?? 'binary data'}, in base64: ${data}`;
+}

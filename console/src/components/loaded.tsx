@@ -1,0 +1,41 @@
+import type { UseQueryResult } from '@tanstack/react-query';
+import type { ReactNode } from 'react';
+import { statusOf } from '../api/request.ts';
+import { dateTime } from '../format.ts';
+import { Notice } from './notice.tsx';
+
+interface LoadedProps<T> {
+  readonly query: UseQueryResult<T>;
+  readonly children: (data: T) => ReactNode;
+}
+
+/** Shows a response, or that it is loading or has failed. After a temporary failure the old response stays, with its time. */
+export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
+  const { data, error, dataUpdatedAt, errorUpdateCount } = query;
+  const status = statusOf(error) ?? 0;
+  const isRefused = status >= 400 && status < 500 && status !== 429;
+  if (error && (data === undefined || isRefused))
+    return <Notice tone="danger">Could not load this: {error.message}</Notice>;
+  if (data === undefined)
+    return errorUpdateCount > 0 ? <Notice tone="danger">Trying again…</Notice> : <Loading />;
+  return (
+    <>
+      {/* The banner reports a lost connection. */}
+      {error && status !== 0 && (
+        <Notice tone="warning">
+          This is from {dateTime(dataUpdatedAt)}. The latest update has failed: {error.message}
+        </Notice>
+      )}
+      {children(data)}
+    </>
+  );
+}
+
+/** The placeholder for what is being loaded. */
+export function Loading(): ReactNode {
+  return (
+    <div className="loading" role="status">
+      <span className="visually-hidden">Loading…</span>
+    </div>
+  );
+}

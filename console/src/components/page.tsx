@@ -1,0 +1,64 @@
+import type { ReactNode } from 'react';
+import { useId } from 'react';
+
+interface HeadedProps {
+  readonly title: string;
+  readonly description?: ReactNode;
+  /** Shown beside the title. */
+  readonly actions?: ReactNode;
+  readonly children: ReactNode;
+}
+
+/** A screen with its heading. It also sets the title of the document. */
+export function Page({ title, description, actions, children }: HeadedProps): ReactNode {
+  return (
+    <div className="page">
+      <title>{`${title} · AgentHub`}</title>
+      <div className="heading">
+        <div>
+          <h1>
+            <bdi>{title}</bdi>
+          </h1>
+          {description && <p className="muted">{description}</p>}
+        </div>
+        {actions && <div className="actions">{actions}</div>}
+      </div>
+      {children}
+    </div>
+  );
+}
+
+/** A titled part of a screen. */
+export function Panel({ title, description, actions, children }: HeadedProps): ReactNode {
+  const id = useId();
+  return (
+    <section className="panel" aria-labelledby={id}>
+      <div className="heading">
+        <div>
+          <h2 id={id}>{title}</h2>
+          {description && <p className="muted">{description}</p>}
+        </div>
+        {actions && <div className="actions">{actions}</div>}
+      </div>
+      {children}
+    </section>
+  );
+}
+
+/** Labelled values. Those that are `undefined` or `false` are left out. */
+export function Facts({ facts }: { readonly facts: Readonly<Record<string, ReactNode>> }): ReactNode {
+  return (
+    <dl className="facts">
+      {Object.entries(facts).map(
+        ([label, value]) =>
+          value !== undefined &&
+          value !== false && (
+            <div key={label}>
+              <dt>{label}</dt>
+              <dd>{value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}

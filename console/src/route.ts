@@ -1,0 +1,44 @@
+import { useMemo, useSyncExternalStore } from 'react';
+import type { TaskRef } from './api/types.ts';
+import type { Query } from './api/url.ts';
+import { queryString } from './api/url.ts';
+
+/** A screen with its parameters. Both are in the fragment of the URL, so the broker serves only one page. */
+export interface Route {
+  readonly screen: string;
+  readonly parameters: URLSearchParams;
+}
+
+/** The current route. */
+export function useRoute(): Route {
+  const hash = useSyncExternalStore(subscribe, () => location.hash);
+  return useMemo(() => {
+    const [, screen = '', query = ''] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash)!;
+    return { screen, parameters: new URLSearchParams(query) };
+  }, [hash]);
+}
+
+/** The link to a screen. */
+export function href(screen: string, query?: Query): string {
+  return `#/${screen}${queryString(query)}`;
+}
+
+/** The link to the screen of a task. */
+export function taskHref({ mailbox, id }: TaskRef): string {
+  return href('task', { mailbox, id });
+}
+
+/** Follows a link. */
+export function navigate(link: string): void {
+  location.hash = link;
+}
+
+/** The absolute URL of the console, under which the broker also serves its API. */
+export function baseUrl(): string {
+  return new URL('.', location.href).href;
+}
+
+function subscribe(listener: () => void): () => void {
+  addEventListener('hashchange', listener);
+  return () => removeEventListener('hashchange', listener);
+}

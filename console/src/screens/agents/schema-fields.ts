@@ -1,0 +1,109 @@
+import { isJson, parseJson } from '../../api/json.ts';
+
+/** A property of a JSON Schema as a form field. Its value in the form is a text, and '' omits the property. */
+export interface Field {
+  readonly name: string;
+  readonly label: string;
+  readonly description: string | undefined;
+  readonly required: boolean;
+  /** The value of a `choice` or a `json` field is JSON. `json` is for whatever no other kind can express. */
+  readonly kind: 'text' | 'number' | 'integer' | 'choice' | 'json';
+  /** The values of a `choice`. */
+  readonly choices: readonly string[];
+  readonly initial: string;
+  readonly minimum: number | undefined;
+  readonly maximum: number | undefined;
+}
+
+/** The values of a form, in the order of its fields. */
+export type Values = readonly string[];
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+/** A reference that leads through more schemas than this is taken as circular. */
+const MAX_DEPTH = 8;
+
+/** The fields for a schema, which may be any JSON. There are none unless it describes an object with properties. */
+export function fieldsOf(root: unknown): Field[] {
+  const { properties, required } = resolve(root, root);
+  return Object.entries(objectOf(properties)).map(([name, property]) => {
+    const schema = resolve(property, root);
+    const { title, description, minimum, maximum } = schema;
+    const choices = choicesOf(schema);
+    const kind = choices.length > 0 ? 'choice' : kindOf(schema);
+    return {
+      name,
+      label: typeof title === 'string' && title !== '' ? title : name,
+      description: typeof description === 'string' ? description : undefined,
+      required: Array.isArray(required) && required.includes(name),
+      kind,
+      choices,
+      initial: textOf(kind, schema['default']),
+      minimum: typeof minimum === 'number' ? minimum : undefined,
+      maximum: typeof maximum === 'number' ? maximum : undefined,
+    };
+  });
+}
+
+/** The payload for the values of a form. Numbers keep all their digits. @throws Error that names an invalid field. */
+export function payloadOf(fields: readonly Field[], values: Values): string {
+  const members = fields.flatMap(({ name, label, kind }, index) => {
+    const value = values[index] ?? '';
+    if (value === '') return [];
+    const isNumber = kind === 'number' || kind === 'integer';
+    // A number field also accepts forms such as `.5`, which JSON does not.
+    const json =
+      kind === 'text' ? JSON.stringify(value) : isNumber && !isJson(value) ? String(Number(value)) : value;
+    if (!isJson(json)) throw new Error(`${label} is not ${isNumber ? 'a number' : 'valid JSON'}`);
+    return [`${JSON.stringify(name)}:${json}`];
+  });
+  return `{${members.join(',')}}`;
+}
+
+/** The values for an example of a card; `undefined` unless it is a JSON object with only properties that have a field. */
+export function valuesOf(fields: readonly Field[], example: string): Values | undefined {
+  const members = new Map(Object.entries(objectOf(isJson(example) ? parseJson(example) : undefined)));
+  const fits =
+    members.size > 0 && [...members.keys()].every((name) => fields.some((field) => field.name === name));
+  return fits ? fields.map(({ name, kind }) => textOf(kind, members.get(name))) : undefined;
+}
+
+/** Follows local references, and unwraps the "this or null" with which Pydantic describes an optional value. */
+function resolve(value: unknown, root: unknown, depth = 0): JsonObject {
+  const { $ref, anyOf, ...own } = objectOf(value);
+  if (depth > MAX_DEPTH) return own;
+  if (typeof $ref === 'string' && $ref.startsWith('#/')) {
+    const target = $ref
+      .slice(2)
+      .split('/')
+      .reduce((parent, name) => objectOf(parent)[name], root);
+    return { ...resolve(target, root, depth + 1), ...own };
+  }
+  const options = Array.isArray(anyOf) ? anyOf.filter((option) => objectOf(option)['type'] !== 'null') : [];
+  return options.length === 1 ? { ...resolve(options[0], root, depth + 1), ...own } : own;
+}
+
+function typeOf({ type }: JsonObject): unknown {
+  const types: unknown[] = [type].flat().filter((each) => each !== 'null');
+  return types.length === 1 ? types[0] : undefined;
+}
+
+function kindOf(schema: JsonObject): Field['kind'] {
+  const type = typeOf(schema);
+  return type === 'string' ? 'text' : type === 'number' || type === 'integer' ? type : 'json';
+}
+
+function choicesOf(schema: JsonObject): string[] {
+  const booleans = typeOf(schema) === 'boolean' ? [true, false] : [];
+  const values: unknown = 'const' in schema ? [schema['const']] : (schema['enum'] ?? booleans);
+  return Array.isArray(values) ? [...new Set(values.map((value) => JSON.stringify(value)))] : [];
+}
+
+function textOf(kind: Field['kind'], value: unknown): string {
+  if (value === undefined || value === null) return '';
+  return kind === 'text' && typeof value === 'string' ? value : JSON.stringify(value);
+}
+
+function objectOf(value: unknown): JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as JsonObject) : {};
+}

@@ -1,0 +1,144 @@
+import { Send } from 'lucide-react';
+import type { ReactNode } from 'react';
+import { useId, useRef, useState } from 'react';
+import { isJson } from '../../api/json.ts';
+import { newKey, request } from '../../api/request.ts';
+import type { Card, TaskRef } from '../../api/types.ts';
+import { ActionError, useAction } from '../../components/action.tsx';
+import type { FreeText } from '../../components/free-input.tsx';
+import { freeBody, FreeInput } from '../../components/free-input.tsx';
+import type { Field, Values } from './schema-fields.ts';
+import { fieldsOf, payloadOf, valuesOf } from './schema-fields.ts';
+
+interface TryFormProps {
+  readonly mailbox: string;
+  readonly card: Card | undefined;
+  readonly onSent: (task: TaskRef) => void;
+}
+
+/** Publishes a task from the fields of the card's input schema, or from free text. */
+export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
+  const fields = fieldsOf(card?.inputSchema);
+  const [values, setValues] = useState<Values>(fields.map(({ initial }) => initial));
+  const [free, setFree] = useState<FreeText | undefined>(
+    fields.length > 0 ? undefined : { text: '', isJson: card?.inputSchema !== undefined },
+  );
+  // Sending the same input again after a failure must not publish a second task.
+  const unconfirmed = useRef<{ body: string; key: string }>(undefined);
+  const action = useAction(async () => {
+    const { body, contentType } = freeBody(free ?? { text: payloadOf(fields, values), isJson: true });
+    if (unconfirmed.current?.body !== body) unconfirmed.current = { body, key: newKey() };
+    const headers = { 'content-type': contentType, 'idempotency-key': unconfirmed.current.key };
+    const { id } = await request('post', '/v1/mailboxes/{mailbox}/tasks', {
+      path: { mailbox },
+      headers,
+      body,
+    });
+    unconfirmed.current = undefined;
+    onSent({ mailbox, id });
+    return undefined;
+  });
+  const fill = (example: string): void => {
+    const filled = valuesOf(fields, example);
+    if (filled) setValues(filled);
+    setFree(filled ? undefined : { text: example, isJson: /^\s*[[{]/.test(example) && isJson(example) });
+  };
+  const send = (
+    <button className="primary" disabled={action.isPending}>
+      <Send size={15} /> Send
+    </button>
+  );
+  return (
+    <form
+      className="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        action.mutate();
+      }}
+    >
+      {free ? (
+        <FreeInput label="Input" value={free} onChange={setFree}>
+          {send}
+        </FreeInput>
+      ) : (
+        <>
+          {fields.map((field, index) => (
+            <FieldInput
+              key={field.name}
+              field={field}
+              value={values[index]!}
+              onChange={(value) => setValues(values.with(index, value))}
+            />
+          ))}
+          <div className="actions end">{send}</div>
+        </>
+      )}
+      <ActionError error={action.error} />
+      <div className="actions">
+        {card?.examples.map((example, index) => (
+          <button key={index} type="button" title={example} onClick={() => fill(example)}>
+            Example {index + 1}
+          </button>
+        ))}
+        {fields.length > 0 && (
+          <button
+            type="button"
+            onClick={() => setFree(free ? undefined : { text: draftOf(fields, values), isJson: true })}
+          >
+            {free ? 'Use the form' : 'Edit as JSON'}
+          </button>
+        )}
+      </div>
+    </form>
+  );
+}
+
+/** The values as JSON, or an empty object while a field is invalid. The form keeps its values. */
+function draftOf(fields: readonly Field[], values: Values): string {
+  try {
+    return payloadOf(fields, values);
+  } catch {
+    return '{}';
+  }
+}
+
+interface FieldInputProps {
+  readonly field: Field;
+  readonly value: string;
+  readonly onChange: (value: string) => void;
+}
+
+function FieldInput({ field, value, onChange }: FieldInputProps): ReactNode {
+  const { label, description, required, kind, choices, minimum, maximum } = field;
+  const id = useId();
+  const common = {
+    id,
+    required,
+    value,
+    'aria-describedby': description && `${id}-description`,
+    onChange: ({ target }: { target: { value: string } }) => onChange(target.value),
+  };
+  return (
+    <div className="field">
+      <span>
+        <label htmlFor={id}>{label}</label>{' '}
+        <small>{[kind === 'json' && 'JSON', !required && 'optional'].filter(Boolean).join(', ')}</small>
+      </span>
+      {kind === 'choice' && (
+        <select {...common}>
+          <option value="" label=" " />
+          {choices.map((choice) => (
+            <option key={choice} value={choice}>
+              {choice.startsWith('"') ? (JSON.parse(choice) as string) : choice}
+            </option>
+          ))}
+        </select>
+      )}
+      {(kind === 'number' || kind === 'integer') && (
+        <input {...common} type="number" step={kind === 'integer' ? 1 : 'any'} min={minimum} max={maximum} />
+      )}
+      {(kind === 'text' || kind === 'json') && <textarea {...common} className="growing" rows={1} />}
+      {description && <small id={`${id}-description`}>{description}</small>}
+    </div>
+  );
+}

@@ -1,0 +1,55 @@
+import type { ReactNode } from 'react';
+import { usePolled } from '../../api/polling.ts';
+import { Badge } from '../../components/badge.tsx';
+import { Loaded } from '../../components/loaded.tsx';
+import { Facts, Panel } from '../../components/page.tsx';
+import { duration, number, plural } from '../../format.ts';
+
+/** Each broker's connection to NATS, and the health of the streams. */
+export function Nats(): ReactNode {
+  const query = usePolled('/v1/nats', {}, { intervalMs: 4000 });
+  return (
+    <Panel title="NATS">
+      <Loaded query={query}>
+        {({ connections, streams }) => (
+          <>
+            <ul className="stack">
+              {connections.map(({ broker, connected, server, version, rttMs, reconnects }) => (
+                <li key={broker}>
+                  <div className="actions spread">
+                    <strong>{broker}</strong>
+                    <Badge tone={connected ? 'success' : 'danger'}>
+                      {connected ? 'connected' : 'disconnected'}
+                    </Badge>
+                  </div>
+                  <small>
+                    {[
+                      server,
+                      version,
+                      rttMs !== undefined && `round trip ${duration(rttMs)}`,
+                      plural(reconnects, 'reconnect'),
+                    ]
+                      .filter(Boolean)
+                      .join(' · ')}
+                  </small>
+                </li>
+              ))}
+            </ul>
+            {streams ? (
+              <Facts
+                facts={{
+                  Streams: number(streams.total),
+                  Replicas: number(streams.replicas),
+                  'Without a leader': number(streams.withoutLeader),
+                  'With lagging replicas': number(streams.withLaggingReplicas),
+                }}
+              />
+            ) : (
+              <p className="muted">The state of the streams is unknown, because JetStream does not answer.</p>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Panel>
+  );
+}

@@ -1,0 +1,92 @@
+import type { ReactNode } from 'react';
+import { useState } from 'react';
+import { usePolled } from '../../api/polling.ts';
+import type { DeadLetterGroup } from '../../api/types.ts';
+import { Badge } from '../../components/badge.tsx';
+import { previewOf } from '../../components/content.tsx';
+import { Loaded } from '../../components/loaded.tsx';
+import { Pager, usePages } from '../../components/pager.tsx';
+import { Table } from '../../components/table.tsx';
+import { Ago } from '../../components/time.tsx';
+import { plural } from '../../format.ts';
+import { TaskSummary } from '../tasks/task-table.tsx';
+import { confirmDelete, confirmReplay } from './actions.tsx';
+
+const PAGE_SIZE = 20;
+
+interface GroupProps {
+  readonly group: DeadLetterGroup;
+  readonly mayReplay: boolean;
+  readonly mayDelete: boolean;
+}
+
+/** A group of dead letters. Its tasks are loaded when the user opens it. */
+export function Group(props: GroupProps): ReactNode {
+  const { group, mayReplay, mayDelete } = props;
+  const { mailbox, reason, error, count, firstAt, lastAt } = group;
+  const [isOpen, setOpen] = useState(false);
+  // `until` spares dead letters that arrive after the user has seen the count.
+  const selection = { mailbox, count, query: { group: group.group, until: lastAt } };
+  return (
+    <li className="panel">
+      <div className="heading">
+        <div>
+          <h2>
+            <bdi>{previewOf({ text: error?.split('\n')[0] || reason })}</bdi>
+          </h2>
+          <p className="muted">
+            <Badge tone="danger">{plural(count, 'task')}</Badge> in <bdi>{mailbox}</bdi> · {reason} · first{' '}
+            <Ago time={firstAt} />, last <Ago time={lastAt} />
+          </p>
+        </div>
+        <div className="actions">
+          {mayReplay && <button onClick={() => confirmReplay(selection)}>Replay all</button>}
+          {mayDelete && <button onClick={() => confirmDelete(selection)}>Delete all</button>}
+        </div>
+      </div>
+      <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
+        <summary>Show the tasks</summary>
+        {isOpen && <Members {...props} />}
+      </details>
+    </li>
+  );
+}
+
+function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps): ReactNode {
+  const pages = usePages(group);
+  const query = usePolled(
+    '/v1/mailboxes/{mailbox}/dead-letters',
+    { path: { mailbox }, query: { group, pageSize: PAGE_SIZE, pageToken: pages.token } },
+    { intervalMs: 4000 },
+  );
+  const one = (id: string) => ({ mailbox, count: 1, query: { id: [id] } });
+  return (
+    <Loaded query={query}>
+      {({ tasks, nextPageToken }) => (
+        <div className="stack">
+          <Table
+            label="Dead letters"
+            rows={tasks}
+            keyOf={({ id, finishedAt }) => `${id} ${finishedAt}`}
+            columns={[
+              { label: 'Task', kind: 'main', cell: (task) => <TaskSummary task={task} /> },
+              { label: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts },
+              { label: 'Ended', kind: 'number', cell: ({ finishedAt }) => <Ago time={finishedAt} /> },
+              (mayReplay || mayDelete) && {
+                label: 'Actions',
+                kind: 'actions',
+                cell: ({ id }) => (
+                  <>
+                    {mayReplay && <button onClick={() => confirmReplay(one(id))}>Replay</button>}
+                    {mayDelete && <button onClick={() => confirmDelete(one(id))}>Delete</button>}
+                  </>
+                ),
+              },
+            ]}
+          />
+          <Pager pages={pages} next={nextPageToken} />
+        </div>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,91 @@
+import type { ReactNode } from 'react';
+import { request } from '../../api/request.ts';
+import type { Mailbox, MailboxAction } from '../../api/types.ts';
+import { confirmAction } from '../../components/action.tsx';
+import { plural } from '../../format.ts';
+import { editThrottle } from './throttles.tsx';
+
+/** The actions that a row of the list offers. */
+export const MAILBOX_ACTIONS: readonly MailboxAction[] = ['pause', 'throttle', 'purge'];
+
+/** The capability that a partition such as `type:ocr~3` belongs to; any other mailbox stays as it is. */
+export function wholeMailbox(mailbox: string): string {
+  return mailbox.replace(/^(type:.+)~\d+$/s, '$1');
+}
+
+interface MailboxActionsProps {
+  readonly mailbox: Mailbox;
+  readonly may: (mailbox: string, action: MailboxAction) => boolean;
+}
+
+/** The buttons for what the user may do with a mailbox. */
+export function MailboxActions({ mailbox, may }: MailboxActionsProps): ReactNode {
+  const name = wholeMailbox(mailbox.mailbox);
+  const { paused, queued, suspended } = mailbox;
+  return (
+    <>
+      {may(name, 'pause') && (
+        <button onClick={() => (paused ? confirmResume : confirmPause)(mailbox)}>
+          {paused ? 'Resume' : 'Pause'}
+        </button>
+      )}
+      {may(name, 'throttle') && <button onClick={() => editThrottle(name)}>Throttle</button>}
+      {may(name, 'purge') && (
+        <button disabled={queued + suspended === 0} onClick={() => confirmPurge(mailbox)}>
+          Purge
+        </button>
+      )}
+    </>
+  );
+}
+
+function confirmPause({ mailbox: name, queued }: Mailbox): void {
+  const mailbox = wholeMailbox(name);
+  confirmAction({
+    title: `Pause ${mailbox}?`,
+    verb: 'Pause',
+    children: (
+      <p>
+        This holds back {plural(queued, 'queued task')} and all new ones until the mailbox is resumed. Running
+        tasks go on.
+      </p>
+    ),
+    async run() {
+      await request('post', '/v1/mailboxes/{mailbox}/pause', { path: { mailbox } });
+      return `Paused ${mailbox}.`;
+    },
+  });
+}
+
+function confirmResume({ mailbox: name, queued }: Mailbox): void {
+  const mailbox = wholeMailbox(name);
+  confirmAction({
+    title: `Resume ${mailbox}?`,
+    verb: 'Resume',
+    children: <p>This releases {plural(queued, 'queued task')} to the workers. Throttles still apply.</p>,
+    async run() {
+      await request('post', '/v1/mailboxes/{mailbox}/resume', { path: { mailbox } });
+      return `Resumed ${mailbox}.`;
+    },
+  });
+}
+
+function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {
+  const count = plural(queued + suspended, 'task');
+  confirmAction({
+    title: `Purge ${count} from ${mailbox}?`,
+    verb: `Purge ${count}`,
+    isDestructive: true,
+    children: (
+      <p>
+        This deletes {plural(queued, 'queued task')}
+        {suspended > 0 && ` and ${plural(suspended, 'task')} with an open question`}, and any that arrive
+        before you confirm. Running tasks and schedules stay. This can’t be undone.
+      </p>
+    ),
+    async run() {
+      const { purged } = await request('delete', '/v1/mailboxes/{mailbox}/tasks', { path: { mailbox } });
+      return `Purged ${plural(purged, 'task')}.`;
+    },
+  });
+}

@@ -1,0 +1,105 @@
+import type { LucideIcon } from 'lucide-react';
+import { CirclePause, MailX, MessageCircleQuestion, TrendingUp, Unplug } from 'lucide-react';
+import type { ReactNode } from 'react';
+import type { Overview } from '../../api/types.ts';
+import type { Tone } from '../../components/badge.tsx';
+import { EmptyState } from '../../components/empty-state.tsx';
+import { Panel } from '../../components/page.tsx';
+import { duration, number, plural } from '../../format.ts';
+import { href } from '../../route.ts';
+
+type Finding = Overview['attention']['unserved'];
+
+interface Cause {
+  readonly name: keyof Overview['attention'];
+  readonly icon: LucideIcon;
+  readonly tone: Tone;
+  readonly summary: (finding: Finding) => string;
+  readonly link: (mailbox: string) => string;
+}
+
+const CAUSES: readonly Cause[] = [
+  {
+    name: 'unserved',
+    icon: Unplug,
+    tone: 'danger',
+    summary: ({ mailboxes, tasks }) =>
+      `${plural(tasks, 'task')} in ${plural(mailboxes, 'mailbox')} without workers`,
+    link: (mailbox) => href('tasks', { mailbox, state: 'queued' }),
+  },
+  {
+    name: 'deadLetters',
+    icon: MailX,
+    tone: 'danger',
+    summary: ({ tasks }) => plural(tasks, 'dead letter'),
+    link: (mailbox) => href('dead-letters', { mailbox }),
+  },
+  {
+    name: 'growing',
+    icon: TrendingUp,
+    tone: 'warning',
+    summary: ({ mailboxes }) => plural(mailboxes, 'growing backlog'),
+    link: (mailbox) => href('mailboxes', { name: mailbox }),
+  },
+  {
+    name: 'paused',
+    icon: CirclePause,
+    tone: 'warning',
+    summary: ({ mailboxes }) => plural(mailboxes, 'paused mailbox'),
+    link: (mailbox) => href('mailboxes', { name: mailbox }),
+  },
+  {
+    name: 'questions',
+    icon: MessageCircleQuestion,
+    tone: 'question',
+    summary: ({ tasks }) => plural(tasks, 'open question'),
+    link: (mailbox) => href('questions', { mailbox }),
+  },
+];
+
+/** What a person should look at, with a link to each mailbox. */
+export function Attention({ attention }: Pick<Overview, 'attention'>): ReactNode {
+  const causes = CAUSES.filter(({ name }) => attention[name].mailboxes > 0);
+  return (
+    <Panel title="Needs attention">
+      {causes.length === 0 ? (
+        <EmptyState title="Nothing needs attention">
+          Every queued task has a worker, no backlog grows, and there are no dead letters or open questions.
+        </EmptyState>
+      ) : (
+        <ul className="attention">
+          {causes.map((cause) => (
+            <Item key={cause.name} cause={cause} finding={attention[cause.name]} />
+          ))}
+        </ul>
+      )}
+    </Panel>
+  );
+}
+
+function Item({ cause, finding }: { readonly cause: Cause; readonly finding: Finding }): ReactNode {
+  const others = finding.mailboxes - finding.top.length;
+  return (
+    <li data-tone={cause.tone}>
+      <cause.icon size={32} />
+      <div>
+        <strong>{cause.summary(finding)}</strong>
+        <ul>
+          {finding.top.map(({ mailbox, tasks, oldestMs, growthPerMinute }) => (
+            <li key={mailbox}>
+              <a href={cause.link(mailbox)}>
+                <bdi>{mailbox}</bdi>
+              </a>{' '}
+              <span className="muted">
+                {plural(tasks, 'task')}
+                {growthPerMinute !== undefined && `, +${number(growthPerMinute)} a minute`}
+                {oldestMs !== undefined && oldestMs >= 1000 && `, oldest ${duration(oldestMs)}`}
+              </span>
+            </li>
+          ))}
+          {others > 0 && <li className="muted">and {plural(others, 'other mailbox')}</li>}
+        </ul>
+      </div>
+    </li>
+  );
+}

@@ -1,0 +1,86 @@
+import { Ban, RotateCw, Terminal } from 'lucide-react';
+import type { ReactNode } from 'react';
+import { newKey, request } from '../../api/request.ts';
+import type { Task, TaskRef } from '../../api/types.ts';
+import { confirmAction } from '../../components/action.tsx';
+import { Dialog, openDialog } from '../../components/dialog.tsx';
+import { Snippet } from '../../components/snippet.tsx';
+import { navigate, taskHref } from '../../route.ts';
+import { publishCommand } from '../snippets.ts';
+import { AffectedSubtasks } from './affected-subtasks.tsx';
+
+/** The buttons for what the user may do with a task. */
+export function TaskActions({ task }: { readonly task: Task }): ReactNode {
+  const { actions = [], payload } = task;
+  return (
+    <>
+      {payload && !payload.truncated && (
+        <button onClick={() => showCurl(task)}>
+          <Terminal size={15} /> Copy as curl
+        </button>
+      )}
+      {actions.includes('rerun') && (
+        <button onClick={() => confirmRerun(task)}>
+          <RotateCw size={15} /> Run again
+        </button>
+      )}
+      {actions.includes('cancel') && (
+        <button onClick={() => confirmCancel(task)}>
+          <Ban size={15} /> Cancel
+        </button>
+      )}
+    </>
+  );
+}
+
+/** Cancels a task. Resolves with false if it had ended already. */
+export async function cancelTask({ mailbox, id }: TaskRef): Promise<boolean> {
+  const { outcome } = await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/cancel', {
+    path: { mailbox, id },
+    query: { reason: 'cancelled in the console' },
+  });
+  return outcome === 'cancelled';
+}
+
+/** Publishes a copy of an ended task. `key` is the id of the copy, so a repeated call publishes nothing. */
+export function rerunTask({ mailbox, id }: TaskRef, key: string): Promise<TaskRef> {
+  return request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/rerun', {
+    path: { mailbox, id },
+    headers: { 'idempotency-key': key },
+  });
+}
+
+function confirmCancel(task: Task): void {
+  confirmAction({
+    title: 'Cancel 1 task?',
+    verb: 'Cancel the task',
+    isDestructive: true,
+    children: (
+      <p>
+        The task ends as cancelled, and its worker is told to stop. <AffectedSubtasks tasks={[task]} />
+      </p>
+    ),
+    run: async () => ((await cancelTask(task)) ? 'Cancelled the task.' : 'The task had ended already.'),
+  });
+}
+
+function confirmRerun(task: Task): void {
+  const key = newKey();
+  confirmAction({
+    title: 'Run 1 task again?',
+    verb: 'Run again',
+    children: <p>This publishes a new task with the same input. The original stays as it is.</p>,
+    async run() {
+      navigate(taskHref(await rerunTask(task, key)));
+      return 'Published a new task.';
+    },
+  });
+}
+
+function showCurl(task: Task): void {
+  openDialog(
+    <Dialog title="Publish this task with curl">
+      <Snippet text={publishCommand(task)} />
+    </Dialog>,
+  );
+}

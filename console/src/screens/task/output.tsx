@@ -1,0 +1,57 @@
+import type { ReactNode } from 'react';
+import { statusOf } from '../../api/request.ts';
+import type { Task } from '../../api/types.ts';
+import { ContentView } from '../../components/content.tsx';
+import { Notice } from '../../components/notice.tsx';
+import { AnswerForm } from './answer-form.tsx';
+import type { LiveTranscript } from './use-transcript.ts';
+import './output.css';
+
+/** An agent that emits many chunks other than text would otherwise slow the page down. */
+const MAX_ENTRIES = 200;
+
+const LABELS = { output: undefined, question: 'Question', input: 'Answer' };
+
+interface OutputProps {
+  readonly task: Task;
+  readonly transcript: LiveTranscript;
+}
+
+/** The output, questions and answers of a task so far, and then its result or error. */
+export function Output({ task, transcript }: OutputProps): ReactNode {
+  const { entries, end, isInterrupted, refusal } = transcript;
+  const { result, error, question, actions } = task;
+  const isEmpty = entries.length === 0 && !result && error === undefined;
+  return (
+    <div className="output" data-streaming={task.state === 'running'}>
+      {entries.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
+      {entries.slice(-MAX_ENTRIES).map(({ kind, content }, index) => (
+        <div key={index} className="entry" data-kind={kind}>
+          {LABELS[kind] && <small>{LABELS[kind]}</small>}
+          <ContentView content={content} />
+        </div>
+      ))}
+      {question && actions?.includes('answer') && (
+        <AnswerForm key={question.number} task={task} question={question.number} />
+      )}
+      {result && (
+        <div className="entry" data-kind="result">
+          <small>Result</small>
+          <ContentView content={result} />
+        </div>
+      )}
+      {error !== undefined && (
+        <div className="entry" data-kind="error" data-tone="danger">
+          <small>Error</small>
+          <ContentView content={{ text: error }} />
+        </div>
+      )}
+      {isEmpty && !refusal && <p className="muted">{task.finishedAt ? 'No output.' : 'No output yet.'}</p>}
+      {isInterrupted && <Notice tone="warning">The output is interrupted. Reconnecting…</Notice>}
+      {end?.incomplete && !result && <small>The broker has not stored all output of this task.</small>}
+      {refusal && (isEmpty || statusOf(refusal) !== 404) && (
+        <p className="muted">The output is not available: {refusal.message}</p>
+      )}
+    </div>
+  );
+}

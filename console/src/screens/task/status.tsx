@@ -1,0 +1,55 @@
+import type { ReactNode } from 'react';
+import { administers, useCaller } from '../../api/caller.ts';
+import type { Task, WaitCause } from '../../api/types.ts';
+import { STATE_TONES, StateBadge } from '../../components/badge.tsx';
+import { Meter } from '../../components/meter.tsx';
+import { useNow } from '../../components/time.tsx';
+import { href, taskHref } from '../../route.ts';
+import { CAUSE_LABELS, explain } from './why.ts';
+
+/** The causes that the screen of the mailbox explains further. */
+const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle', 'credit'];
+
+/** The state of a task in a sentence, with links to what it waits for. */
+export function Status({ task }: { readonly task: Task }): ReactNode {
+  const caller = useCaller();
+  const { mailbox, state, wait, progress, deadLetter } = task;
+  return (
+    <section className="panel status" data-tone={STATE_TONES[state]} aria-label="Status">
+      <div className="actions">
+        <StateBadge state={state} />
+        <p>
+          {explain(task, useNow())}{' '}
+          {wait?.blockedBy !== undefined && (
+            <a href={taskHref({ mailbox, id: wait.blockedBy })}>Open that task</a>
+          )}
+          {MAILBOX_CAUSES.includes(wait?.cause) && administers(caller, 'listMailboxes') && (
+            <a href={href('mailboxes', { name: mailbox })}>Open the mailbox</a>
+          )}
+          {deadLetter && caller.administration && (
+            <a href={href('dead-letters', { mailbox })}>Open the dead letters</a>
+          )}
+        </p>
+      </div>
+      {wait?.chain && (
+        <ol aria-label="The tasks that this task waits for">
+          {wait.chain.map((step, index) => (
+            <li key={index}>
+              <p className="muted">
+                <a href={taskHref(step)}>
+                  <bdi>{step.id}</bdi>
+                </a>{' '}
+                in <bdi>{step.mailbox}</bdi> {CAUSE_LABELS[step.cause]}
+              </p>
+            </li>
+          ))}
+        </ol>
+      )}
+      {progress && state === 'running' && (
+        <Meter share={(progress.percent ?? 0) / 100}>
+          {progress.percent ?? 0} % <bdi>{progress.message}</bdi>
+        </Meter>
+      )}
+    </section>
+  );
+}

@@ -1,0 +1,90 @@
+import type { ReactNode } from 'react';
+import type { Task } from '../../api/types.ts';
+import { ContentView } from '../../components/content.tsx';
+import { Loaded } from '../../components/loaded.tsx';
+import { Facts, Page, Panel } from '../../components/page.tsx';
+import { Ago } from '../../components/time.tsx';
+import { dateTime, duration, number } from '../../format.ts';
+import { href, taskHref, useRoute } from '../../route.ts';
+import { TaskActions } from './actions.tsx';
+import { Attempts } from './attempts.tsx';
+import { Output } from './output.tsx';
+import { Status } from './status.tsx';
+import { Timeline } from './timeline.tsx';
+import { useTask } from './use-task.ts';
+import './task.css';
+
+/** One task: why it waits, its input and output, its attempts and its tree. */
+export function TaskScreen(): ReactNode {
+  const { parameters } = useRoute();
+  const path = { mailbox: parameters.get('mailbox') ?? '', id: parameters.get('id') ?? '' };
+  const { query, transcript } = useTask(path);
+  return (
+    <Page
+      title={path.id || 'Task'}
+      description={
+        <>
+          Task in{' '}
+          <a href={href('tasks', { mailbox: path.mailbox })}>
+            <bdi>{path.mailbox}</bdi>
+          </a>
+        </>
+      }
+      actions={query.data && <TaskActions task={query.data} />}
+    >
+      <Loaded query={query}>
+        {(task) => (
+          <>
+            <Status task={task} />
+            <div className="columns">
+              <Panel title="Input">
+                {task.payload ? (
+                  <ContentView content={task.payload} />
+                ) : (
+                  <p className="muted">The input is not stored, or you may not read it.</p>
+                )}
+              </Panel>
+              <Panel title="Output">
+                <Output task={task} transcript={transcript} />
+              </Panel>
+            </div>
+            <Timeline task={task} />
+            <Attempts task={task} starts={transcript.starts} />
+            <Details task={task} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Details({ task }: { readonly task: Task }): ReactNode {
+  const { requester, executor, context, parent, acceptedAt, finishedAt, deadline, cost, headers = {} } = task;
+  const link = (target: string, text: string): ReactNode => <a href={target}>{text}</a>;
+  return (
+    <Panel title="Details">
+      <Facts
+        facts={{
+          Type: task.type,
+          Requester: requester && link(href('tasks', { requester }), requester),
+          Executor: executor && link(href('tasks', { executor }), executor),
+          Conversation: context && link(href('conversation', { context, requester }), context),
+          Parent: parent && link(taskHref(parent), parent.id),
+          Priority: task.priority,
+          Accepted: acceptedAt && <Ago time={acceptedAt} />,
+          Duration: acceptedAt && finishedAt && duration(Date.parse(finishedAt) - Date.parse(acceptedAt)),
+          Deadline: deadline && dateTime(deadline),
+          'Estimated cost': cost && number(cost),
+          'Serial key': task.serialKey,
+          'Fairness key': task.fairnessKey,
+        }}
+      />
+      {Object.keys(headers).length > 0 && (
+        <>
+          <h3>Headers</h3>
+          <Facts facts={headers} />
+        </>
+      )}
+    </Panel>
+  );
+}

@@ -1,0 +1,22 @@
+import type { UseQueryResult } from '@tanstack/react-query';
+import { useEffect } from 'react';
+import { usePolled } from '../../api/polling.ts';
+import type { Task, TaskRef } from '../../api/types.ts';
+import type { LiveTranscript } from './use-transcript.ts';
+import { useTranscript } from './use-transcript.ts';
+
+/** Polls a task and follows its events. An event that changes the state updates the task at once. */
+export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcript: LiveTranscript } {
+  const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}', {
+    path,
+    query: { payload: true, explain: true, actions: true },
+  });
+  const transcript = useTranscript(path);
+  const { refetch } = query;
+  const { starts, entries, end } = transcript;
+  const changes = starts.length + entries.filter(({ kind }) => kind !== 'output').length + (end ? 1 : 0);
+  useEffect(() => {
+    if (changes > 0) void refetch();
+  }, [changes, refetch]);
+  return { query, transcript };
+}

@@ -1,0 +1,118 @@
+import type { Task, WaitCause } from '../../api/types.ts';
+import { duration, number, plural } from '../../format.ts';
+
+/** What a task waits for, in a few words. */
+export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
+  unknown: '',
+  turn: 'waits for its turn',
+  delay: 'starts later',
+  backoff: 'waits for a retry',
+  'no-worker': 'has no worker',
+  type: 'has no worker for its type',
+  credit: 'waits for a free worker',
+  work: 'is running',
+  log: 'waits for space in the log',
+  owner: 'waits for its shard',
+  ending: 'is ending',
+  throttle: 'is throttled',
+  suspect: 'may have crashed workers',
+  input: 'waits for an answer',
+  'serial-key': 'waits for its serial key',
+  paused: 'is in a paused mailbox',
+  subtasks: 'waits for sub-tasks',
+};
+
+/** The broker stops counting the tasks ahead at this number. */
+const MAX_AHEAD = 100_000;
+
+type Wait = NonNullable<Task['wait']>;
+
+/** Says what a task waits for or how it has ended, and what would help. `now` is in Unix milliseconds. */
+export function explain(task: Task, now: number): string {
+  const { wait } = task;
+  if (!wait) return explainOutcome(task);
+  const last = wait.chain?.at(-1);
+  if (wait.cycle)
+    return 'The task can never end, because it waits for tasks that wait for each other. Cancel one of them.';
+  if (last)
+    return `The task waits for a task in ${last.mailbox}, which ${CAUSE_LABELS[last.cause] || 'has not ended'}.`;
+  return explainWait(task, wait, now);
+}
+
+function explainWait(task: Task, wait: Wait, now: number): string {
+  const { mailbox, attempts, maxAttempts, executor = 'A worker', startedAt } = task;
+  const until = wait.until && duration(Date.parse(wait.until) - now);
+  const attempt = (count: number): string => `${count}${maxAttempts ? ` of ${maxAttempts}` : ''}`;
+  const position = positionOf(wait);
+  switch (wait.cause) {
+    case 'turn':
+      return `The task is queued in ${mailbox}. ${position}`;
+    case 'delay':
+      return task.schedule
+        ? `The task is a schedule. Its next run is in ${until}.`
+        : `The publisher has delayed the task. It is delivered in ${until}.`;
+    case 'backoff':
+      return attempts === 0
+        ? `A worker has postponed the task. It is delivered again in ${until}.`
+        : `Attempt ${attempt(attempts)} has failed. The next one starts in ${until}.`;
+    case 'no-worker':
+      return `No worker is attached to ${mailbox}. The task starts as soon as one is.`;
+    case 'type':
+      return `No worker of ${mailbox} accepts tasks ${task.type === undefined ? 'without a type' : `of the type ${task.type}`}. Start one that does.`;
+    case 'credit':
+      return `All workers of ${mailbox} are busy; more workers would help. ${position}`;
+    case 'paused':
+      return `The mailbox ${mailbox} is paused. ${position}`;
+    case 'throttle':
+      return `The mailbox ${mailbox} is throttled: its next task starts ${until ? `in ${until}` : 'when the limit has room'}. ${position}`;
+    case 'serial-key':
+      return wait.blockedBy === undefined
+        ? 'The serial key of the task is busy, because the handler of an aborted task may still be running.'
+        : `The serial key of the task is busy, because an earlier task has not ended.`;
+    case 'work':
+      return wait.holderGone
+        ? `${executor} holds the task, but is disconnected. Unless the worker reconnects in time, the task is delivered again.`
+        : `${executor} is running attempt ${attempt(attempts + 1)}${startedAt ? `, for ${duration(now - Date.parse(startedAt))} so far` : ''}.`;
+    case 'subtasks':
+      return 'The task waits for its sub-tasks.';
+    case 'input':
+      return 'The task waits for the answer to its question.';
+    case 'suspect':
+      return 'Two workers have crashed while they ran the task. It waits for a worker that holds no other suspect task.';
+    case 'log':
+      return 'The log is almost full. Nothing is delivered until running tasks end, or the log gets more space.';
+    case 'owner':
+      return 'The shard of the task delivers nothing now: a broker is taking it over, draining, or waiting for its log.';
+    case 'ending':
+      return 'The task has just ended, and its outcome is being written to the log.';
+    default:
+      return `The task is ${task.state}.`;
+  }
+}
+
+function positionOf({ ahead = 0 }: Wait): string {
+  if (ahead === 0) return 'The task is next.';
+  return ahead < MAX_AHEAD
+    ? `${plural(ahead, 'task')} ${ahead === 1 ? 'is' : 'are'} ahead of it.`
+    : `${number(ahead)} or more tasks are ahead of it.`;
+}
+
+function explainOutcome({ state, attempts, executor, deadLetter }: Task): string {
+  const kept = deadLetter ? ' It is kept as a dead letter.' : '';
+  switch (state) {
+    case 'succeeded':
+      return `${executor ?? 'A worker'} has completed the task${attempts > 1 ? ` in attempt ${attempts}` : ''}.`;
+    case 'failed':
+      return `The task has failed${attempts > 0 ? ` after ${plural(attempts, 'attempt')}` : ''}.${kept}`;
+    case 'cancelled':
+      return 'The task was cancelled.';
+    case 'expired':
+      return `The task has expired: its deadline or its retention has passed.${kept}`;
+    case 'delivered':
+      return 'The task was delivered to a listener, which reports no result.';
+    case 'finished':
+      return 'The task has ended. The broker no longer knows its outcome.';
+    default:
+      return `The task is ${state}.`;
+  }
+}
