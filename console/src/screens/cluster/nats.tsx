@@ -14,13 +14,17 @@ export function Nats(): ReactNode {
         {({ connections, streams }) => (
           <>
             <ul className="stack">
-              {connections.map(({ broker, connected, server, version, rttMs, reconnects }) => (
+              {connections.map(({ broker, responding, connected, server, version, rttMs, reconnects }) => (
                 <li key={broker}>
                   <div className="actions spread">
                     <strong>{broker}</strong>
-                    <Badge tone={connected ? 'success' : 'danger'}>
-                      {connected ? 'connected' : 'disconnected'}
-                    </Badge>
+                    {responding ? (
+                      <Badge tone={connected ? 'success' : 'danger'}>
+                        {connected ? 'connected' : 'disconnected'}
+                      </Badge>
+                    ) : (
+                      <Badge tone="warning">unknown</Badge>
+                    )}
                   </div>
                   <small>
                     {[

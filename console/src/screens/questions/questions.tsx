@@ -18,7 +18,8 @@ import { isSearchable, withinReach } from '../tasks/filters.ts';
 
 const PAGE_SIZE = 20;
 
-const ASK_SNIPPET = `answer = job.ask("Which day suits you?")`;
+const ASK_SNIPPET = `if not job.inputs:
+    job.suspend("Which day suits you?")`;
 
 /** The tasks that wait for a person. */
 export function QuestionsScreen(): ReactNode {
@@ -50,7 +51,7 @@ export function QuestionsScreen(): ReactNode {
               {tasks.length === 0 && (
                 <div className="panel">
                   <EmptyState title="No open questions" snippet={ASK_SNIPPET}>
-                    A handler can suspend its task to ask, as in this Python line:
+                    A handler can suspend its task to ask, as in Python:
                   </EmptyState>
                 </div>
               )}

@@ -41,7 +41,7 @@ export function explain(task: Task, now: number): string {
 
 function explainWait(task: Task, wait: Wait, now: number): string {
   const { mailbox, attempts, maxAttempts, executor = 'A worker', startedAt } = task;
-  const until = wait.until && duration(Date.parse(wait.until) - now);
+  const until = wait.until ? duration(Date.parse(wait.until) - now) : 'a moment';
   const attempt = (count: number): string => `${count}${maxAttempts ? ` of ${maxAttempts}` : ''}`;
   const position = positionOf(wait);
   switch (wait.cause) {
@@ -64,11 +64,11 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'paused':
       return `The mailbox ${mailbox} is paused. ${position}`;
     case 'throttle':
-      return `The mailbox ${mailbox} is throttled: its next task starts ${until ? `in ${until}` : 'when the limit has room'}. ${position}`;
+      return `The mailbox ${mailbox} is throttled: its next task starts ${wait.until ? `in ${until}` : 'when the limit has room'}. ${position}`;
     case 'serial-key':
       return wait.blockedBy === undefined
         ? 'The serial key of the task is busy, because the handler of an aborted task may still be running.'
-        : `The serial key of the task is busy, because an earlier task has not ended.`;
+        : 'The serial key of the task is busy, because an earlier task has not ended.';
     case 'work':
       return wait.holderGone
         ? `${executor} holds the task, but is disconnected. Unless the worker reconnects in time, the task is delivered again.`

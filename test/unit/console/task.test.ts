@@ -1,0 +1,141 @@
+import { expect, test } from '@jest/globals';
+import { attemptsOf } from '../../../console/src/screens/task/attempt-list.ts';
+import { EMPTY_TRANSCRIPT, withEvents } from '../../../console/src/screens/task/transcript.ts';
+import { cancelledWith, spansOf } from '../../../console/src/screens/task/tree.ts';
+import { CAUSE_LABELS, explain } from '../../../console/src/screens/task/why.ts';
+import { filtersOf } from '../../../console/src/screens/tasks/filters.ts';
+import { turnsOf } from '../../../console/src/screens/tasks/turns.ts';
+
+const at = (seconds) => new Date(seconds * 1000).toISOString();
+const TASK = { id: 't', mailbox: 'ocr', state: 'queued', attempts: 0, maxAttempts: 3 };
+
+test.each([
+  [{ wait: { cause: 'turn', ahead: 1 } }, 'The task is queued in ocr. 1 task is ahead of it.'],
+  [
+    { wait: { cause: 'paused', ahead: 100_000 } },
+    'The mailbox ocr is paused. 100,000 or more tasks are ahead of it.',
+  ],
+  [
+    { wait: { cause: 'backoff', until: at(5) }, attempts: 2 },
+    'Attempt 2 of 3 has failed. The next one starts in 5 s.',
+  ],
+  [
+    { wait: { cause: 'work' }, executor: 'w', startedAt: at(-2) },
+    'w is running attempt 1 of 3, for 2 s so far.',
+  ],
+  [
+    { wait: { cause: 'subtasks', chain: [{ mailbox: 'search', id: 'c', cause: 'no-worker' }] } },
+    'The task waits for a task in search, which has no worker.',
+  ],
+  [{ wait: { cause: 'subtasks', cycle: true } }, expect.stringContaining('can never end')],
+  [
+    { state: 'failed', attempts: 3, deadLetter: {} },
+    'The task has failed after 3 attempts. It is kept as a dead letter.',
+  ],
+])('a task with %j is explained as %j', (fields, sentence) => {
+  expect(explain({ ...TASK, ...fields }, 0)).toEqual(sentence);
+});
+
+test.each(Object.keys(CAUSE_LABELS))(
+  'the cause %s is explained in whole sentences, even without details',
+  (cause) => {
+    const sentence = explain({ ...TASK, wait: { cause } }, 0);
+    expect(sentence).toMatch(/^[A-Z].*\.$/);
+    expect(sentence).not.toMatch(/undefined|NaN/);
+  },
+);
+
+test('a new attempt discards the output since the last question, and chunks of text are joined', () => {
+  const attempt = { name: 'attempt', data: { attempt: 1, executor: 'w' } };
+  const output = (text) => ({ name: 'output', data: { text } });
+  const events = [
+    ...[attempt, output('lost'), attempt, output('a'), output('b')],
+    ...[
+      { name: 'question', data: { text: '?' } },
+      { name: 'input', data: { text: '!' } },
+    ],
+    ...[attempt, output('lost'), attempt, output('c'), { name: 'unknown', data: {} }],
+  ];
+  const whole = withEvents(EMPTY_TRANSCRIPT, events);
+  expect(whole.entries.map(({ content }) => content.text)).toEqual(['ab', '?', '!', 'c']);
+  expect(events.reduce((transcript, event) => withEvents(transcript, [event]), EMPTY_TRANSCRIPT)).toEqual(
+    whole,
+  );
+});
+
+test.each([
+  ['queued', 0, [], []],
+  ['delayed', 1, [1], ['1 failed']],
+  ['running', 1, [1], ['1 failed', '2 running']],
+  ['succeeded', 2, [1], ['1 failed', '2 succeeded']],
+  ['failed', 2, [1, 2], ['1 failed', '2 failed']],
+  ['failed', 2, [], ['2 failed']],
+  ['cancelled', 0, [], []],
+])(
+  'a task that is %s after %d attempts, with the failures %j, lists %j',
+  (state, attempts, failed, listed) => {
+    const failures = failed.map((attempt) => ({ attempt, error: 'boom' }));
+    expect(
+      attemptsOf({ ...TASK, state, attempts, failures }, []).map((each) => `${each.attempt} ${each.state}`),
+    ).toEqual(listed);
+  },
+);
+
+const TREE = [
+  { id: 'root', depth: 0, state: 'running', acceptedAt: at(0), startedAt: at(1) },
+  { id: 'ended', depth: 1, state: 'succeeded', acceptedAt: at(2), startedAt: at(3), finishedAt: at(5) },
+  { id: 'waiting', depth: 1, state: 'queued', acceptedAt: at(5) },
+  { id: 'detached', depth: 1, state: 'queued', detached: true },
+];
+
+test('the spans of a tree are shares of its time, in which an unfinished task lasts until now', () => {
+  expect(spansOf(TREE.slice(0, 3), 10_000)).toEqual({
+    totalMs: 10_000,
+    spans: [
+      { accepted: 0, started: 0.1, ended: 1, durationMs: 10_000 },
+      { accepted: 0.2, started: 0.3, ended: 0.5, durationMs: 3000 },
+      { accepted: 0.5, started: 1, ended: 1, durationMs: 5000 },
+    ],
+  });
+});
+
+test('a cancellation affects the unfinished descendants that are not detached', () => {
+  expect(cancelledWith({ tasks: TREE }).map(({ id }) => id)).toEqual(['waiting']);
+});
+
+test('the turns of a conversation are its root tasks in order, each in its latest state', () => {
+  const turn = (id, seconds, state, parent?) => ({
+    mailbox: 'm',
+    id,
+    state,
+    acceptedAt: at(seconds),
+    parent,
+  });
+  const unfinished = [turn('c', 3, 'queued'), turn('b', 2, 'running')];
+  const ended = [turn('b', 2, 'succeeded'), turn('child', 2, 'succeeded', {}), turn('a', 1, 'failed')];
+  expect(turnsOf(unfinished, ended).map(({ id, state }) => `${id} ${state}`)).toEqual([
+    'a failed',
+    'b succeeded',
+    'c queued',
+  ]);
+});
+
+test.each([
+  [
+    'state=failed&state=running&text=x',
+    { readsAll: true },
+    { common: { text: 'x' }, unfinished: ['running'], ended: ['failed'] },
+  ],
+  [
+    'state=failed',
+    { readsAll: false, requester: 'me' },
+    { common: { requester: 'me' }, unfinished: [], ended: ['failed'] },
+  ],
+  [
+    'state=queued&mailbox=m&type=',
+    { readsAll: false, requester: 'me' },
+    { common: { mailbox: 'm' }, unfinished: ['queued'], ended: [] },
+  ],
+])('the URL parameters %s of a user with %j are the search %j', (query, caller, filters) => {
+  expect(filtersOf(new URLSearchParams(query), caller)).toEqual(filters);
+});
