@@ -14,6 +14,8 @@ export default defineConfig({
     // Packages build into the broker's dist/, which Vite would not empty by default.
     emptyOutDir: true,
     license: { fileName: 'licenses.md' },
+    // React libraries start their modules with "use client", which matters only for server components.
+    rolldownOptions: { checks: { moduleLevelDirective: false } },
   },
   server: { proxy: { '/v1': 'http://127.0.0.1:8080' } },
 });

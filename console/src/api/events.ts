@@ -19,9 +19,9 @@ export interface Follower {
 
 /**
  * Reads the events of a task until its end or until the signal aborts, and reconnects without a gap or a duplicate.
- * `EventSource` is no option, because it can't send a bearer token.
+ * It does not use `EventSource`, which can't send a bearer token.
  *
- * @throws ApiError if the broker refuses for good.
+ * @throws ApiError if the broker refuses permanently.
  */
 export async function followEvents(task: TaskRef, follower: Follower): Promise<void> {
   const { signal } = follower;

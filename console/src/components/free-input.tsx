@@ -32,7 +32,8 @@ export function FreeInput({ label, required, value, onChange, children }: FreeIn
           value={value.text}
           onChange={({ target }) => onChange({ ...value, text: target.value })}
           onKeyDown={({ key, ctrlKey, metaKey, currentTarget }) => {
-            if (key === 'Enter' && (ctrlKey || metaKey)) currentTarget.form?.querySelector('button')?.click();
+            if (key === 'Enter' && (ctrlKey || metaKey))
+              currentTarget.form?.querySelector<HTMLElement>('button.primary')?.click();
           }}
         />
       </label>

@@ -1,7 +1,7 @@
 import { graphlib, layout } from '@dagrejs/dagre';
 
 /** The size of a node in pixels. */
-export const NODE = { width: 168, height: 40 };
+export const NODE = { width: 184, height: 40 };
 
 /** The center of a node or a label. */
 export interface Point {

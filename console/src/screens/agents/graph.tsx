@@ -82,7 +82,7 @@ function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
           );
         })}
       </div>
-      <ul className="visually-hidden" aria-label="Connections">
+      <ul aria-label="Connections">
         {edges.map(({ from, to, tasks }, index) => (
           <li key={index}>
             {labelOf(from)} sent {plural(tasks, 'task')} to {to}

@@ -56,6 +56,21 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
         action.mutate();
       }}
     >
+      <div className="actions">
+        {card?.examples.map((example, index) => (
+          <button key={index} type="button" title={example} onClick={() => fill(example)}>
+            Example {index + 1}
+          </button>
+        ))}
+        {fields.length > 0 && (
+          <button
+            type="button"
+            onClick={() => setFree(free ? undefined : { text: draftOf(fields, values), isJson: true })}
+          >
+            {free ? 'Use the form' : 'Edit as JSON'}
+          </button>
+        )}
+      </div>
       {free ? (
         <FreeInput label="Input" value={free} onChange={setFree}>
           {send}
@@ -74,21 +89,6 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
         </>
       )}
       <ActionError error={action.error} />
-      <div className="actions">
-        {card?.examples.map((example, index) => (
-          <button key={index} type="button" title={example} onClick={() => fill(example)}>
-            Example {index + 1}
-          </button>
-        ))}
-        {fields.length > 0 && (
-          <button
-            type="button"
-            onClick={() => setFree(free ? undefined : { text: draftOf(fields, values), isJson: true })}
-          >
-            {free ? 'Use the form' : 'Edit as JSON'}
-          </button>
-        )}
-      </div>
     </form>
   );
 }

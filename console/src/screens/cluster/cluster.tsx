@@ -29,7 +29,10 @@ export function ClusterScreen(): ReactNode {
               />
             </div>
             <Brokers brokers={brokers} shards={shards.data?.shards ?? []} />
-            <Panel title="Shard map" description="A mailbox belongs to one shard, and a shard to one broker.">
+            <Panel
+              title="Shard map"
+              description="A mailbox belongs to one shard, and a shard to one broker. The counts include results and dead letters."
+            >
               <Loaded query={shards}>{({ shards }) => <ShardMap shards={shards} />}</Loaded>
             </Panel>
             {log === 'jetstream' && (

@@ -24,7 +24,7 @@ export function confirmReplay({ mailbox, count, query }: Selection): void {
         path: { mailbox },
         query,
       });
-      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${plural(skipped, 'A2A task')}, which can't be replayed.` : ''}`;
+      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}`;
     },
   });
 }

@@ -14,12 +14,12 @@ import { Group } from './group.tsx';
 export function DeadLettersScreen(): ReactNode {
   const mailbox = useRoute().parameters.get('mailbox') || undefined;
   const enabled = useCaller().readsAll || mailbox !== undefined;
-  const query = usePolled('/v1/dead-letter-groups', { query: { mailbox } }, { enabled, intervalMs: 4000 });
+  const query = usePolled('/v1/dead-letter-groups', { query: { mailbox } }, { enabled, intervalMs: 5000 });
   const may = usePermissions(query.data?.groups.map((group) => group.mailbox) ?? []);
   return (
     <Page
       title="Dead letters"
-      description="Tasks that have failed or expired for good, grouped by their error."
+      description="Tasks that have failed or expired permanently, grouped by their error."
       actions={<SearchBox name="mailbox" label="Mailbox" />}
     >
       {enabled ? (

@@ -14,6 +14,13 @@ import { confirmDelete, confirmReplay } from './actions.tsx';
 
 const PAGE_SIZE = 20;
 
+const REASONS: Readonly<Record<string, string>> = {
+  attempts: 'attempts used up',
+  rejected: 'permanent failure',
+  deadline: 'deadline passed',
+  retention: 'no worker in time',
+};
+
 interface GroupProps {
   readonly group: DeadLetterGroup;
   readonly mayReplay: boolean;
@@ -23,7 +30,8 @@ interface GroupProps {
 /** A group of dead letters. Its tasks are loaded when the user opens it. */
 export function Group(props: GroupProps): ReactNode {
   const { group, mayReplay, mayDelete } = props;
-  const { mailbox, reason, error, count, firstAt, lastAt } = group;
+  const { mailbox, error, count, firstAt, lastAt } = group;
+  const reason = REASONS[group.reason] ?? group.reason;
   const [isOpen, setOpen] = useState(false);
   // `until` spares dead letters that arrive after the user has seen the count.
   const selection = { mailbox, count, query: { group: group.group, until: lastAt } };
@@ -57,7 +65,7 @@ function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps
   const query = usePolled(
     '/v1/mailboxes/{mailbox}/dead-letters',
     { path: { mailbox }, query: { group, pageSize: PAGE_SIZE, pageToken: pages.token } },
-    { intervalMs: 4000 },
+    { intervalMs: 5000 },
   );
   const one = (id: string) => ({ mailbox, count: 1, query: { id: [id] } });
   return (

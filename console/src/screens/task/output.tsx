@@ -20,7 +20,10 @@ interface OutputProps {
 /** The output, questions and answers of a task so far, and then its result or error. */
 export function Output({ task, transcript }: OutputProps): ReactNode {
   const { entries, end, isInterrupted, refusal } = transcript;
-  const { result, error, question, actions } = task;
+  const { error, question, actions } = task;
+  // Many handlers stream their answer and also return it.
+  const repeatsOutput = task.result?.text !== undefined && task.result.text === entries.at(-1)?.content.text;
+  const result = repeatsOutput && entries.at(-1)?.kind === 'output' ? undefined : task.result;
   const isEmpty = entries.length === 0 && !result && error === undefined;
   return (
     <div className="output" data-streaming={task.state === 'running'}>
@@ -48,7 +51,7 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
       )}
       {isEmpty && !refusal && <p className="muted">{task.finishedAt ? 'No output.' : 'No output yet.'}</p>}
       {isInterrupted && <Notice tone="warning">The output is interrupted. Reconnecting…</Notice>}
-      {end?.incomplete && !result && <small>The broker has not stored all output of this task.</small>}
+      {end?.incomplete && !task.result && <small>The broker has not stored all output of this task.</small>}
       {refusal && (isEmpty || statusOf(refusal) !== 404) && (
         <p className="muted">The output is not available: {refusal.message}</p>
       )}

@@ -66,7 +66,11 @@ export function TaskTable({ label, tasks, selection, empty }: TaskTableProps): R
 }
 
 const UNFINISHED_COLUMNS: readonly Column<Task>[] = [
-  { label: 'Why', cell: ({ wait }) => wait && <span className="muted">{CAUSE_LABELS[wait.cause]}</span> },
+  {
+    label: 'Why',
+    cell: ({ wait }) =>
+      wait && wait.cause !== 'work' && <span className="muted">{CAUSE_LABELS[wait.cause]}</span>,
+  },
   { label: 'Accepted', kind: 'number', cell: ({ acceptedAt }) => <Ago time={acceptedAt} /> },
 ];
 
