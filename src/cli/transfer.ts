@@ -152,8 +152,8 @@ export class Transfer {
   }
 }
 
-/** The approximate size of a task with its events, its saved state and its last error. */
-function exportedBytes({ tasks, streams, deadLetters }: ShardState, slot: number): number {
-  const error = deadLetters.get(slot)?.error ?? '';
-  return tasks.length[slot]! + (streams.get(slot)?.bytes ?? 0) + Buffer.byteLength(error);
+/** The approximate size of a task with its events, its saved state and its errors. */
+function exportedBytes(state: ShardState, slot: number): number {
+  const error = state.deadLetters.get(slot)?.error ?? '';
+  return state.bytesOf(slot) + Buffer.byteLength(error);
 }

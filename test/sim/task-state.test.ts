@@ -26,6 +26,8 @@ test('the random tasks cover every state, with and without events, saved states 
   );
   expect(new Set(kinds).size).toBe(4 * 2 * 2);
   expect(views.some(({ stream }) => stream === undefined)).toBe(true);
+  const failed = views.filter(({ failures }) => failures);
+  expect(new Set(failed.map(({ stream }) => stream === undefined)).size).toBe(2);
 });
 
 test.each(SEEDS)('every task and pending record survives copy-forward (seed %i)', (seed) => {
@@ -89,6 +91,7 @@ function viewOf(state: ShardState, slot: number) {
     deliveries: tasks.deliveries[slot],
     times: [tasks.accepted[slot]!, tasks.notBefore[slot]!, tasks.deadline[slot]!],
     deadLetter: deadLetters.get(slot),
+    failures: state.failures.get(slot),
     stream: stream && {
       events: Buffer.from(stream.slice()).toString('latin1'),
       count: stream.count,

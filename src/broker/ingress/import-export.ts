@@ -30,6 +30,7 @@ import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { originOf } from '../owner/task-fields.ts';
+import { checkFailures } from '../../wire/records/failure-list.ts';
 import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
 import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
@@ -192,13 +193,14 @@ function entryOf(
 function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Array | undefined {
   if (bytes.length === 0) return undefined;
   try {
-    const { events, state, isSuspended, ledger } = decodeExtensions(bytes);
+    const { events, state, isSuspended, ledger, failures } = decodeExtensions(bytes);
     // A task with a ledger or with the flags of a serial key may have no events.
     const last = events?.length ? checkEvents(events) : undefined;
     if (isSuspended && (last !== 'question' || deadReason !== ''))
       throw new RangeError('the task has no open question');
     if (state) checkContent(state, 0, state.length, 'state', Infinity);
     if (ledger) new TreeLedger().apply(decodeLedger(ledger));
+    if (failures) checkFailures(failures);
     return bytes;
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);

@@ -291,8 +291,7 @@ export class Compactor {
   }
 
   private sizeOf(slot: number): number {
-    const { tasks, streams } = this.owner.state;
-    return tasks.length[slot]! + (streams.get(slot)?.bytes ?? 0);
+    return this.owner.state.bytesOf(slot);
   }
 
   private *slotsOf(batch: number): Generator<number> {

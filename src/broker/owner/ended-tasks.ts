@@ -8,8 +8,10 @@ import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { writeResult } from '../../wire/native/result.ts';
 import { ResultFieldsScan } from '../../wire/native/task-scan.ts';
 import { entryBody, STREAMS_VERSION } from '../../wire/records/entry.ts';
+import type { FailedAttempt } from '../../wire/records/failure-list.ts';
 import type { EventWaiters } from './event-waiters.ts';
 import type { EventWriter } from './event-writer.ts';
+import type { FailureWriter } from './failure-writer.ts';
 import type { Journal } from './journal.ts';
 import type { LeaseTable } from './lease-table.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
@@ -21,6 +23,7 @@ export interface EndedTasksOptions {
   readonly journal: Journal;
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
+  readonly failures: FailureWriter;
   readonly waiters: EventWaiters;
   readonly summaries: SummaryBatcher;
   readonly trees: TreeWriter;
@@ -41,9 +44,15 @@ export class EndedTasks {
 
   /**
    * Call before the operation that ends the task is written, and while its lease still exists. `isPosted` says that the
-   * preceding operation has sent the result to the requester.
+   * preceding operation has sent the result to the requester. `failure` is the attempt that ends the task, if it failed.
    */
-  add(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined, isPosted: boolean): void {
+  add(
+    slot: number,
+    outcome: ResultOutcome,
+    output: ResultPayload | undefined,
+    isPosted: boolean,
+    failure?: FailedAttempt,
+  ): void {
     const { state, journal, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
     const { tasks, batches } = state;
     const { fields } = this;
@@ -59,6 +68,7 @@ export class EndedTasks {
     writeResult(this.result, task, fields, outcome, output);
     const result = this.result.written();
     const startedAt = leaseTable.since(slot);
+    const failures = this.options.failures.end(slot, failure, isRetained);
     if (isRetained) {
       const id = textOf(task, fields.idStart, fields.idEnd);
       const ending = { mailbox: outcome.to, id, startedAt, result: isPosted ? undefined : result };
@@ -74,6 +84,7 @@ export class EndedTasks {
       startedAt,
       payloadBytes: fields.payloadBytes,
       resultBytes: output ? output.payloadEnd - output.payloadStart : 0,
+      failures,
     };
     summaries.add(summary, history.storesPayloads(outcome.to) ? INDEXED_PAYLOAD_BYTES : 0);
   }

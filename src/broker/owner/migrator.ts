@@ -128,7 +128,7 @@ export class Migrator {
         continue;
       }
       moved++;
-      bytes += state.tasks.length[slot]! + (state.streams.get(slot)?.bytes ?? 0);
+      bytes += state.bytesOf(slot);
       this.move(slot, to);
     }
     if (this.position < this.waiting.length) return this.scheduleStep();

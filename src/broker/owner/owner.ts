@@ -64,6 +64,7 @@ import { SerialKeys } from '../../core/shard/serial-keys.ts';
 import type { AbortedLeasesOptions } from './aborted-leases.ts';
 import { AbortedLeases } from './aborted-leases.ts';
 import { BusyPolicies } from './busy-policies.ts';
+import { FailureWriter } from './failure-writer.ts';
 import { KeyScheduler } from './key-scheduler.ts';
 import { addresseeOf, fieldsOf, keysOf } from './task-fields.ts';
 import type { TreeLimits } from '../../core/shard/tree-limits.ts';
@@ -153,6 +154,7 @@ export class Owner implements StateListener {
   readonly poisonDetector: PoisonDetector;
   readonly watchBuffer: WatchBuffer;
   readonly events: EventWriter;
+  readonly failures: FailureWriter;
   readonly waiters: EventWaiters;
   readonly quota: StreamQuota;
   readonly trees: TreeWriter;
@@ -256,13 +258,15 @@ export class Owner implements StateListener {
     const waiters = (this.waiters = new EventWaiters(clock));
     const summaries = (this.summaries = new SummaryBatcher(parts));
     const trees = (this.trees = new TreeWriter({ ...parts, leaseTable, outbox, quota, events }));
-    const endedTasks = new EndedTasks({ ...parts, leaseTable, events, waiters, summaries, trees });
+    const failures = (this.failures = new FailureWriter({ ...parts, quota }));
+    const endedTasks = new EndedTasks({ ...parts, leaseTable, events, failures, waiters, summaries, trees });
     const transitions = (this.transitions = new Transitions({
       ...parts,
       leaseTable,
       watchBuffer,
       outbox,
       events,
+      failures,
       endedTasks,
       trees,
     }));
@@ -530,6 +534,10 @@ export class Owner implements StateListener {
     this.trees.applied(slot);
   }
 
+  failureAdded(slot: number): void {
+    this.failures.applied(slot);
+  }
+
   suspended(slot: number): void {
     // The task may have been cancelled while its suspension was being written.
     if (this.uncommitted.transition[slot]! >= PendingTransition.ending) return;
@@ -543,6 +551,7 @@ export class Owner implements StateListener {
   }
 
   deadLettered(slot: number): void {
+    this.failures.deadLettered(slot);
     this.waiters.changed(slot);
     this.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.leaseTable.clear(slot);

@@ -23,7 +23,7 @@ import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
 import type { EndedRecord } from '../../core/shard/pending-records.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
-import { extendStream, restoreSnapshot } from '../../wire/records/task-snapshot.ts';
+import { addFailures, extendStream, restoreSnapshot } from '../../wire/records/task-snapshot.ts';
 import { readTreeMessage } from '../../wire/records/tree-message.ts';
 import { buildRecord } from './task-fields.ts';
 
@@ -45,6 +45,8 @@ export interface StateListener {
   eventsAdded(slot: number): void;
   /** The ledger of the task has changed. */
   ledgerChanged(slot: number): void;
+  /** The task has a new failed attempt. */
+  failureAdded(slot: number): void;
   /** The task waits for input. */
   suspended(slot: number): void;
   /** A retained task has ended, and its record has to be stored. */
@@ -71,6 +73,7 @@ export const NO_LISTENER: StateListener = {
   admitted() {},
   eventsAdded() {},
   ledgerChanged() {},
+  failureAdded() {},
   suspended() {},
   recordAdded() {},
   deadLettered() {},
@@ -489,6 +492,10 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   events(order: number, tag: number, hint: number, change: Extensions): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
+    if (change.failures) {
+      addFailures(this.state, slot, change.failures);
+      return this.listener.failureAdded(slot);
+    }
     extendStream(this.state, slot, change);
     if (change.ledger) this.listener.ledgerChanged(slot);
     else this.listener.eventsAdded(slot);

@@ -23,6 +23,9 @@ const LOG_SHARE = 4;
 /** A namespace that holds less than 1/16 of a full quota may exceed it by half, so that one tenant can't fail the others. */
 const SMALL_SHARE = 16;
 const OVERDRAFT = 1.5;
+/** Failed attempts may take a quarter as much as events, in addition to them, and at most 16 MiB. */
+const FAILURE_SHARE = 4;
+const MAX_FAILURE_BYTES = 16 * 1024 * 1024;
 /** How long a writer waits before it sends a refused write again, in milliseconds. */
 const RETRY_MS = 250;
 const LIMIT = 'limits.shardStreamBytes';
@@ -60,6 +63,11 @@ export class StreamQuota {
   /** How many bytes of events the dead letters of the shard may hold. */
   get deadLetterBytes(): number {
     return this.bytes / 2;
+  }
+
+  /** How many bytes of failed attempts the unfinished tasks of the shard may hold. */
+  get failureBytes(): number {
+    return Math.min(this.bytes / FAILURE_SHARE, MAX_FAILURE_BYTES);
   }
 
   /** The error for new retained tasks while the history is too far behind. */

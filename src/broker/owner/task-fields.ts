@@ -72,6 +72,7 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
   const stream = streams.get(slot);
   const events = stream?.slice() ?? NO_BYTES;
   const ledger = stream?.ledger && encodeLedger(stream.ledger);
+  const failures = state.failures.get(slot);
   const bytes = events.length + task.length + result.length + (ledger?.length ?? 0);
   const source = {
     events,
@@ -83,8 +84,9 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
     payloadBytes: taskPayloadBytes(task),
     resultBytes: resultPayloadBytes(result),
     ledger,
+    failures,
   };
-  const writer = new ByteWriter(bytes + 128);
+  const writer = new ByteWriter(bytes + (failures?.length ?? 0) + 128);
   writeTaskRecord(
     writer,
     source,

@@ -9,6 +9,7 @@ import { backoff } from '../../std/backoff.ts';
 import { truncateMessage } from '../../std/errors.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { entryMaxAttempts } from '../../wire/records/entry.ts';
+import type { FailedAttempt } from '../../wire/records/failure-list.ts';
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
@@ -24,6 +25,7 @@ import type { WatchBuffer } from './watch-buffer.ts';
 import type { Suspect, PoisonDetector } from './poison-detector.ts';
 import type { EndedTasks } from './ended-tasks.ts';
 import type { EventWriter } from './event-writer.ts';
+import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from './tree-writer.ts';
 
 /** Defaults for tasks that don't set their own values. */
@@ -56,6 +58,7 @@ export interface TransitionsOptions {
   readonly journal: Journal;
   readonly outbox: OutboxWriter;
   readonly events: EventWriter;
+  readonly failures: Pick<FailureWriter, 'add'>;
   readonly endedTasks: EndedTasks;
   readonly trees: TreeWriter;
   readonly uncommitted: Uncommitted;
@@ -77,8 +80,8 @@ export class Transitions {
   /** The uncommitted pending replies, and the outcomes of uncommitted results for pending replies. */
   private readonly uncommittedReplies = new PendingReplies();
   private readonly uncommittedOutcomes = new Map<string, number>();
-  /** The error of each task's last failed attempt, by order. Only for display, so it is not in the log. */
-  private readonly failures = new BoundedCache<string>(1_000, (error) => 1 + error.length / 200);
+  /** The error of each task's last failed attempt, by order. It explains waits and expiries, also without a history. */
+  private readonly lastErrors = new BoundedCache<string>(1_000, (error) => 1 + error.length / 200);
 
   constructor(options: TransitionsOptions) {
     this.options = options;
@@ -168,7 +171,7 @@ export class Transitions {
 
   /** The error of the task's last failed attempt; '' if there is none or it was evicted. */
   failureOf(slot: number): string {
-    return this.failures.get(this.options.state.tasks.order[slot]!) ?? '';
+    return this.lastErrors.get(this.options.state.tasks.order[slot]!) ?? '';
   }
 
   /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
@@ -275,7 +278,8 @@ export class Transitions {
     const initialMs = fieldsOf(state, slot).backoffMs || delivery.backoffInitialMs;
     const pause =
       retryAfterMs || backoff(attempts, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
-    this.failures.set(tasks.order[slot]!, truncateMessage(error));
+    this.lastErrors.set(tasks.order[slot]!, truncateMessage(error));
+    this.options.failures.add(slot, this.failedAttempt(slot, error, now, by));
     this.requeue(slot, now, now + pause, true, addFlags);
   }
 
@@ -304,8 +308,16 @@ export class Transitions {
     const addFlags = isSuspect && heldMs < MAX_SUSPECT_MS ? Flag.lost | Flag.suspect : Flag.lost;
     // With `max_attempts = 1`, never redeliver, even if another task caused the crash.
     if (counts || maxAttempts === 1 || tasks.kind[slot] !== Kind.task)
-      this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, addFlags);
-    else this.requeue(slot, now, 0, false, addFlags);
+      return this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, addFlags);
+    this.options.failures.add(slot, this.failedAttempt(slot, WORKER_LOST, now, NO_EXECUTOR));
+    this.requeue(slot, now, 0, false, addFlags);
+  }
+
+  /** Describes the failure of the current attempt. Call while its lease still exists. */
+  private failedAttempt(slot: number, error: string, now: number, by: Failure): FailedAttempt {
+    const { leaseTable } = this.options;
+    const executor = bareName(by.executor || (leaseTable.isHeld(slot) ? leaseTable.executor(slot) : ''));
+    return { attempt: leaseTable.attempts(slot) + 1, at: now, executor, error, stack: by.stack ?? '' };
   }
 
   private maxAttemptsOf(slot: number): number {
@@ -365,20 +377,22 @@ export class Transitions {
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
     const expired = reason === 'deadline' || reason === 'retention';
     const outcome = expired ? Outcome.expired : Outcome.failed;
+    const attempt = this.failedAttempt(slot, error, now, by);
+    const failure = expired ? undefined : attempt;
     if (tasks.flags[slot]! & Flag.once)
-      return this.finish(slot, outcome, by.executor, error, by.payload, now);
+      return this.finish(slot, outcome, by.executor, error, by.payload, now, failure);
     const counts = !expired;
     const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
     const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
     const isPosted = outbox.sendResult(slot, ended, by.payload, trees.end(slot, ended));
-    endedTasks.add(slot, ended, by.payload, isPosted);
+    endedTasks.add(slot, ended, by.payload, isPosted, failure);
     journal.record.deadLetter(
       tasks.order[slot]!,
       tasks.tag[slot]!,
       slot,
       leaseTable.lastKnownDelivery(slot),
       reason,
-      failureText(error, by, by.executor || (leaseTable.isHeld(slot) ? leaseTable.executor(slot) : '')),
+      failureText(attempt, by.payload),
       counts,
     );
     journal.touch();
@@ -432,6 +446,7 @@ export class Transitions {
     error: string,
     output: ResultPayload | undefined,
     now: number,
+    failure?: FailedAttempt,
   ): void {
     const { state, leaseTable, journal, outbox, watchBuffer, endedTasks, trees } = this.options;
     const { tasks } = state;
@@ -442,7 +457,7 @@ export class Transitions {
         ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + (isWaiting ? 0 : 1))
         : undefined;
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
-    if (ended) endedTasks.add(slot, ended, output, isPosted);
+    if (ended) endedTasks.add(slot, ended, output, isPosted, failure);
     journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
     if (isPosted) outbox.keepResult(slot, ended, output);
     journal.touch();
@@ -483,8 +498,8 @@ export class Transitions {
 }
 
 /** The text of a dead letter. Its error includes the payload of the failure, if that is text. */
-function failureText(error: string, { payload, stack = '' }: Failure, executor: string): string {
+function failureText({ error, executor, stack }: FailedAttempt, payload: ResultPayload | undefined): string {
   const details = payload ? outputText(payload) : '';
   const message = [error, details].filter((part) => part !== '').join('\n');
-  return writeFailure({ error: message, executor: bareName(executor), stack });
+  return writeFailure({ error: message, executor, stack });
 }

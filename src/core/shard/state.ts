@@ -10,6 +10,7 @@ import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
 import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
 import { PartialBroadcasts } from './partial-broadcasts.ts';
 import { PendingRecords } from './pending-records.ts';
+import { TaskFailures } from './task-failures.ts';
 import { TaskStreams } from './task-streams.ts';
 import { namespaceOf } from '../namespace.ts';
 
@@ -92,6 +93,7 @@ export class ShardState {
   readonly mailboxes = new Mailboxes();
   readonly batches = new RetainedRecords();
   readonly streams = new TaskStreams((slot) => namespaceOf(this.mailboxes.name(this.tasks.mailbox[slot]!)));
+  readonly failures = new TaskFailures();
   readonly records = new PendingRecords(this.batches);
   readonly types = new StringInterner();
   readonly sessions = new StringInterner();
@@ -138,9 +140,15 @@ export class ShardState {
     this.dedup = new Dedup(dedupCapacity);
   }
 
-  /** The size of everything that copy-forward has to keep: tasks, their events, and pending records. */
+  /** The size of everything that copy-forward has to keep: tasks, their events and failures, and pending records. */
   get liveBytes(): number {
-    return this.bytes + this.streams.bytes + this.records.bytes;
+    return this.bytes + this.streams.bytes + this.failures.bytes + this.records.bytes;
+  }
+
+  /** The size of the task in this slot, with its stream and its failures. */
+  bytesOf(slot: number): number {
+    const extensions = (this.streams.get(slot)?.bytes ?? 0) + (this.failures.get(slot)?.length ?? 0);
+    return this.tasks.length[slot]! + extensions;
   }
 
   /** The slot of the task with that order, or `NONE`. */
@@ -326,7 +334,7 @@ export class ShardState {
     this.remove(slot);
   }
 
-  /** Makes the task a dead letter in `dead:<mailbox>`. */
+  /** Makes the task a dead letter in `dead:<mailbox>`. Its failures are left to the history. */
   deadLetter(slot: number, deliveries: number, info: DeadLetterInfo, counts: boolean): void {
     const { tasks } = this;
     this.makeQueued(slot);
@@ -336,6 +344,7 @@ export class ShardState {
     tasks.state[slot] = State.dead;
     this.deadLetters.set(slot, info);
     this.deadLetterObserver?.added(slot);
+    this.failures.delete(slot);
   }
 
   /** Marks a newly added task as a dead letter, or a newly added result as kept. */
@@ -424,6 +433,7 @@ export class ShardState {
     else if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
     this.types.release(tasks.type[slot]!);
     this.streams.delete(slot);
+    this.failures.delete(slot);
     if (this.relocated.size > 0) this.relocated.delete(tasks.order[slot]!);
     this.batches.release(tasks.batch[slot]!);
     mailboxes.release(mailbox);

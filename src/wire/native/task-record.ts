@@ -17,6 +17,7 @@ const RecordField = {
   resultBytes: 7,
   eventCount: 8,
   ledger: 9,
+  failures: 10,
 } as const;
 const ResultField = { requester: 4, payload: 7, finishedAt: 11, headers: 12 } as const;
 
@@ -41,6 +42,8 @@ export interface RecordSource {
   readonly resultBytes: number;
   /** A serialized `agenthub.v1.TreeLedger`. */
   readonly ledger?: Uint8Array | undefined;
+  /** A list of failed attempts, see `failure-list.ts`. */
+  readonly failures?: Uint8Array | undefined;
 }
 
 /** A task record that is split into its fields, but not decoded. */
@@ -68,6 +71,7 @@ export function writeTaskRecord(
   writeNumber(writer, RecordField.resultBytes, source.resultBytes);
   writeNumber(writer, RecordField.eventCount, source.eventCount);
   if (source.ledger) writeField(writer, RecordField.ledger, source.ledger);
+  if (source.failures) writer.bytes(source.failures);
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -77,12 +81,16 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
   let task = bytes.subarray(0, 0);
   let result = task;
   let ledger: Uint8Array | undefined;
+  let failuresStart: number | undefined;
+  let failures: Uint8Array | undefined;
   scanner.open(bytes, 0, bytes.length);
-  while (scanner.next()) {
+  for (let at = 0; scanner.next(); at = scanner.at) {
     if (scanner.field === RecordField.events) eventsEnd = scanner.stop;
     else if (scanner.field === RecordField.task) task = bytes.subarray(scanner.start, scanner.stop);
     else if (scanner.field === RecordField.result) result = bytes.subarray(scanner.start, scanner.stop);
     else if (scanner.field === RecordField.ledger) ledger = bytes.subarray(scanner.start, scanner.stop);
+    else if (scanner.field === RecordField.failures)
+      failures = bytes.subarray((failuresStart ??= at), scanner.stop);
     else numbers.set(scanner.field, scanner.value);
   }
   let finishedAt = 0;
@@ -100,6 +108,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     payloadBytes: numbers.get(RecordField.payloadBytes) ?? 0,
     resultBytes,
     ledger,
+    failures,
     finishedAt,
     requester: textOf(requester, 0, requester.length),
     isResultComplete: resultPayloadBytes(result) === resultBytes,

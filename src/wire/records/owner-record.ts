@@ -111,7 +111,10 @@ export interface OwnerOperations {
    * see {@link checkpointOf}.
    */
   checkpoint(bytes: Uint8Array, number: number, count: number): void;
-  /** Appends events to the task's stream, replaces its writer and its saved state, and changes its ledger. */
+  /**
+   * Appends events to the task's stream, replaces its writer and its saved state, and changes its ledger. A change with
+   * `failures` only appends those.
+   */
   events(order: number, tag: number, slot: number, change: Extensions): void;
   /** The task waits for input. Follows its question. */
   suspend(order: number, tag: number, slot: number, deliveries: number): void;

@@ -6,6 +6,7 @@ import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { appendEvents } from '../native/stream-events.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
+import { joinFailures } from './failure-list.ts';
 import { decodeLedger, encodeLedger } from './tree-ledger.ts';
 
 /**
@@ -38,13 +39,26 @@ export interface Extensions {
   serialFlags?: number;
   /** A serialized `agenthub.v1.TreeLedger`, which is merged into the task's ledger. */
   ledger?: Uint8Array | undefined;
+  /** A list of failed attempts, see `failure-list.ts`, which is appended to the task's list. */
+  failures?: Uint8Array | undefined;
 }
 
 /** `waiting` follows the writer that it belongs to. */
-const Tag = { events: 1, writer: 2, state: 3, suspended: 4, serialFlags: 5, ledger: 6, waiting: 7 } as const;
+const Tag = {
+  events: 1,
+  writer: 2,
+  state: 3,
+  suspended: 4,
+  serialFlags: 5,
+  ledger: 6,
+  waiting: 7,
+  failures: 8,
+} as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
-export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: number): TaskSnapshot {
+export function snapshotOf(state: ShardState, slot: number): TaskSnapshot {
+  const { tasks, deadLetters, streams } = state;
+  const failures = state.failures.get(slot);
   const stream = streams.get(slot);
   const isSuspended = tasks.state[slot] === State.suspended;
   const serialFlags = tasks.flags[slot]! & SERIAL_FLAGS;
@@ -63,7 +77,10 @@ export function snapshotOf({ tasks, deadLetters, streams }: ShardState, slot: nu
     notBefore: tasks.notBefore[slot]!,
     deadline: tasks.deadline[slot]!,
     deadLetter: deadLetters.get(slot),
-    extensions: streamed || serialFlags ? encodeExtensions({ ...streamed, serialFlags }) : undefined,
+    extensions:
+      streamed || serialFlags || failures
+        ? encodeExtensions({ ...streamed, serialFlags, failures })
+        : undefined,
   };
 }
 
@@ -76,6 +93,7 @@ export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskS
   if (!extensions) return;
   const decoded = decodeExtensions(extensions);
   if (decoded.events ?? decoded.writer ?? decoded.state ?? decoded.ledger) extendStream(state, slot, decoded);
+  if (decoded.failures) addFailures(state, slot, decoded.failures);
   if (decoded.isSuspended) state.suspend(slot, deliveries, notBefore);
   state.tasks.flags[slot]! |= (decoded.serialFlags ?? 0) & SERIAL_FLAGS;
 }
@@ -93,6 +111,11 @@ export function extendStream(
     if (state) stream.state = new Uint8Array(state);
     if (ledger) (stream.ledger ??= new TreeLedger()).apply(decodeLedger(ledger));
   });
+}
+
+/** Appends a list of failures to that of a task. */
+export function addFailures({ failures }: ShardState, slot: number, added: Uint8Array): void {
+  failures.set(slot, joinFailures(failures.get(slot), added));
 }
 
 /**
@@ -132,7 +155,7 @@ export function encodeExtensions(extensions: Extensions): Buffer {
 /** Like {@link encodeExtensions}, into a writer. */
 export function writeExtensions(
   to: ByteWriter,
-  { events, writer, state, isSuspended, serialFlags, ledger }: Extensions,
+  { events, writer, state, isSuspended, serialFlags, ledger, failures }: Extensions,
 ): void {
   const field = (tag: number, write: () => void): void => {
     to.u8(tag);
@@ -147,6 +170,7 @@ export function writeExtensions(
   if (isSuspended) field(Tag.suspended, () => {});
   if (serialFlags) field(Tag.serialFlags, () => to.u16(serialFlags));
   if (ledger) field(Tag.ledger, () => to.bytes(ledger));
+  if (failures) field(Tag.failures, () => to.bytes(failures));
 }
 
 /**
@@ -166,6 +190,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.suspended) extensions.isSuspended = true;
     else if (tag === Tag.serialFlags) extensions.serialFlags = reader.u16();
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
+    else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
     else throw tooNew();
   }

@@ -3,6 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../../src/broker/broker.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
+import { NO_HISTORY } from '../../../src/history/history.ts';
 import type { Extent } from '../../../src/log/log.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -18,10 +19,12 @@ const MAILBOX = 'type:chat';
 /** The time in which a request has had its effect, in milliseconds. */
 const STEP_MS = 10;
 const HOUR_MS = 3_600_000;
+/** Its store never answers, so the records of ended tasks stay in their shard. */
+const STALLED_HISTORY = { ...NO_HISTORY, records: { put() {}, get() {} } };
 
 /** A broker with tasks in one shard, each of which a worker has taken through a random part of its life. */
 export class RandomTasks {
-  readonly cluster = new SimBrokers(4, { level: FEATURE_LEVEL });
+  readonly cluster = new SimBrokers(4, { level: FEATURE_LEVEL, history: STALLED_HISTORY });
   readonly broker: Broker;
   readonly owner: Owner;
   private readonly random: SeededRandom;

@@ -42,6 +42,7 @@ export function snapshot(state: ShardState): string[] {
         dedup.slot(tasks.entry[slot]!) === slot,
         deadLetter ? `${deadLetter.reason} ${deadLetter.at} ${deadLetter.error}` : '',
         describeStream(state.streams.get(slot)),
+        `failures ${crc32(state.failures.get(slot) ?? '')}`,
       ].join(' '),
     );
     held.set(mailbox, '');
@@ -54,7 +55,9 @@ export function snapshot(state: ShardState): string[] {
   }
   for (const { mailbox, id, sequence, bytes } of state.records.values())
     lines.push(`record ${mailbox} ${id} ${sequence} ${bytes.length} ${crc32(bytes)}`);
-  lines.push(`streams ${state.streams.bytes} records ${state.records.bytes}`);
+  lines.push(
+    `streams ${state.streams.bytes} failures ${state.failures.bytes} records ${state.records.bytes}`,
+  );
   for (let shard = 0; shard < outbox.shards; shard++) {
     for (const { number, mailbox, type, entry, sequence } of outbox.pending(shard)) {
       lines.push(`parcel ${shard} ${number} ${mailbox} ${type} ${crc32(entry)} ${sequence}`);

@@ -89,6 +89,7 @@ class TransitionsFixture {
     journal: this.journal,
     outbox: this.outbox,
     events: {} as EventWriter,
+    failures: { add() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
     trees: { end() {} },
     uncommitted: this.uncommitted,
