@@ -610,6 +610,17 @@ export interface components {
         };
         /** @enum {string} */
         WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks";
+        Failure: {
+            /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
+            attempt: number;
+            executor?: string;
+            /** Format: date-time */
+            at?: string;
+            /** @description At most 1 KiB. */
+            error: string;
+            /** @description At most 2 KiB. */
+            stack?: string;
+        };
         Task: {
             id: string;
             mailbox: string;
@@ -714,6 +725,8 @@ export interface components {
                  */
                 cycle?: true;
             };
+            /** @description The first failed attempt and the last seven, oldest first. Only in the lookup of one task, for callers that may read the task's events. */
+            failures?: components["schemas"]["Failure"][];
             deadLetter?: {
                 reason: string;
                 stack?: string;
@@ -1277,6 +1290,8 @@ export interface operations {
                              */
                             cycle?: true;
                         };
+                        /** @description The first failed attempt and the last seven, oldest first. Only in the lookup of one task, for callers that may read the task's events. */
+                        failures?: components["schemas"]["Failure"][];
                         deadLetter?: {
                             reason: string;
                             stack?: string;

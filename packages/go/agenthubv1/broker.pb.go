@@ -610,8 +610,10 @@ type GetTaskRequest struct {
 	IncludeResult bool `protobuf:"varint,5,opt,name=include_result,json=includeResult,proto3" json:"include_result,omitempty"`
 	// Return the record of an ended task from the history. Needs `mailbox`.
 	IncludeHistory bool `protobuf:"varint,6,opt,name=include_history,json=includeHistory,proto3" json:"include_history,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Return the failed attempts that the task's shard knows.
+	IncludeFailures bool `protobuf:"varint,40,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetTaskRequest) Reset() {
@@ -686,6 +688,13 @@ func (x *GetTaskRequest) GetIncludeHistory() bool {
 	return false
 }
 
+func (x *GetTaskRequest) GetIncludeFailures() bool {
+	if x != nil {
+		return x.IncludeFailures
+	}
+	return false
+}
+
 type GetTaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Task  *TaskView              `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -695,7 +704,10 @@ type GetTaskResponse struct {
 	// `Task.keep_result`, or because the task is a dead letter. The result of a dead letter has no payload.
 	Result *Result `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// Set if it was requested, the task has ended, the history has it, and the caller may read the task's events.
-	Record        *TaskRecord `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	Record *TaskRecord `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	// Set if they were requested and the caller may read the task's events: the failed attempts of an unfinished task, or
+	// the last one of a dead letter. Those of an ended task are in `record`.
+	Failures      []*AttemptFailure `protobuf:"bytes,40,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,6 +766,13 @@ func (x *GetTaskResponse) GetResult() *Result {
 func (x *GetTaskResponse) GetRecord() *TaskRecord {
 	if x != nil {
 		return x.Record
+	}
+	return nil
+}
+
+func (x *GetTaskResponse) GetFailures() []*AttemptFailure {
+	if x != nil {
+		return x.Failures
 	}
 	return nil
 }
@@ -2789,19 +2808,21 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0fquestion_number\x18\x1a \x01(\rR\x0equestionNumber\x12\x1d\n" +
 	"\n" +
 	"serial_key\x18\x1b \x01(\tR\tserialKey\x12!\n" +
-	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\"\xd0\x01\n" +
+	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\"\xfb\x01\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
 	"\finclude_task\x18\x03 \x01(\bR\vincludeTask\x12\x18\n" +
 	"\aexplain\x18\x04 \x01(\bR\aexplain\x12%\n" +
 	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
-	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\"\xc5\x01\n" +
+	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\x12)\n" +
+	"\x10include_failures\x18( \x01(\bR\x0fincludeFailures\"\xfe\x01\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
 	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
-	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\"G\n" +
+	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\x127\n" +
+	"\bfailures\x18( \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"G\n" +
 	"\x12GetTaskTreeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +
@@ -3081,11 +3102,12 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*Question)(nil),                // 39: agenthub.v1.Question
 	(*Result)(nil),                  // 40: agenthub.v1.Result
 	(*TaskRecord)(nil),              // 41: agenthub.v1.TaskRecord
-	(CancelOutcome)(0),              // 42: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),             // 43: agenthub.v1.StreamEvent
-	(*Content)(nil),                 // 44: agenthub.v1.Content
-	(*ClientFrame)(nil),             // 45: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 46: agenthub.v1.ServerFrame
+	(*AttemptFailure)(nil),          // 42: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),              // 43: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),             // 44: agenthub.v1.StreamEvent
+	(*Content)(nil),                 // 45: agenthub.v1.Content
+	(*ClientFrame)(nil),             // 46: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 47: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	33, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
@@ -3102,56 +3124,57 @@ var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	10, // 11: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
 	40, // 12: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
 	41, // 13: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	9,  // 14: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
-	0,  // 15: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
-	1,  // 16: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
-	1,  // 17: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	11, // 18: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
-	1,  // 19: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	42, // 20: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 21: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 22: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	18, // 23: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 24: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	33, // 25: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	43, // 26: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	44, // 27: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	0,  // 28: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	32, // 29: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	41, // 30: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	25, // 31: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	28, // 32: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	34, // 33: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	31, // 34: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	45, // 35: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 36: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	5,  // 37: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	7,  // 38: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	12, // 39: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	14, // 40: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	16, // 41: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	19, // 42: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	21, // 43: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	23, // 44: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	26, // 45: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	29, // 46: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	46, // 47: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 48: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	6,  // 49: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	8,  // 50: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	13, // 51: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	15, // 52: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	17, // 53: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	20, // 54: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	22, // 55: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	24, // 56: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	27, // 57: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	30, // 58: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	47, // [47:59] is the sub-list for method output_type
-	35, // [35:47] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	42, // 14: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	9,  // 15: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	0,  // 16: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
+	1,  // 17: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
+	1,  // 18: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	11, // 19: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	1,  // 20: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
+	43, // 21: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 22: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 23: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	18, // 24: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 25: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	33, // 26: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	44, // 27: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	45, // 28: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	0,  // 29: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	32, // 30: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	41, // 31: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	25, // 32: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	28, // 33: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	34, // 34: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	31, // 35: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	46, // 36: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 37: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	5,  // 38: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	7,  // 39: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	12, // 40: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	14, // 41: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	16, // 42: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	19, // 43: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	21, // 44: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	23, // 45: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	26, // 46: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	29, // 47: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	47, // 48: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 49: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	6,  // 50: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	8,  // 51: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	13, // 52: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	15, // 53: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	17, // 54: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	20, // 55: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	22, // 56: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	24, // 57: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	27, // 58: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	30, // 59: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	48, // [48:60] is the sub-list for method output_type
+	36, // [36:48] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }

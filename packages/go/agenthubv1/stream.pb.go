@@ -348,7 +348,9 @@ type TaskRecord struct {
 	// The number of events before the end.
 	EventCount uint32 `protobuf:"varint,8,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
 	// Set if the task has sub-tasks or a reported cost. Unset in the search index and in API responses.
-	Ledger        *TreeLedger `protobuf:"bytes,9,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	Ledger *TreeLedger `protobuf:"bytes,9,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	// The first failed attempt and the last seven, oldest first, including one that has ended the task.
+	Failures      []*AttemptFailure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -446,6 +448,95 @@ func (x *TaskRecord) GetLedger() *TreeLedger {
 	return nil
 }
 
+func (x *TaskRecord) GetFailures() []*AttemptFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// An attempt that has failed, has exceeded its time limit, or has lost its worker.
+type AttemptFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From 1. The number repeats after a lost worker that did not count as an attempt.
+	Attempt uint32 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The agent that made the attempt, if it is known.
+	Executor string `protobuf:"bytes,2,opt,name=executor,proto3" json:"executor,omitempty"`
+	// Unix milliseconds.
+	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Truncated to 1 KiB.
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Truncated to 2 KiB.
+	Stack         string `protobuf:"bytes,5,opt,name=stack,proto3" json:"stack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttemptFailure) Reset() {
+	*x = AttemptFailure{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptFailure) ProtoMessage() {}
+
+func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptFailure.ProtoReflect.Descriptor instead.
+func (*AttemptFailure) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AttemptFailure) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *AttemptFailure) GetExecutor() string {
+	if x != nil {
+		return x.Executor
+	}
+	return ""
+}
+
+func (x *AttemptFailure) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *AttemptFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *AttemptFailure) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
 // The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
 type TreeLedger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -459,7 +550,7 @@ type TreeLedger struct {
 
 func (x *TreeLedger) Reset() {
 	*x = TreeLedger{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +562,7 @@ func (x *TreeLedger) String() string {
 func (*TreeLedger) ProtoMessage() {}
 
 func (x *TreeLedger) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +575,7 @@ func (x *TreeLedger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLedger.ProtoReflect.Descriptor instead.
 func (*TreeLedger) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TreeLedger) GetReportedCost() uint64 {
@@ -530,7 +621,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +633,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +646,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -659,7 +750,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +762,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +775,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -717,7 +808,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\xf6\x02\n" +
+	"incomplete\"\xaf\x03\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -729,7 +820,15 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\fresult_bytes\x18\a \x01(\rR\vresultBytes\x12\x1f\n" +
 	"\vevent_count\x18\b \x01(\rR\n" +
 	"eventCount\x12/\n" +
-	"\x06ledger\x18\t \x01(\v2\x17.agenthub.v1.TreeLedgerR\x06ledger\"u\n" +
+	"\x06ledger\x18\t \x01(\v2\x17.agenthub.v1.TreeLedgerR\x06ledger\x127\n" +
+	"\bfailures\x18\n" +
+	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"\x87\x01\n" +
+	"\x0eAttemptFailure\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
+	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"u\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -766,42 +865,44 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_stream_proto_rawDescData
 }
 
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*StreamEvent)(nil),    // 0: agenthub.v1.StreamEvent
 	(*AttemptStarted)(nil), // 1: agenthub.v1.AttemptStarted
 	(*Question)(nil),       // 2: agenthub.v1.Question
 	(*Ended)(nil),          // 3: agenthub.v1.Ended
 	(*TaskRecord)(nil),     // 4: agenthub.v1.TaskRecord
-	(*TreeLedger)(nil),     // 5: agenthub.v1.TreeLedger
-	(*TreeNode)(nil),       // 6: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),    // 7: agenthub.v1.TaskRecords
-	(*Content)(nil),        // 8: agenthub.v1.Content
-	(*Input)(nil),          // 9: agenthub.v1.Input
-	(*Result)(nil),         // 10: agenthub.v1.Result
-	(*Task)(nil),           // 11: agenthub.v1.Task
-	(Outcome)(0),           // 12: agenthub.v1.Outcome
+	(*AttemptFailure)(nil), // 5: agenthub.v1.AttemptFailure
+	(*TreeLedger)(nil),     // 6: agenthub.v1.TreeLedger
+	(*TreeNode)(nil),       // 7: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),    // 8: agenthub.v1.TaskRecords
+	(*Content)(nil),        // 9: agenthub.v1.Content
+	(*Input)(nil),          // 10: agenthub.v1.Input
+	(*Result)(nil),         // 11: agenthub.v1.Result
+	(*Task)(nil),           // 12: agenthub.v1.Task
+	(Outcome)(0),           // 13: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	8,  // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	9,  // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	1,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	2,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	9,  // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	10, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	3,  // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
-	8,  // 5: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
-	10, // 6: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	9,  // 5: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	11, // 6: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	0,  // 7: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	11, // 8: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	10, // 9: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
-	5,  // 10: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
-	6,  // 11: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	12, // 12: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	4,  // 13: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	12, // 8: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	11, // 9: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	6,  // 10: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
+	5,  // 11: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
+	7,  // 12: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	13, // 13: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	4,  // 14: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -817,14 +918,14 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_Input)(nil),
 		(*StreamEvent_End)(nil),
 	}
-	file_agenthub_v1_stream_proto_msgTypes[5].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

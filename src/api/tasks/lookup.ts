@@ -5,6 +5,7 @@ import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { message, scoped, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
+import { failuresOf } from '../../broker/tasks/failures.ts';
 import type { Found } from '../../broker/tasks/views.ts';
 import {
   checkTaskId,
@@ -17,7 +18,7 @@ import {
 } from '../../broker/tasks/views.ts';
 import { waitOf } from '../../broker/tasks/wait-reason.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
-import { replyMailbox } from '../../core/mailbox-name.ts';
+import { replyMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import { toHubError } from '../../std/errors.ts';
 import type {
@@ -108,7 +109,10 @@ export class TaskLookup {
     const permissions = caller.currentPermissions();
     const respond: Done<GetTaskResponse> = (error, response) => {
       if (error) return done(error, undefined);
-      if (response.task) redact(response.task, permissions);
+      const { task } = response;
+      if (task) redact(task, permissions);
+      if (task && !mayReadOutput(permissions, sourceMailbox(task.mailbox), task.requester))
+        response.failures = [];
       // Workers of a mailbox may see its tasks, but not the results of other workers.
       if (
         response.result &&
@@ -280,7 +284,13 @@ export class TaskLookup {
       request.explain && 'slot' in found ? waitOf(found.owner, found.slot, clock.now()) : undefined;
     if (wait) wait.broker = broker.id;
     const result = request.includeResult ? resultOf(found) : undefined;
-    return create(GetTaskResponseSchema, { task, ...(wait ? { wait } : {}), ...(result ? { result } : {}) });
+    const failures = request.includeFailures && 'slot' in found ? failuresOf(found.owner, found.slot) : [];
+    return create(GetTaskResponseSchema, {
+      task,
+      failures,
+      ...(wait ? { wait } : {}),
+      ...(result ? { result } : {}),
+    });
   }
 
   private viewOf({ taskId, mailbox, includeTask }: GetTaskRequest, found: Found): TaskView {

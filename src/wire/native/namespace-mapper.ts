@@ -46,6 +46,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.DeleteCardRequest': { mailbox: 'name' },
   'agenthub.v1.MailboxPart': { mailbox: 'name' },
   'agenthub.v1.TaskWait': { mailbox: 'name', error: 'words' },
+  'agenthub.v1.AttemptFailure': { error: 'words' },
   'agenthub.v1.Refusal': { message: 'words' },
   'agenthub.v1.Attach': { mailbox: 'name', agent: 'name' },
   'agenthub.v1.CancelCall': { mailbox: 'name' },

@@ -10,6 +10,7 @@ import { keysDocument, keysSchema } from '../task-keys.ts';
 import { parentDocument, parentSchema } from '../task-parent.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
 import { priorityName, prioritySchema } from './priority.ts';
+import { failuresDocument, failuresSchema } from './failures.ts';
 import { timeOf, timeSchema } from './time.ts';
 import { causeOf, waitDocument, waitSchema } from './wait.ts';
 
@@ -64,6 +65,7 @@ export const taskSchema = z
       .optional()
       .describe('With `?actions=true`: what the caller may do, and the state allows.'),
     wait: waitSchema.optional(),
+    failures: failuresSchema.optional(),
     deadLetter: z.object({ reason: z.string(), stack: z.string().optional() }).optional(),
     acceptedAt: timeSchema.optional(),
     notBefore: timeSchema.optional(),
@@ -77,7 +79,7 @@ export type TaskDocument = z.infer<typeof taskSchema>;
 
 /** The document for all that the broker and the history know about a task. The payload is included if requested. */
 export function taskDocument(
-  { task: view, result, record, wait }: GetTaskResponse,
+  { task: view, result, record, wait, failures }: GetTaskResponse,
   withPayload: boolean,
 ): TaskDocument {
   const live = viewDocument(view!);
@@ -91,6 +93,7 @@ export function taskDocument(
     ...(isKeptWhole ? endDocument(result) : {}),
     payload: withPayload ? (live.payload ?? payload) : undefined,
     wait: wait && waitDocument(wait),
+    failures: failuresDocument(record?.failures.length ? record.failures : failures),
   };
 }
 

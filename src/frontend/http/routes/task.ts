@@ -28,7 +28,15 @@ export function addTaskRoutes(app: App): void {
     const { payload = false, explain = false, actions = false } = context.req.valid('query');
     // Whether a dead letter can be rerun depends on the task itself.
     const includeTask = payload || actions;
-    const request = { mailbox, taskId, includeTask, explain, includeResult: true, includeHistory: true };
+    const request = {
+      mailbox,
+      taskId,
+      includeTask,
+      explain,
+      includeResult: true,
+      includeHistory: true,
+      includeFailures: true,
+    };
     const response = await client.getTask(create(GetTaskRequestSchema, request));
     return json(context, 200, {
       ...taskDocument(response, payload),

@@ -43,7 +43,7 @@ Refusal.field Refusal.limit Repeat.cron Repeat.time_zone Result.task_id Result.t
 SetPlacementRequest.default_pool ShardView.owner ShardView.assigned ShardView.pool ShardView.pinned UnpinShardResponse.broker StatsResponse.broker
 StatsResponse.version Task.id Task.type Task.content_type Task.headers Task.context_id TaskView.id TaskView.type
 TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welcome.broker Welcome.version
-TaskEvent.id TaskEvent.type
+TaskEvent.id TaskEvent.type AttemptFailure.executor AttemptFailure.stack
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
 Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
 Content.text Content.json Content.content_type Input.id AttemptStarted.executor ReadEventsRequest.task_id

@@ -1,0 +1,173 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from '@jest/globals';
+import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { Agent } from '../support/agent.ts';
+import type { TestBroker } from '../support/broker.ts';
+import { brokers } from '../support/broker.ts';
+import { TestIndexer } from '../support/cluster-history.ts';
+import { clusters } from '../support/cluster.ts';
+import { HttpClient } from '../support/http-api.ts';
+import { until } from '../support/inbox.ts';
+import { NatsFixtures } from '../support/nats-fixtures.ts';
+
+const MAILBOX = 'type:ocr';
+const QUICK = { backoffInitialMs: 1, backoffMaxMs: 1 };
+
+const { start } = brokers();
+const { start: startCluster } = clusters();
+const fixtures = new NatsFixtures();
+const dir = mkdtempSync(join(tmpdir(), 'agenthub-failures-'));
+afterAll(() => rmSync(dir, { recursive: true }));
+
+async function workerAt(broker: TestBroker, name: string, token?: string): Promise<Agent> {
+  const agent = await Agent.connect(broker, {}, token);
+  await agent.attach(1, MAILBOX, { agent: name });
+  return agent;
+}
+
+/** Fails the next delivery. With `isLast`, the worker gets no further one. */
+async function failNext(agent: Agent, error: string, { isLast = false, retryable = true } = {}) {
+  const { lease } = await agent.delivery();
+  if (isLast) agent.send({ detach: [{ attachment: 1 }] });
+  agent.fail(lease, { error, stack: `at ${error}`, retryable });
+  expect((await agent.settled()).refused).toEqual([]);
+}
+
+async function completeNext(agent: Agent): Promise<void> {
+  agent.complete((await agent.delivery()).lease);
+  await agent.settled();
+}
+
+async function taskAt({ embedded }: TestBroker, id: string, token?: string) {
+  const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
+  const path = `/v1/mailboxes/${MAILBOX}/tasks/${id}`;
+  return (await new HttpClient(embedded.httpPort).get(path, { headers })).json;
+}
+
+async function failuresAt(broker: TestBroker, id: string, token?: string): Promise<string[] | undefined> {
+  const { failures } = await taskAt(broker, id, token);
+  return failures?.map(({ attempt, executor, error }: never) => [attempt, executor, error].join(' '));
+}
+
+test.each([true, false])('failures survive restarts and a later success (retain: %s)', async (retain) => {
+  const broker = await start({ data: { log: 'file' }, delivery: QUICK });
+  const first = await workerAt(broker, 'ann');
+  await first.publish([{ id: 'a', to: MAILBOX, retain }]);
+  expect(await taskAt(broker, 'a')).not.toHaveProperty('failures');
+  await failNext(first, 'one', { isLast: true });
+  const { failures } = await taskAt(broker, 'a');
+  const at = expect.stringMatching(/^20.*Z$/);
+  expect(failures).toEqual([{ attempt: 1, executor: 'ann', at, error: 'one', stack: 'at one' }]);
+  await broker.restart();
+  expect((await taskAt(broker, 'a')).failures).toEqual(failures);
+
+  const second = await workerAt(broker, 'bob');
+  await failNext(second, 'two');
+  await completeNext(second);
+  expect(await failuresAt(broker, 'a')).toEqual(['1 ann one', '2 bob two']);
+  await broker.restart();
+  expect(await taskAt(broker, 'a')).toMatchObject({
+    state: 'succeeded',
+    failures: [failures[0], { attempt: 2, stack: 'at two' }],
+  });
+});
+
+test.each([true, false])(
+  'a dead letter has its first and last seven failures, and its replay has none (retain: %s)',
+  async (retain) => {
+    const broker = await start({ delivery: QUICK });
+    const agent = await workerAt(broker, 'ann');
+    await agent.publish([{ id: 'a', to: MAILBOX, maxAttempts: 10, retain }]);
+    for (let attempt = 1; attempt <= 10; attempt++) await failNext(agent, `e${attempt}`);
+    expect(await failuresAt(broker, 'a')).toEqual([1, 4, 5, 6, 7, 8, 9, 10].map((n) => `${n} ann e${n}`));
+
+    await broker.call(Admin.method.replayDeadLetters, { mailbox: MAILBOX });
+    expect(await failuresAt(broker, 'a')).toBeUndefined();
+    await failNext(agent, 'again', { retryable: false });
+    expect(await failuresAt(broker, 'a')).toEqual(['1 ann again']);
+  },
+);
+
+test('a time limit and a lost worker are failures', async () => {
+  const broker = await start({ delivery: QUICK, session: { graceMs: 0 } });
+  const agent = await workerAt(broker, 'ann');
+  await agent.publish([{ id: 'lost', to: MAILBOX }]);
+  await agent.publish([{ id: 'slow', to: MAILBOX, maxRunMs: 20, maxAttempts: 1 }]);
+  await agent.abort();
+  await agent.drop();
+  await until(async () => (await failuresAt(broker, 'lost')) !== undefined);
+  expect([await failuresAt(broker, 'slow'), await failuresAt(broker, 'lost')]).toEqual([
+    ['1 ann it ran longer than its max_run_ms'],
+    ['1 ann its worker died, or lost its connection, while it had the task'],
+  ]);
+});
+
+test('without a history, an unfinished task and a dead letter have their last failure', async () => {
+  const broker = await start({ delivery: QUICK, history: { enabled: false } });
+  const agent = await workerAt(broker, 'ann');
+  await agent.publish([{ id: 'a', to: MAILBOX }]);
+  await failNext(agent, 'one');
+  await failNext(agent, 'two');
+  expect(await failuresAt(broker, 'a')).toEqual(['2 ann two']);
+  await failNext(agent, 'three', { retryable: false });
+  expect(await failuresAt(broker, 'a')).toEqual(['3 ann three']);
+});
+
+test('the requester sees the failures of a task in its namespace, and a worker of the mailbox does not', async () => {
+  const [app, worker] = ['the-secret-token-of-app', 'the-secret-token-of-worker'];
+  const [tokensFile, policyFile] = [join(dir, 'tokens'), join(dir, 'policy')];
+  writeFileSync(tokensFile, `${app} app namespace=acme\n${worker} worker namespace=acme`);
+  const rules = [
+    { who: ['token:app'], be: ['app'], publish: [MAILBOX] },
+    { who: ['token:worker'], be: ['ann'], work: [MAILBOX], read: [MAILBOX, `dead:${MAILBOX}`] },
+  ];
+  writeFileSync(policyFile, JSON.stringify({ rules }));
+  const broker = await start({ delivery: QUICK, auth: { tokensFile, policyFile } });
+  const agent = await workerAt(broker, 'ann', worker);
+  await (await Agent.connect(broker, {}, app)).publish([{ id: 'a', to: MAILBOX, requester: 'app' }]);
+  const expected: string[] = [];
+  for (const retryable of [true, false]) {
+    await failNext(agent, 'secret', { retryable });
+    expected.push(`${expected.length + 1} ann secret`);
+    expect(await failuresAt(broker, 'a', app)).toEqual(expected);
+    const { id, failures } = await taskAt(broker, 'a', worker);
+    expect([id, failures]).toEqual(['a', undefined]);
+  }
+});
+
+test('in a cluster, failures survive a takeover, and any broker reads them from the history', async () => {
+  const server = await fixtures.server();
+  const settings = { nats: { servers: server.url, streamPrefix: 'failures' } };
+  const cluster = await startCluster(server, 3, { ...settings, delivery: QUICK });
+  const indexer = new TestIndexer(settings);
+  fixtures.defer(() => indexer.remove());
+  await indexer.start();
+  await until(() => cluster.served.every((count) => count > 0) && cluster.ownerOf(MAILBOX) !== undefined);
+  const owner = cluster.ownerOf(MAILBOX)!;
+  const others = cluster.brokers.filter((broker) => broker !== owner);
+  const first = await workerAt(others[0], 'ann');
+  await first.publish([
+    { id: 'retained', to: MAILBOX, retain: true },
+    { id: 'plain', to: MAILBOX },
+  ]);
+  const deliveries = await first.deliveries.take(2);
+  first.send({ detach: [{ attachment: 1 }] });
+  for (const { lease } of deliveries) {
+    first.fail(lease, { error: 'one', retryable: true });
+    await first.settled();
+  }
+  await owner.stop();
+  const all = () =>
+    Promise.all(others.flatMap((broker) => ['retained', 'plain'].map((id) => failuresAt(broker, id))));
+  const second = await workerAt(others[1], 'bob');
+  await until(() => second.deliveries.pending.length === 2);
+  expect(await all()).toEqual(Array(4).fill(['1 ann one']));
+
+  await completeNext(second);
+  await completeNext(second);
+  await until(() => others.every(({ broker }) => broker.owners.every(({ state }) => state.liveBytes === 0)));
+  await until(async () => !(await all()).includes(undefined));
+  expect(await all()).toEqual(Array(4).fill(['1 ann one']));
+});
