@@ -4,6 +4,7 @@ import type { Permissions } from '../auth/policy/permissions.ts';
 import { BROADCAST, checkMailbox, deadMailbox, parseMailbox } from '../core/mailbox-name.ts';
 import { DEFAULT_NAMESPACE_NAME } from '../core/namespace.ts';
 import { parsePartition } from '../core/placement/rules.ts';
+import { hasWildcard } from '../std/glob.ts';
 import { mayChangeTask } from './tasks/task-access.ts';
 
 /** Reports what a caller may do, so that a user interface can offer only that. Nothing here is audited. */
@@ -98,7 +99,8 @@ function isAllowed(permissions: Permissions, action: MailboxAction, mailbox: str
     case 'pause':
       return may('pauseMailbox') && may('resumeMailbox');
     case 'throttle':
-      return may('setThrottle') && may('removeThrottle');
+      // A throttle is named by a glob, which has no escapes, so it would also limit other mailboxes.
+      return !hasWildcard(mailbox) && may('setThrottle') && may('removeThrottle');
     case 'purge':
       return may('purgeMailbox');
     case 'replay':

@@ -152,7 +152,10 @@ describe('what a caller is told that it may do', () => {
         publish: http.post(`${path}/tasks?type=ocr`),
         cancel: Promise.resolve(cancelled),
         pause: http.post(`${path}/pause`).then(() => http.post(`${path}/resume`)),
-        throttle: http.get(`/v1/throttles/${mailbox}?limit=9`, { method: 'PUT' }),
+        // With a wildcard, the request would throttle other mailboxes, too.
+        throttle: mailbox.includes('*')
+          ? Promise.resolve(false)
+          : http.get(`/v1/throttles/${mailbox}?limit=9`, { method: 'PUT' }),
         purge: allows(purge, name),
         replay: http.post(`${path}/dead-letters/replay`),
         'delete-dead-letters': http.get(`${path}/dead-letters`, { method: 'DELETE' }),
