@@ -23,8 +23,8 @@ export interface BulkOperation {
 
 /**
  * Deletes the queued tasks, dead letters or results of a mailbox, including its reply queues, without notifying
- * anybody. Leased tasks stay, and so do schedules unless they are named. `done` gets the number of deletions once they
- * are committed.
+ * anybody but the requesters of sub-tasks. Leased tasks stay, and so do schedules unless they are named. `done` gets the
+ * number of deletions once they are committed.
  */
 export function purge(
   broker: Broker,
@@ -83,10 +83,12 @@ function applyToMatching(
   const ids = new Set(taskIds);
   const replyQueuePrefix = `${mailbox}#`;
   const found: { slot: number; order: number; tag: number }[] = [];
-  const visit = (_owner: Owner, slot: number): boolean => {
+  const isHere = (slot: number): boolean => {
     const name = mailboxes.name(tasks.mailbox[slot]!);
-    const here = name === mailbox || (name.startsWith(replyQueuePrefix) && mailbox.startsWith('reply:'));
-    if (!here || tasks.state[slot] === State.leased) return true;
+    return name === mailbox || (name.startsWith(replyQueuePrefix) && mailbox.startsWith('reply:'));
+  };
+  const visit = (_owner: Owner, slot: number): boolean => {
+    if (!isHere(slot) || tasks.state[slot] === State.leased) return true;
     if (ids.size === 0 ? tasks.kind[slot] === Kind.schedule : !ids.has(fieldsOf(owner.state, slot).id))
       return true;
     found.push({ slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
@@ -97,8 +99,9 @@ function applyToMatching(
     let count = 0;
     const step = (from: number): void => {
       for (const { slot, order, tag } of found.slice(from, from + BATCH_SIZE)) {
-        if (state.find(order, tag, slot) !== slot || !isSelected(owner, slot, operation)) continue;
-        if (action(owner, slot)) count++;
+        // A task that has ended since the scan leaves its order to its dead letter or kept result.
+        if (state.find(order, tag, slot) !== slot || !isHere(slot)) continue;
+        if (isSelected(owner, slot, operation) && action(owner, slot)) count++;
       }
       if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
       else if (count === 0) done(0);
