@@ -7,6 +7,7 @@ import type { SubtasksFixture } from './subtasks/fixture.ts';
 import { LIMITS, subtasksFixture } from './subtasks/fixture.ts';
 import { testInheritance } from './subtasks/inheritance.ts';
 import { testLimits } from './subtasks/limits.ts';
+import { testPurging } from './subtasks/purging.ts';
 import { testRecovery, testRetries } from './subtasks/retries.ts';
 import { testDeadlockWarning, testSlots } from './subtasks/slots.ts';
 
@@ -33,6 +34,7 @@ function describeSubtasks(fixture: SubtasksFixture): void {
   describe('slots', () => testSlots(fixture));
   describe('retries', () => testRetries(fixture));
   describe('cancellation', () => testCancellation(fixture));
+  describe('purging', () => testPurging(fixture));
   describe('cost and limits', () => testLimits(fixture));
   // Last, because a restart may move shards to the brokers of the clients.
   describe('recovery', () => testRecovery(fixture));

@@ -1,6 +1,6 @@
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { mix } from '../../std/hash/murmur3.ts';
-import { keptMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import { keptMailbox, replyMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { TREE_MESSAGES_MAILBOX } from '../../core/namespace.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
@@ -145,7 +145,7 @@ export class OutboxWriter {
         order: tasks.order[slot]!,
         tag: tasks.tag[slot]!,
         slot: NONE,
-        mailbox: keptMailbox(mailboxes.name(tasks.mailbox[slot]!)),
+        mailbox: keptMailbox(sourceMailbox(mailboxes.name(tasks.mailbox[slot]!))),
         type: types.text(tasks.type[slot]!),
         accepted: tasks.accepted[slot]!,
         attempts: tasks.attempts[slot]!,
@@ -161,6 +161,14 @@ export class OutboxWriter {
         encoded.written(),
       ),
     );
+  }
+
+  /** Like {@link keepResult}, for a dead letter, whose failure was sent when its task ended. */
+  keepFailure(slot: number, failure: ResultOutcome): void {
+    const { tasks, batches } = this.options.state;
+    if (!this.wantsResult(slot)) return;
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    this.keepResult(slot, failure, undefined);
   }
 
   /** Sends a serialized result to `agent#session`, or `agent`. */

@@ -1,5 +1,6 @@
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
 import { Flag, KEY_FLAGS, State } from '../../core/shard/task-table.ts';
 import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { readTaskFields } from '../../wire/native/task-scan.ts';
@@ -12,6 +13,8 @@ import { NO_BYTES } from '../../wire/native/delivery.ts';
 import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../wire/native/task-record.ts';
 import type { TaskParent } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { readTaskParent } from '../../wire/native/task-parent.ts';
+import type { ResultOutcome } from '../../wire/native/result.ts';
+import { readFailure } from '../../wire/records/failure-text.ts';
 import { encodeLedger } from '../../wire/records/tree-ledger.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from './stream-quota.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
@@ -35,6 +38,22 @@ export function parentOf({ tasks, batches }: ShardState, slot: number): TaskPare
   if ((tasks.flags[slot]! & Flag.child) === 0) return undefined;
   const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   return readTaskParent(task, 0, task.length);
+}
+
+/** How the task in this slot has ended, if it is a dead letter. */
+export function deadLetterOutcome(state: ShardState, slot: number): ResultOutcome | undefined {
+  const deadLetter = state.deadLetters.get(slot);
+  if (deadLetter === undefined) return undefined;
+  const { error, executor } = readFailure(deadLetter.error);
+  const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
+  return {
+    to: addresseeOf(state, slot),
+    outcome: isExpired ? Outcome.expired : Outcome.failed,
+    error,
+    executor,
+    attempts: state.tasks.attempts[slot]!,
+    finishedAtMs: deadLetter.at,
+  };
 }
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */

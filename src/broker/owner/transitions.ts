@@ -16,7 +16,7 @@ import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
 import type { ResultOutcome, ResultPayload } from '../../wire/native/result.ts';
 import { outputText } from '../../wire/native/result.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, fieldsOf, recipientOf } from './task-fields.ts';
+import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import type { Journal } from './journal.ts';
@@ -47,6 +47,7 @@ export interface Failure {
 
 const NO_EXECUTOR: Failure = { executor: '', payload: undefined };
 
+const PURGED = 'the task was purged';
 const WORKER_LOST = 'its worker died, or lost its connection, while it had the task';
 
 /** A task is not a suspect if its worker survived this long with it: a network failure is more likely. */
@@ -194,16 +195,27 @@ export class Transitions {
   }
 
   /**
-   * Deletes a dead letter, a result or a queued task without notifying anybody. Returns false if it is leased or has a
-   * pending transition.
+   * Deletes a dead letter, a result or a waiting task without notifying anybody. A sub-task is cancelled instead, because
+   * its parent may await it. Returns false if the entry is leased or has a pending transition.
    */
   purge(slot: number, now: number): boolean {
-    const { state, uncommitted, journal } = this.options;
+    const { state, journal, outbox, watchBuffer } = this.options;
     const { tasks } = state;
-    if (!state.isKept(slot)) return this.finishIfIdle(slot, Outcome.cancelled, now);
-    if (uncommitted.transition[slot] !== PendingTransition.none) return false;
-    // A `drop` preserves the outcome of the task in the deduplication window.
-    journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+    if (!this.isIdle(slot)) return false;
+    if (state.isKept(slot)) {
+      // A `drop` preserves the outcome of the task in the deduplication window.
+      journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+    } else if ((tasks.flags[slot]! & Flag.child) === 0) {
+      this.finishSilently(slot, Outcome.cancelled, now);
+      return true;
+    } else {
+      const failure = deadLetterOutcome(state, slot);
+      if (!failure) return this.cancel(slot, PURGED, now);
+      // The next attempt of its parent would have read the failure from the dead letter.
+      journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
+      outbox.keepFailure(slot, failure);
+      watchBuffer.record(slot, TaskState.CANCELLED);
+    }
     journal.touch();
     this.markPending(slot, PendingTransition.ending, now);
     return true;
@@ -211,7 +223,9 @@ export class Transitions {
 
   /** Ends a task that was exported to another cluster and may be imported again. Returns false like {@link purge}. */
   markExported(slot: number, now: number): boolean {
-    return this.finishIfIdle(slot, Outcome.moved, now);
+    if (!this.isIdle(slot)) return false;
+    this.finishSilently(slot, Outcome.moved, now);
+    return true;
   }
 
   /** Deletes a dead letter or a result, and counts it against the limit with this configuration key. */
@@ -245,7 +259,7 @@ export class Transitions {
     const { state, journal, watchBuffer, endedTasks, leaseTable, outbox, trees } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead && outcome !== Outcome.moved) {
-      const error = outcome === Outcome.cancelled ? 'the task was purged' : '';
+      const error = outcome === Outcome.cancelled ? PURGED : '';
       const ended = this.outcomeOf(slot, outcome, '', error, now, leaseTable.attempts(slot));
       const report = trees.end(slot, ended);
       if (report) outbox.sendTreeMessage(report.destination, report.message, now);
@@ -432,11 +446,9 @@ export class Transitions {
     this.markPending(slot, PendingTransition.migrating, now);
   }
 
-  private finishIfIdle(slot: number, outcome: number, now: number): boolean {
+  private isIdle(slot: number): boolean {
     const { uncommitted, leaseTable } = this.options;
-    if (leaseTable.isHeld(slot) || uncommitted.transition[slot] !== PendingTransition.none) return false;
-    this.finishSilently(slot, outcome, now);
-    return true;
+    return !leaseTable.isHeld(slot) && uncommitted.transition[slot] === PendingTransition.none;
   }
 
   private finish(

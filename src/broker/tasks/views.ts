@@ -18,7 +18,7 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, fieldsOf, keysOf } from '../owner/task-fields.ts';
+import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/task-fields.ts';
 import { causeOf } from './wait-reason.ts';
 import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -222,22 +222,17 @@ export function viewTask(
 export function resultOf(found: Found): Result | undefined {
   const { state } = found.owner;
   if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
-  const deadLetter = state.deadLetters.get(found.slot);
-  if (deadLetter === undefined) return undefined;
+  const failure = deadLetterOutcome(state, found.slot);
+  if (failure === undefined) return undefined;
   const { id, type, requester, contextId } = fieldsOf(state, found.slot);
-  const { error, executor } = readFailure(deadLetter.error);
-  const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
   return create(ResultSchema, {
+    ...failure,
     taskId: id,
-    to: addresseeOf(state, found.slot),
     type,
     requester,
     contextId,
-    outcome: isExpired ? Outcome.expired : Outcome.failed,
-    error,
-    executor,
-    attempts: state.tasks.attempts[found.slot]!,
-    finishedAtMs: milliseconds(deadLetter.at),
+    outcome: failure.outcome as Result['outcome'],
+    finishedAtMs: milliseconds(failure.finishedAtMs),
   });
 }
 

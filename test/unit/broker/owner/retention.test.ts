@@ -59,6 +59,29 @@ describe('retention', () => {
     expect(shard.tasks.size).toBe(0);
   });
 
+  test('the failure of a sub-task outlives its displaced dead letter, until resultMs after its end', () => {
+    const shard = new MaintenanceFixture(EAGER);
+    const kept = (): number => shard.orders('dead:reply:planner').length;
+    const keeps = { requester: 'asker', keepResult: true };
+    const parent = {
+      mailbox: 'lead',
+      id: 'root',
+      detached: false,
+      rootMailbox: 'lead',
+      rootId: 'root',
+      depth: 1,
+    };
+    shard.publish({ id: 'sub', ...keeps, parent }, { id: 'plain', ...keeps }, { id: 'c' }, { id: 'd' });
+    for (const id of ['sub', 'plain', 'c', 'd']) shard.deadLetter(id);
+    for (const done of shard.forwarding) done();
+    shard.clock.advance(RETENTION.resultMs - 15_000);
+    shard.maintain(10);
+    shard.restart();
+    expect([shard.orders('dead:planner').length, kept()]).toEqual([2, 1]);
+    shard.maintain(10);
+    expect(kept()).toBe(0);
+  });
+
   test('the retention of a delayed or redriven task starts when it becomes deliverable', () => {
     const shard = new MaintenanceFixture(NEVER);
     const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
