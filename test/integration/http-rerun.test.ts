@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TestBroker } from '../support/broker.ts';
 import { HttpClient } from '../support/http-api.ts';
 import { until } from '../support/inbox.ts';
@@ -50,7 +51,6 @@ describe('rerunning a task over HTTP', () => {
       contextId: 'trip',
       priority: 4,
       serialKey: 's',
-      ifBusy: 2,
       fairnessKey: 'f',
       fairnessWeight: 3,
       affinityKey: 'a',
@@ -81,6 +81,18 @@ describe('rerunning a task over HTTP', () => {
     expect(copy).toMatchObject({ retain: true, noReply: true, delayMs: 0n, ttlMs: 0n });
     expect([copy.headers, copy.parent]).toEqual([{ model: 'm' }, undefined]);
   });
+
+  test.each(['REPLACE', 'INTERRUPT', 'REJECT'] as const)(
+    'the copy of a task with the busy policy %s waits for a newer task',
+    async (policy) => {
+      const task = { to: `busy-${policy}`, serialKey: 'thread', ifBusy: BusyPolicy[policy] };
+      const older = await ended({ ...task, id: `older-${policy}` });
+      const newer = await publish({ ...task, id: 'newer' });
+      const copy = (await http.post(`${older}/rerun`)).headers.location!;
+      expect((await http.get(`${copy}?payload=true`)).json).not.toHaveProperty('ifBusy');
+      expect((await http.get(newer)).json.state).toBe('queued');
+    },
+  );
 
   test('a repeated Idempotency-Key publishes one copy', async () => {
     const path = await ended({ id: 'twice', to: 'idempotent', retain: true, payload: LARGE });
@@ -114,6 +126,10 @@ describe('rerunning a task over HTTP', () => {
     [
       'has only 0 of its 1 payload bytes',
       () => ended({ id: 'omitted', to: 'secret', payload: Buffer.of(1) }),
+    ],
+    [
+      'has only some of its headers',
+      () => ended({ id: 'verbose', to: 'idle', headers: { prompt: LARGE.toString() } }),
     ],
     [
       'it is a sub-task',

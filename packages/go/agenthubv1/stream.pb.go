@@ -350,9 +350,11 @@ type TaskRecord struct {
 	// Set if the task has sub-tasks or a reported cost. Unset in the search index and in API responses.
 	Ledger *TreeLedger `protobuf:"bytes,9,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	// The first failed attempt and the last seven, oldest first, including one that has ended the task.
-	Failures      []*AttemptFailure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failures []*AttemptFailure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`
+	// `task` lacks headers or other fields besides the payload, because they exceed what the history keeps.
+	MetadataOmitted bool `protobuf:"varint,11,opt,name=metadata_omitted,json=metadataOmitted,proto3" json:"metadata_omitted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskRecord) Reset() {
@@ -453,6 +455,13 @@ func (x *TaskRecord) GetFailures() []*AttemptFailure {
 		return x.Failures
 	}
 	return nil
+}
+
+func (x *TaskRecord) GetMetadataOmitted() bool {
+	if x != nil {
+		return x.MetadataOmitted
+	}
+	return false
 }
 
 // An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -808,7 +817,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\xaf\x03\n" +
+	"incomplete\"\xda\x03\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -822,7 +831,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"eventCount\x12/\n" +
 	"\x06ledger\x18\t \x01(\v2\x17.agenthub.v1.TreeLedgerR\x06ledger\x127\n" +
 	"\bfailures\x18\n" +
-	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"\x87\x01\n" +
+	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12)\n" +
+	"\x10metadata_omitted\x18\v \x01(\bR\x0fmetadataOmitted\"\x87\x01\n" +
 	"\x0eAttemptFailure\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +

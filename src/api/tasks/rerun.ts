@@ -77,6 +77,7 @@ export function rerunOf(caller: Caller, { task: view, record }: KnownTask): Task
     return impossible(
       `the history has only ${task.payload.length} of its ${record!.payloadBytes} payload bytes`,
     );
+  if (!view?.task && record!.metadataOmitted) return impossible('the history has only some of its headers');
   return copyOf(task, requesterFor(caller, task));
 }
 
@@ -88,6 +89,7 @@ function requesterFor(caller: Caller, task: Task): string {
     : defaultRequesterOf(caller);
 }
 
+/** Like a replayed dead letter, the copy has no busy policy, with which old work would cancel newer tasks. */
 function copyOf(task: Task, requester: string): Task {
   return create(TaskSchema, {
     to: task.to,
@@ -99,7 +101,6 @@ function copyOf(task: Task, requester: string): Task {
     contextId: task.contextId,
     priority: task.priority,
     serialKey: task.serialKey,
-    ifBusy: task.ifBusy,
     fairnessKey: task.fairnessKey,
     fairnessWeight: task.fairnessWeight,
     affinityKey: task.affinityKey,

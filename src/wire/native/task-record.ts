@@ -18,6 +18,7 @@ const RecordField = {
   eventCount: 8,
   ledger: 9,
   failures: 10,
+  metadataOmitted: 11,
 } as const;
 const ResultField = { requester: 4, payload: 7, finishedAt: 11, headers: 12 } as const;
 
@@ -44,6 +45,8 @@ export interface RecordSource {
   readonly ledger?: Uint8Array | undefined;
   /** A list of failed attempts, see `failure-list.ts`. */
   readonly failures?: Uint8Array | undefined;
+  /** Whether `task` already lacks fields besides its payload. */
+  readonly isMetadataOmitted?: boolean;
 }
 
 /** A task record that is split into its fields, but not decoded. */
@@ -63,7 +66,7 @@ export function writeTaskRecord(
   maxResultBytes: number,
 ): void {
   writer.bytes(source.events);
-  writeTruncated(writer, RecordField.task, source.task, TaskField.payload, maxPayloadBytes);
+  const isWhole = writeTruncated(writer, RecordField.task, source.task, TaskField.payload, maxPayloadBytes);
   writeTruncated(writer, RecordField.result, source.result, ResultField.payload, maxResultBytes);
   writeNumber(writer, RecordField.acceptedAt, source.acceptedAt);
   writeNumber(writer, RecordField.startedAt, source.startedAt);
@@ -72,6 +75,7 @@ export function writeTaskRecord(
   writeNumber(writer, RecordField.eventCount, source.eventCount);
   if (source.ledger) writeField(writer, RecordField.ledger, source.ledger);
   if (source.failures) writer.bytes(source.failures);
+  if (!isWhole || source.isMetadataOmitted) writeNumber(writer, RecordField.metadataOmitted, 1);
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -109,6 +113,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     resultBytes,
     ledger,
     failures,
+    isMetadataOmitted: numbers.has(RecordField.metadataOmitted),
     finishedAt,
     requester: textOf(requester, 0, requester.length),
     isResultComplete: resultPayloadBytes(result) === resultBytes,
@@ -148,29 +153,41 @@ function fieldOf(message: Uint8Array, field: number): Uint8Array {
   return message.subarray(start, end);
 }
 
-/** Writes a task or a result as a field. If it is larger than `maxBytes`, its payload and metadata are truncated. */
+/**
+ * Writes a task or a result as a field. If it is larger than `maxBytes`, its payload and metadata are truncated. Returns
+ * whether all of its metadata was written.
+ */
 function writeTruncated(
   writer: ByteWriter,
   field: number,
   message: Uint8Array,
   payloadField: number,
   maxBytes: number,
-): void {
-  if (message.length <= maxBytes) return writeField(writer, field, message);
+): boolean {
+  if (message.length <= maxBytes) {
+    writeField(writer, field, message);
+    return true;
+  }
   writer.u8((field << 3) | 2);
   const lengthAt = writer.reserveLength();
   // Headers have a budget of their own, so that they can't displace the id. They are field 12 of both messages.
   const left = { headers: MAX_METADATA_BYTES, others: MAX_METADATA_BYTES };
+  let isWhole = true;
   scanner.open(message, 0, message.length);
   for (let at = 0; scanner.next(); at = scanner.at) {
     const budget = scanner.field === ResultField.headers ? 'headers' : 'others';
-    if (scanner.field === payloadField || scanner.at - at > left[budget]) continue;
+    if (scanner.field === payloadField) continue;
+    if (scanner.at - at > left[budget]) {
+      isWhole = false;
+      continue;
+    }
     left[budget] -= scanner.at - at;
     writer.bytes(message, at, scanner.at);
   }
   const payload = truncated(fieldOf(message, payloadField), maxBytes);
   if (payload.length > 0) writeField(writer, payloadField, payload);
   writer.setLength(lengthAt);
+  return isWhole;
 }
 
 /** At most `maxBytes` of a payload. If the payload is UTF-8, so is the result. */

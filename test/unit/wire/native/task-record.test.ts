@@ -4,7 +4,12 @@ import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { TaskRecordSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { encodeEvent } from '../../../../src/wire/native/stream-events.ts';
-import { readTaskRecord, withoutPayloads, writeTaskRecord } from '../../../../src/wire/native/task-record.ts';
+import {
+  decodeRecord,
+  readTaskRecord,
+  withoutPayloads,
+  writeTaskRecord,
+} from '../../../../src/wire/native/task-record.ts';
 import { withId } from '../../../../src/wire/native/task-scan.ts';
 
 function written(maxBytes: number, headers: Record<string, string> = { model: 'small' }): Buffer {
@@ -74,6 +79,16 @@ test('a truncated record has a bounded size and keeps its id, however many heade
     id: 'id-1',
     headers: { 'header-0': 'value' },
   });
+});
+
+test.each([
+  [10, false],
+  [20_000, true],
+])('a record tells whether it lacks a header of %i bytes, also after it is rewritten', (bytes, isOmitted) => {
+  const headers = { prompt: 'x'.repeat(bytes) };
+  expect(decodeRecord(readTaskRecord(written(Infinity, headers))).metadataOmitted).toBe(false);
+  for (const record of [written(3, headers), withoutPayloads(written(Infinity, headers))])
+    expect(decodeRecord(readTaskRecord(record)).metadataOmitted).toBe(isOmitted);
 });
 
 test('a record without payloads has neither input, output nor result, but keeps their sizes', () => {
