@@ -10,6 +10,7 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { runSliced } from '../../std/slices.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { callOwnersOf } from '../mailbox-owners.ts';
 import type { GroupList } from './group-list.ts';
 import { groupListCodec, mergeGroups } from './group-list.ts';
 import { scanGroups } from './group-scan.ts';
@@ -49,7 +50,9 @@ export class DeadLetterGroups {
     for (const resource of mailbox === '' ? [BROADCAST] : [mailbox, deadMailbox(mailbox)])
       caller.require({ verb: 'read', resource }, 'mailbox');
     requireFeature(this.broker.cluster.level, STREAMS_VERSION);
-    const { responses, missingPools } = await this.call({ namespace: names.namespace, request: mailbox });
+    const { responses, missingPools } = await promised<PartialResponses<GroupList>>((done) =>
+      callOwnersOf(this.broker, mailbox, this.rpc, { namespace: names.namespace, request: mailbox }, done),
+    );
     const merged = mergeGroups(responses.flatMap(({ groups }) => groups));
     const groups = merged.slice(0, MAX_GROUPS).map((group) => ({
       ...group,
@@ -62,14 +65,5 @@ export class DeadLetterGroups {
       omittedGroups: responses.reduce((sum, part) => sum + part.omittedGroups, merged.length - groups.length),
       missingPools,
     };
-  }
-
-  private async call(query: Scoped<string>): Promise<PartialResponses<GroupList>> {
-    const { broker, rpc } = this;
-    // If a mailbox has moved or is partitioned, its dead letters may be in any shard.
-    if (query.request === '' || !broker.shardMap.neverHadRules)
-      return promised((done) => rpc.callAvailable(query, done));
-    const part = await promised<GroupList>((done) => rpc.call(broker.shardOf(query.request), query, done));
-    return { responses: [part], missingPools: [] };
   }
 }

@@ -1,3 +1,4 @@
+import { TopList } from '../../std/collections/top-list.ts';
 import { GROWTH_SAMPLES, steadyGrowth } from './growth.ts';
 import { SAMPLE_MS } from './samples.ts';
 
@@ -12,19 +13,14 @@ interface Backlog {
 
 /** Collects the largest backlogs of one namespace during a scan. */
 export class LargestBacklogs {
-  #backlogs: Backlog[] = [];
-  /** A backlog of this size or less is not among the largest. */
-  #floor = 0;
+  readonly #largest = new TopList<Backlog>(MAX_FOLLOWED, (a, b) => b.tasks - a.tasks);
 
   add(mailbox: string, tasks: number): void {
-    if (tasks <= this.#floor) return;
-    if (this.#backlogs.push({ mailbox, tasks }) < 2 * MAX_FOLLOWED) return;
-    this.#backlogs = this.list();
-    this.#floor = this.#backlogs.at(-1)!.tasks;
+    if (tasks > (this.#largest.bound?.tasks ?? 0)) this.#largest.offer({ mailbox, tasks });
   }
 
-  list(): Backlog[] {
-    return this.#backlogs.toSorted((a, b) => b.tasks - a.tasks).slice(0, MAX_FOLLOWED);
+  list(): readonly Backlog[] {
+    return this.#largest.finish();
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Caller } from '../../auth/access-control.ts';
+import { requireOperation } from '../../auth/operations.ts';
 import type { ClusterOverview, Flows, Overview } from './overview.ts';
 
 /** The overview and the flows of one caller's namespace. */
@@ -13,18 +14,14 @@ export class OverviewClient {
 
   /** Totals, recent samples and what needs attention. Needs the permissions `stats` and `listMailboxes`. */
   async get(): Promise<Overview> {
-    this.#require('stats');
-    this.#require('listMailboxes');
+    requireOperation(this.#caller, 'stats');
+    requireOperation(this.#caller, 'listMailboxes');
     return this.#cluster.overview(this.#caller.names.namespace);
   }
 
   /** Who has recently sent tasks to whom. Needs the permission `listAgents`. */
   async flows(): Promise<Flows> {
-    this.#require('listAgents');
+    requireOperation(this.#caller, 'listAgents');
     return this.#cluster.flows(this.#caller.names.namespace);
-  }
-
-  #require(operation: 'stats' | 'listMailboxes' | 'listAgents'): void {
-    this.#caller.require({ verb: 'admin', resource: operation }, '');
   }
 }

@@ -27,6 +27,7 @@ import {
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Caller } from '../../auth/access-control.ts';
+import { callOwnersOf } from '../mailbox-owners.ts';
 import { pageSize } from '../page.ts';
 import { redact } from './lookup.ts';
 import type { PageOfShards } from './partial-pages.ts';
@@ -93,12 +94,7 @@ export class TaskList {
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
       else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
     }
-    // If a mailbox has moved or is partitioned, its tasks may be in any shard.
-    const scoped = { namespace: names.namespace, request };
-    if (mailbox === '' || !broker.shardMap.neverHadRules) return rpc.callAvailable(scoped, merged);
-    rpc.call(broker.shardOf(mailbox), scoped, (error, part) =>
-      error ? merged(error, undefined) : merged(undefined, { responses: [part], missingPools: [] }),
-    );
+    callOwnersOf(broker, mailbox, rpc, { namespace: names.namespace, request }, merged);
   }
 
   private local(

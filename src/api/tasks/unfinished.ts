@@ -25,6 +25,7 @@ import {
   WaitCause,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { callOwnersOf } from '../mailbox-owners.ts';
 import { pageSize } from '../page.ts';
 import { maySeeDetails, redact } from './lookup.ts';
 import type { PageOfShards } from './partial-pages.ts';
@@ -63,7 +64,15 @@ export class UnfinishedTasks {
     requireListAccess(caller, qualified);
     if (qualified.text !== '') requireSearchAccess(caller, qualified);
     requireFeature(this.broker.cluster.level, STREAMS_VERSION);
-    const { responses, missingPools } = await this.gather({ namespace: names.namespace, request: qualified });
+    const { responses, missingPools } = await promised<PartialResponses<Part>>((done) =>
+      callOwnersOf(
+        this.broker,
+        qualified.mailbox,
+        this.rpc,
+        { namespace: names.namespace, request: qualified },
+        done,
+      ),
+    );
     const { rows, until } = mergePages(responses, size, newestFirst);
     const permissions = caller.currentPermissions();
     const tasks = rows
@@ -73,16 +82,6 @@ export class UnfinishedTasks {
         payloadBytes,
       }));
     return { tasks, nextPageToken: until ? tokenOf(until) : '', missingPools };
-  }
-
-  private async gather(search: Scoped<SearchTasksRequest>): Promise<PartialResponses<Part>> {
-    const { broker, rpc } = this;
-    const { mailbox } = search.request;
-    // If a mailbox has moved or is partitioned, its tasks may be in any shard.
-    if (mailbox === '' || !broker.shardMap.neverHadRules)
-      return promised((done) => rpc.callAvailable(search, done));
-    const part = await promised<Part>((done) => rpc.call(broker.shardOf(mailbox), search, done));
-    return { responses: [part], missingPools: [] };
   }
 
   private local(search: Scoped<SearchTasksRequest>, shards: readonly number[], done: Done<Part>): void {
