@@ -13,6 +13,7 @@ import { attacks } from './measure/attacks.ts';
 import { broadcast } from './measure/broadcast.ts';
 import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
+import { webConsole } from './measure/console.ts';
 import { costLimit } from './measure/cost-limit.ts';
 import { crowd } from './measure/crowd.ts';
 import { durable } from './measure/durable.ts';
@@ -54,6 +55,7 @@ const MEASUREMENTS: Readonly<
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },
   history: { title: 'Overhead of the history, and search', run: history },
+  console: { title: 'The web console', run: webConsole },
   safety: { title: 'Overhead of access control, TLS, tracing and metrics', run: safety },
   attacks: { title: 'Latency under attack', run: attacks },
   memory: { title: 'Memory usage', run: memory },

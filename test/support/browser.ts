@@ -1,12 +1,11 @@
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { delimiter, join } from 'node:path';
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import type { Browser, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
+import { findChromium } from './chromium.ts';
 
 /** One headless Chromium for all tests of a file. Pages are closed after each test. */
 export function sharedBrowser(): { open(url: string): Promise<Page> } {
@@ -83,11 +82,3 @@ export async function openEventSource(page: Page, url: string): Promise<() => Pr
 const emptyPage: RequestListener = (_request, response) => {
   response.writeHead(200, { 'content-type': 'text/html' }).end('<!doctype html><title>empty</title>');
 };
-
-function findChromium(): string {
-  const dirs = (process.env['PATH'] ?? '').split(delimiter);
-  const binary = dirs.map((dir) => join(dir, 'chromium')).find((path) => existsSync(path));
-  if (binary === undefined)
-    throw new Error('chromium is not installed; install the Debian package "chromium"');
-  return binary;
-}

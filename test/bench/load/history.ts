@@ -46,7 +46,7 @@ export async function fillHistory(dir: string, tasks: number): Promise<number> {
   const firstMs = Date.now() - tasks;
   let writing: Promise<unknown> | undefined;
   for (let first = 0; first < tasks; first += BATCH) {
-    const numbers = Array.from({ length: BATCH }, (_, index) => first + index);
+    const numbers = Array.from({ length: Math.min(BATCH, tasks - first) }, (_, index) => first + index);
     const batch = batchOf(
       numbers.map((number) => summary({ ...fieldsOf(number, tasks), endedMs: firstMs + number })),
     );
