@@ -39,6 +39,11 @@ export class Page<T> {
     return key > this.after && (this.last === undefined || key <= this.last);
   }
 
+  /** Whether all keys that start with `prefix` belong to a later page. Saves building them. */
+  endsBefore(prefix: string): boolean {
+    return this.last !== undefined && prefix > this.last;
+  }
+
   /** Adds an item. `make` is only called at the end, for the items on the page. */
   offer(key: string, make: () => T): void {
     if (!this.fits(key)) return;

@@ -44,6 +44,7 @@ export class AgentList {
     for (const session of this.broker.sessions.values()) {
       for (const binding of session.bindings()) {
         const { agent, number: attachment } = binding.spec;
+        if (page.endsBefore(agent)) continue;
         if (!isIn(namespace, agent) || !bareName(agent).startsWith(request.prefix)) continue;
         page.offer(agentKey({ agent, sessionId: session.session, attachment }), () =>
           agentView(session, binding),

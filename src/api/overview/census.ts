@@ -1,3 +1,4 @@
+import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { bareName } from '../../core/namespace.ts';
@@ -9,12 +10,12 @@ import { addAffected, emptyCounts } from './counts.ts';
 import { scanMailboxes } from './mailbox-scan.ts';
 import type { Counts } from './messages.ts';
 
-/** Counts what the mailboxes of these owners hold, by namespace. It leaves `paused` and `growing` empty. */
+/** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
 export function takeCensus(
-  owners: readonly Owner[],
+  { owners, shardMap }: Pick<Broker, 'owners' | 'shardMap'>,
   clock: Pick<Clock, 'now' | 'soon'>,
 ): Promise<ReadonlyMap<string, Counts>> {
-  const census = new Census(clock.now());
+  const census = new Census(clock.now(), !shardMap.neverHadRules);
   return new Promise((resolve) =>
     scanMailboxes(
       owners,
@@ -30,25 +31,29 @@ export function ageOf(since: number, now: number): number | undefined {
   return since === Infinity ? undefined : Math.max(0, Math.floor(now - since));
 }
 
+/** Reads as few names as possible, because each one misses the CPU cache. */
 class Census {
   readonly byNamespace = new Map<string, Counts>();
   readonly #now: number;
+  readonly #mayHavePartitions: boolean;
   /** Computed for a shard only if one of its mailboxes is among those with the most questions. */
   readonly #oldestQuestions = new Map<ShardState, Float64Array>();
 
-  constructor(now: number) {
+  constructor(now: number, mayHavePartitions: boolean) {
     this.#now = now;
+    this.#mayHavePartitions = mayHavePartitions;
   }
 
   add({ state, ready, subscriptions }: Owner, id: number): void {
     const { mailboxes } = state;
-    const name = mailboxes.name(id);
     const { totals, attention } = this.#countsOf(mailboxes.namespace(id));
     const waiting = mailboxes.queued[id]!;
     if (mailboxes.isForDeadLetters(id)) {
       totals.deadLetters += waiting;
       if (waiting > 0)
-        addAffected(attention.deadLetters, waiting, () => ({ mailbox: bareName(sourceMailbox(name)) }));
+        addAffected(attention.deadLetters, waiting, () => ({
+          mailbox: bareName(sourceMailbox(mailboxes.name(id))),
+        }));
       return;
     }
     const suspended = mailboxes.suspended[id]!;
@@ -56,17 +61,17 @@ class Census {
     totals.queued += waiting - suspended;
     totals.running += mailboxes.leased[id]!;
     totals.suspended += suspended;
-    if (subscriptions.hasWorkers(id) && !isLaterPartition(name))
+    if (subscriptions.hasWorkers(id) && !(this.#mayHavePartitions && isLaterPartition(mailboxes.name(id))))
       totals.workers += subscriptions.workers(id).length;
     const due = ready.count(id) + ready.blockedCount(id);
     if (due > 0 && !subscriptions.attachedTo(id))
       addAffected(attention.unserved, due, () => ({
-        mailbox: bareName(name),
+        mailbox: bareName(mailboxes.name(id)),
         oldestMs: ageOf(ready.oldest(id), this.#now),
       }));
     if (suspended > 0)
       addAffected(attention.questions, suspended, () => ({
-        mailbox: bareName(name),
+        mailbox: bareName(mailboxes.name(id)),
         oldestMs: ageOf(this.#oldestQuestion(state, id), this.#now),
       }));
   }

@@ -23,10 +23,9 @@ export class Reporter {
 
   async overview(namespace: string): Promise<BrokerReport> {
     const { broker, clock, latencies } = this.#options;
-    const { owners } = broker;
-    const shards = owners.map(({ shard }) => shard);
+    const shards = broker.owners.map(({ shard }) => shard);
     // After a shard has moved, an earlier census would count it twice or not at all.
-    const census = await this.#censuses.get(shards.join(), () => takeCensus(owners, clock));
+    const census = await this.#censuses.get(shards.join(), () => takeCensus(broker, clock));
     const counts = sumCounts([census.get(namespace) ?? emptyCounts()]);
     this.#addPaused(counts, namespace);
     this.#addGrowing(counts, namespace);

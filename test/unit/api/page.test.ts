@@ -39,3 +39,16 @@ describe('pagination', () => {
     expect(() => new Page(request)).toThrow(expect.objectContaining({ code: 'invalid', field }));
   });
 });
+
+test('skipping the keys whose prefix is after the page leaves the page as it is', () => {
+  const names = Array.from({ length: 60 }, (_, index) => `agent-${(index * 7) % 20}`);
+  const keys = names.map((name, index) => `${name}\n${99 - index}`);
+  const page = new Page<string>({ pageSize: 2, pageToken: '' });
+  let skipped = 0;
+  for (const [index, key] of keys.entries()) {
+    if (page.endsBefore(names[index]!)) skipped++;
+    else page.offer(key, () => key);
+  }
+  expect(skipped).toBeGreaterThan(0);
+  expect(page.finish().items).toEqual(keys.toSorted().slice(0, 2));
+});
