@@ -57,6 +57,9 @@ export function Layout(): ReactNode {
               ),
           )}
         </nav>
+        {!caller.administration && (
+          <small className="hint">The screens for administration are at the broker’s private port.</small>
+        )}
         <Toolbar />
       </header>
       <main ref={main} tabIndex={-1}>

@@ -94,5 +94,5 @@ function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
 }
 
 function labelOf(node: string): string {
-  return node === ANONYMOUS ? 'No requester' : node;
+  return node === ANONYMOUS ? '(anonymous)' : node;
 }

@@ -65,7 +65,9 @@ export function valuesOf(fields: readonly Field[], example: string): Values | un
   const members = new Map(Object.entries(objectOf(isJson(example) ? parseJson(example) : undefined)));
   const fits =
     members.size > 0 && [...members.keys()].every((name) => fields.some((field) => field.name === name));
-  return fits ? fields.map(({ name, kind }) => textOf(kind, members.get(name))) : undefined;
+  return fits
+    ? fields.map(({ name, kind, initial }) => (members.has(name) ? textOf(kind, members.get(name)) : initial))
+    : undefined;
 }
 
 /** Follows local references, and unwraps the "this or null" with which Pydantic describes an optional value. */

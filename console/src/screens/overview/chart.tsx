@@ -87,15 +87,15 @@ function plotOptions(
       {
         ...axis,
         grid: { stroke: '#80879a26', width: 1 },
-        size: 54,
+        size: 48,
         values: (_plot, ticks) => ticks.map(format),
       },
     ],
     series: [
       {},
-      ...series.map(({ color }) => ({
+      ...series.map(({ color }, index) => ({
         stroke: color,
-        fill: `${color}14`,
+        ...(index === 0 && { fill: `${color}14` }),
         width: 1.75,
         points: { show: false },
       })),

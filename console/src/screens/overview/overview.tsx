@@ -12,6 +12,7 @@ import { WORKER_COMMAND } from '../snippets.ts';
 import { Attention } from './attention.tsx';
 import type { Series } from './chart.tsx';
 import { Chart } from './chart.tsx';
+import { withSmoothRates } from './smoothing.ts';
 import './overview.css';
 
 /** Rates, latencies and the backlog, and what needs attention. */
@@ -100,11 +101,18 @@ const LATENCY: readonly Series[] = [
 function Charts({ samples, latency }: Overview): ReactNode {
   return (
     <div className="columns">
-      <Chart title="Tasks per second" samples={samples} series={RATES} format={compact} />
+      <Chart title="Tasks per second" samples={withSmoothRates(samples)} series={RATES} format={compact} />
       <Chart title="Backlog" samples={samples} series={BACKLOG} format={compact} />
-      {latency && <Chart title="End-to-end latency" samples={samples} series={LATENCY} format={duration} />}
+      {latency && (
+        <Chart title="End-to-end latency" samples={samples} series={LATENCY} format={shortDuration} />
+      )}
     </div>
   );
+}
+
+/** An axis has no room for two units. */
+function shortDuration(ms: number): string {
+  return ms < 1000 ? `${compact(ms)} ms` : `${compact(ms / 1000)} s`;
 }
 
 function Latencies({ latency }: { readonly latency: NonNullable<Overview['latency']> }): ReactNode {
