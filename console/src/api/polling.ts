@@ -2,7 +2,6 @@ import type { UseQueryResult } from '@tanstack/react-query';
 import { QueryClient, useQuery } from '@tanstack/react-query';
 import { useRef } from 'react';
 import { createStore, useStore } from '../store.ts';
-import type { RequestOptions } from './request.ts';
 import { request, statusOf } from './request.ts';
 import type { ParametersOf, ResponseOf, Route } from './types.ts';
 
@@ -50,7 +49,7 @@ export function usePolled<R extends Route<'get'>>(
     queryKey: [route, parameters],
     async queryFn({ signal }) {
       const start = performance.now();
-      const response = await request('get', route, { ...parameters, signal } as RequestOptions<'get', R>);
+      const response = await request('get', route, { ...parameters, signal });
       responseMs.current = performance.now() - start;
       return response;
     },

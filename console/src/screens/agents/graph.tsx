@@ -1,5 +1,4 @@
 import type { ReactNode } from 'react';
-import { useMemo } from 'react';
 import { usePolled } from '../../api/polling.ts';
 import { Loaded } from '../../components/loaded.tsx';
 import { compact, plural } from '../../format.ts';
@@ -37,8 +36,7 @@ export function Graph(): ReactNode {
 function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
   // The layout depends on the order, which must not change with the counts.
   const sorted = edges.toSorted((a, b) => a.from.localeCompare(b.from) || a.to.localeCompare(b.to));
-  const links = JSON.stringify(sorted.map(({ from, to }) => [from, to]));
-  const layout = useMemo(() => layOut(JSON.parse(links) as [string, string][]), [links]);
+  const layout = layOut(sorted.map(({ from, to }) => [from, to]));
   const most = Math.max(...edges.map(({ tasks }) => tasks));
   return (
     <div className="graph">
