@@ -1,6 +1,6 @@
 import type { UseQueryResult } from '@tanstack/react-query';
 import { QueryClient, useQuery } from '@tanstack/react-query';
-import { useRef } from 'react';
+import { useRef, useState } from 'react';
 import { createStore, useStore } from '../store.ts';
 import { request, statusOf } from './request.ts';
 import type { ParametersOf, ResponseOf, Route } from './types.ts';
@@ -28,11 +28,13 @@ export const responses = new QueryClient({
 });
 
 /** How a route is polled. */
-export interface Polling {
+export interface Polling<T> {
   readonly enabled?: boolean;
   /** Keeps the latest response. */
   readonly frozen?: boolean;
   readonly intervalMs?: number;
+  /** Whether a response is unlikely to change, so that the longest interval is sufficient. */
+  readonly isFinal?: (response: T) => boolean;
   /** Shows the response for the previous parameters until the one for the new parameters has arrived. */
   readonly keepPrevious?: boolean;
 }
@@ -41,7 +43,13 @@ export interface Polling {
 export function usePolled<R extends Route<'get'>>(
   route: R,
   parameters: ParametersOf<'get', R>,
-  { enabled = true, frozen = false, intervalMs = 2000, keepPrevious = false }: Polling = {},
+  {
+    enabled = true,
+    frozen = false,
+    intervalMs = 2000,
+    keepPrevious = false,
+    isFinal,
+  }: Polling<ResponseOf<'get', R>> = {},
 ): UseQueryResult<ResponseOf<'get', R>> {
   const polls = useStore(isLive) && !frozen;
   const responseMs = useRef(0);
@@ -58,10 +66,18 @@ export function usePolled<R extends Route<'get'>>(
     refetchInterval({ state }) {
       // The broker writes each refusal to its audit log.
       if (!polls || [400, 401, 403].includes(statusOf(state.error) ?? 0)) return false;
+      if (!state.error && state.data !== undefined && isFinal?.(state.data)) return MAX_INTERVAL_MS;
       return Math.min(MAX_INTERVAL_MS, Math.max(intervalMs, IDLE_FACTOR * responseMs.current));
     },
     ...(keepPrevious && { placeholderData: (previous) => previous }),
   });
+}
+
+/** The error of the latest finished request. A query without data clears its own error during each new request. */
+export function useLatestError({ error, data, errorUpdateCount }: UseQueryResult): Error | null {
+  const [latest, setLatest] = useState(error);
+  if (error && error !== latest) setLatest(error);
+  return error ?? (data === undefined && errorUpdateCount > 0 ? latest : null);
 }
 
 /** Gets all that is shown again, after an action has changed something. */

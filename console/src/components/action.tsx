@@ -1,6 +1,7 @@
 import type { UseMutationResult } from '@tanstack/react-query';
 import { useMutation } from '@tanstack/react-query';
 import type { ReactNode } from 'react';
+import { useEffect, useRef } from 'react';
 import { refresh } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
 import { closeDialog, Dialog, openDialog } from './dialog.tsx';
@@ -11,10 +12,17 @@ import { showToast } from './toast.tsx';
 export function useAction(
   run: () => Promise<string | undefined>,
 ): UseMutationResult<string | undefined, Error, void> {
+  // The user may close the form before the answer arrives.
+  const isShown = useRef(false);
+  useEffect(() => {
+    isShown.current = true;
+    return () => void (isShown.current = false);
+  }, []);
   return useMutation({
     mutationFn: run,
     networkMode: 'always',
     onSuccess: (outcome) => outcome !== undefined && showToast(outcome),
+    onError: ({ message }) => !isShown.current && showToast(`The action has failed: ${message}`),
     onSettled: refresh,
   });
 }

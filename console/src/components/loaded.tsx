@@ -1,5 +1,6 @@
 import type { UseQueryResult } from '@tanstack/react-query';
 import type { ReactNode } from 'react';
+import { useLatestError } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
 import { dateTime } from '../format.ts';
 import { Notice } from './notice.tsx';
@@ -11,13 +12,13 @@ interface LoadedProps<T> {
 
 /** Shows a response, or that it is loading or has failed. After a temporary failure the old response stays, with its time. */
 export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
-  const { data, error, dataUpdatedAt, errorUpdateCount } = query;
+  const { data, dataUpdatedAt } = query;
+  const error = useLatestError(query);
   const status = statusOf(error) ?? 0;
   const isRefused = status >= 400 && status < 500 && status !== 429;
   if (error && (data === undefined || isRefused))
     return <Notice tone="danger">Could not load this: {error.message}</Notice>;
-  if (data === undefined)
-    return errorUpdateCount > 0 ? <Notice tone="danger">Trying again…</Notice> : <Loading />;
+  if (data === undefined) return <Loading />;
   return (
     <>
       {/* The banner reports a lost connection. */}

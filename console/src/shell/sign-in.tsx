@@ -16,6 +16,7 @@ export function SignIn({ refusal }: { readonly refusal: string }): ReactNode {
         <h1>Sign in to AgentHub</h1>
         {token.get() !== '' && <Notice tone="danger">The broker has refused the token: {refusal}</Notice>}
         <TokenForm />
+        {token.get() !== '' && <button onClick={() => token.set('')}>Continue without a token</button>}
         <p className="muted">
           No token yet? This prints one, and the line to add to the broker’s token file:
         </p>

@@ -1,7 +1,7 @@
 import type { ReactNode } from 'react';
 import { useState } from 'react';
 import { usePermissions } from '../../api/caller.ts';
-import { usePolled } from '../../api/polling.ts';
+import { useLatestError, usePolled } from '../../api/polling.ts';
 import { statusOf } from '../../api/request.ts';
 import type { Card, TaskRef } from '../../api/types.ts';
 import { ContentView } from '../../components/content.tsx';
@@ -20,7 +20,7 @@ export function AgentScreen(): ReactNode {
   const query = usePolled('/v1/mailboxes/{mailbox}/card', { path: { mailbox } });
   const mayPublish = usePermissions([mailbox])(mailbox, 'publish');
   const [sent, setSent] = useState<TaskRef>();
-  const hasNoCard = statusOf(query.error) === 404 || (query.isPending && query.errorUpdateCount > 0);
+  const hasNoCard = statusOf(useLatestError(query)) === 404;
   return (
     <Page
       title={mailbox || 'Agent'}

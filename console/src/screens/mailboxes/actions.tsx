@@ -46,8 +46,8 @@ function confirmPause({ mailbox: name, queued }: Mailbox): void {
     verb: 'Pause',
     children: (
       <p>
-        This holds back {plural(queued, 'queued task')} and all new ones until the mailbox is resumed. Running
-        tasks go on.
+        This holds back {backlogOf(name, queued)} and all new ones until the mailbox is resumed. Running tasks
+        go on.
       </p>
     ),
     async run() {
@@ -62,12 +62,19 @@ function confirmResume({ mailbox: name, queued }: Mailbox): void {
   confirmAction({
     title: `Resume ${mailbox}?`,
     verb: 'Resume',
-    children: <p>This releases {plural(queued, 'queued task')} to the workers. Throttles still apply.</p>,
+    children: <p>This releases {backlogOf(name, queued)} to the workers. Throttles still apply.</p>,
     async run() {
       await request('post', '/v1/mailboxes/{mailbox}/resume', { path: { mailbox } });
       return `Resumed ${mailbox}.`;
     },
   });
+}
+
+/** A pause applies to all partitions of a capability, but a row has the count of only one. */
+function backlogOf(mailbox: string, queued: number): string {
+  const others =
+    wholeMailbox(mailbox) === mailbox ? '' : ' of this partition, those of the other partitions,';
+  return `${plural(queued, 'queued task')}${others}`;
 }
 
 function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {

@@ -83,7 +83,7 @@ function plotOptions(
       y: { range: (_plot, _min, max) => [0, Math.max(1, max * 1.1)] },
     },
     axes: [
-      { ...axis, grid: { show: false }, size: 24, space: 80, values: (_plot, ticks) => ticks.map(clockTime) },
+      { ...axis, grid: { show: false }, size: 24, space: 56, values: (_plot, ticks) => ticks.map(clockTime) },
       {
         ...axis,
         grid: { stroke: '#80879a26', width: 1 },

@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react';
 import { useState } from 'react';
-import { usePolled } from '../../api/polling.ts';
+import { useLatestError, usePolled } from '../../api/polling.ts';
 import { statusOf } from '../../api/request.ts';
 import type { Task, TaskTree } from '../../api/types.ts';
 import { STATE_TONES, StateBadge } from '../../components/badge.tsx';
@@ -10,15 +10,20 @@ import { useNow } from '../../components/time.tsx';
 import { duration, number, plural } from '../../format.ts';
 import { taskHref } from '../../route.ts';
 import type { Span, TreeTask } from './tree.ts';
-import { keyOf, spansOf } from './tree.ts';
+import { isUnfinished, keyOf, spansOf } from './tree.ts';
 
 const ROWS_PER_STEP = 100;
 
 /** The tree of a task as a timeline, with the cost of each task. Nothing is shown for a task without a tree or cost. */
 export function Timeline({ task }: { readonly task: Task }): ReactNode {
   const { mailbox, id, parent } = task;
-  const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}/tree', { path: { mailbox, id } });
-  const { data: tree, error } = query;
+  const query = usePolled(
+    '/v1/mailboxes/{mailbox}/tasks/{id}/tree',
+    { path: { mailbox, id } },
+    { isFinal: ({ tasks }) => !isUnfinished(task) && !tasks.some(isUnfinished) },
+  );
+  const tree = query.data;
+  const error = useLatestError(query);
   const first = tree?.tasks[0];
   const hasTree = tree && (tree.tasks.length > 1 || parent !== undefined || first?.totalCost !== 0);
   if (!hasTree && (!error || statusOf(error) === 404)) return null;

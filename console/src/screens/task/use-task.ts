@@ -7,10 +7,15 @@ import { useTranscript } from './use-transcript.ts';
 
 /** Polls a task and follows its events. An event that changes the state updates the task at once. */
 export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcript: LiveTranscript } {
-  const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}', {
-    path,
-    query: { payload: true, explain: true, actions: true },
-  });
+  // An ended task changes until the history has its payload, and a dead letter can be replayed.
+  const query = usePolled(
+    '/v1/mailboxes/{mailbox}/tasks/{id}',
+    {
+      path,
+      query: { payload: true, explain: true, actions: true },
+    },
+    { isFinal: ({ finishedAt, payload, deadLetter }) => Boolean(finishedAt && payload && !deadLetter) },
+  );
   const transcript = useTranscript(path);
   const { refetch } = query;
   const { starts, entries, end } = transcript;
