@@ -1,0 +1,84 @@
+import { expect, test } from '@jest/globals';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { echo, hold, stepwise } from './support/handlers.ts';
+import { expectText, expectTexts, named, press, rowOf } from './support/page.ts';
+
+const TRIP = {
+  type: 'object',
+  required: ['city'],
+  properties: {
+    city: { type: 'string', title: 'City' },
+    nights: { type: 'integer', default: 2 },
+    seat: { enum: ['window', 'aisle'] },
+    extras: { type: 'array' },
+    note: { type: 'string' },
+  },
+};
+
+/** The screens Agents and Agent. */
+export function testAgents(fixture: ConsoleFixture): void {
+  test('agents have cards with their state and load, and a graph shows who sends them work', async () => {
+    const { own } = fixture;
+    await own.work('planner', hold, {
+      description: 'Plans trips',
+      tags: ['travel'],
+      concurrency: 1,
+      window: 1,
+    });
+    await own.http.get('/v1/mailboxes/translator/card', {
+      method: 'PUT',
+      body: '{"description":"Translates"}',
+    });
+    await own.expectTask(await own.publish('planner', 'first'), { state: 'running' });
+    await own.publish('planner', 'second');
+
+    const page = await fixture.open('agents');
+    const cards = named(page, 'list', 'Cards');
+    const card = (name: string) => cards.getByRole('listitem').filter({ has: named(page, 'heading', name) });
+    await expectText(card('planner'), 'Plans trips', 'travel', 'online', '1 worker · 1 running · 1 queued');
+    await expectText(card('translator'), 'Translates', 'offline');
+    await expectText(named(page, 'list', 'Connections'), 'sender sent 2 tasks to planner');
+    await expectText(rowOf(page, 'Connected agents', 'planner'), 'online', '1 of 1');
+
+    await named(page, 'searchbox', 'Name starts with').fill('tr');
+    await page.keyboard.press('Enter');
+    await expectTexts(cards.getByRole('heading'), ['translator']);
+  });
+
+  test("a form made from an agent's schema publishes a task, whose answer streams", async () => {
+    const { own } = fixture;
+    const { handler, advance } = stepwise(['Day one. ', 'Day two.']);
+    await own.work('planner', handler, { description: 'Plans trips', input: TRIP });
+
+    const page = await fixture.open('agents');
+    await named(page, 'link', 'Try planner').click();
+    await named(page, 'textbox', 'City').fill('Porto');
+    await named(page, 'combobox', 'seat').selectOption({ label: 'aisle' });
+    await named(page, 'textbox', 'extras').fill('["bike"');
+    await press(page, 'Send');
+    await expectText(page.getByRole('alert'), 'extras is not valid JSON');
+    await named(page, 'textbox', 'extras').fill('["bike"]');
+    await press(page, 'Send');
+
+    const answer = named(page, 'region', 'Answer');
+    await expectText(answer, 'Day one.', 'is running attempt 1');
+    const { tasks } = await own.get('/v1/unfinished-tasks');
+    expect(tasks.map(({ payload }) => payload.json)).toEqual([
+      { city: 'Porto', nights: 2, seat: 'aisle', extras: ['bike'] },
+    ]);
+    advance();
+    await expectText(answer, 'Day one. Day two.', 'is running attempt 1');
+    advance();
+    await expectText(answer, 'all done', 'has completed the task');
+    await named(answer, 'link', 'Open the task').click();
+    await expectTexts(page.getByRole('heading', { level: 1 }), [tasks[0].id]);
+  });
+
+  test('an agent without a schema takes free text, such as one of its examples', async () => {
+    await fixture.own.work('parrot', echo, { examples: ['Pieces of eight'] });
+    const page = await fixture.open('agent', { mailbox: 'parrot' });
+    await press(page, 'Example 1');
+    await press(page, 'Send');
+    await expectText(named(page, 'region', 'Answer'), 'succeeded', 'Pieces of eight');
+  });
+}

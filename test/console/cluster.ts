@@ -1,0 +1,53 @@
+import { expect, test } from '@jest/globals';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { Namespace } from './support/namespace.ts';
+import { confirm, expectText, expectTexts, named, press, rowsOf } from './support/page.ts';
+
+/** The screen Cluster. */
+export function testCluster(fixture: ConsoleFixture): void {
+  test('a broker can be drained, and the drain can be cancelled', async () => {
+    const count = fixture.brokers.brokers.length;
+    const admin = new Namespace('default', fixture.brokers);
+    const { id } = (await admin.get('/v1/cluster')).brokers.at(-1);
+    const expectBroker = (fields: object) =>
+      admin.expectJson('/v1/cluster', {
+        brokers: expect.arrayContaining([expect.objectContaining({ id, ...fields })]),
+      });
+    const page = await fixture.open('cluster', {}, { namespace: 'default' });
+    const rows = rowsOf(page, 'Brokers');
+    const row = rows.filter({ hasText: id });
+    const shards = named(page, 'list', `Shards of ${id}`).getByRole('listitem');
+    const share = Array(6 / count).fill(expect.stringMatching(/tasks?$/));
+    await expectTexts(rows, Array(count).fill(expect.stringContaining('serving')));
+    await expectTexts(shards, share);
+
+    await press(row, 'Drain');
+    await confirm(page, {
+      title: `Drain ${id}?`,
+      says: count === 1 ? 'No other broker can take over' : 'hands over 2 shards',
+      verb: 'Drain',
+      outcome: `Draining ${id}.`,
+    });
+    await expectBroker({ draining: true });
+    await expectText(row, /draining|drained/);
+    if (count > 1) {
+      await expectBroker({ shards: 0 });
+      await expectTexts(shards, []);
+      await expectText(named(page, 'region', 'Moves'), /Shard \d moved to/);
+      await expectTexts(
+        named(page, 'region', 'NATS').getByText('connected', { exact: true }),
+        Array(count).fill('connected'),
+      );
+    }
+
+    await press(row, 'Cancel drain');
+    await confirm(page, {
+      title: `Cancel the drain of ${id}?`,
+      verb: 'Cancel the drain',
+      outcome: 'Cancelled the drain',
+    });
+    await expectBroker({ draining: false });
+    await expectText(row, 'serving');
+    await expectTexts(shards, share);
+  });
+}

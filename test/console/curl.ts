@@ -1,0 +1,79 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { expect, test } from '@jest/globals';
+import type { ReceivedTask, TaskInput } from '../../src/client/index.ts';
+import { Inbox } from '../support/inbox.ts';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { expectText, expectTexts, press, visit } from './support/page.ts';
+
+const MAILBOX = "team/o'brien 100%";
+const QUOTES = `@it's "$(echo run)" \`echo run\` $HOME \\n !! %41 & é\nsecond line\n`;
+
+const TASKS: Readonly<Record<string, TaskInput>> = {
+  quotes: {
+    payload: QUOTES,
+    type: "it's",
+    contextId: 'a&b=c #[1-2] {x,y}',
+    priority: 'high',
+    headers: { note: `a=b, '$HOME'` },
+    serialKey: '$key',
+  },
+  controls: { payload: 'nul \0 escape \u001b[2J return \r bidi \u202e' },
+  bytes: { payload: Uint8Array.from({ length: 256 }, (_, byte) => byte), contentType: 'image/png' },
+  numbers: {
+    payload: '{"id":12345678901234567890,"price":1.10,"far":1e400}',
+    contentType: 'application/json',
+  },
+  empty: { payload: undefined },
+};
+
+/** The action "Copy as curl". */
+export function testCurl(fixture: ConsoleFixture): void {
+  test('the copied curl command publishes the same task, whatever its payload', async () => {
+    const { own } = fixture;
+    const received = new Inbox<ReceivedTask>();
+    await own.work(MAILBOX, (task) => received.push(task));
+    const page = await fixture.open('questions');
+    await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+
+    for (const [id, input] of Object.entries(TASKS)) {
+      const task = await own.publish(MAILBOX, id, input);
+      const original = await received.next();
+      await visit(page, 'task', task);
+      await expectTexts(page.getByRole('heading', { level: 1 }), [id]);
+      await press(page, 'Copy as curl');
+      const dialog = page.getByRole('dialog');
+      await press(dialog, 'Copy');
+      await expectText(dialog.getByRole('status'), 'Copied');
+      const command = await page.evaluate(() => navigator.clipboard.readText());
+      await press(dialog, 'Close');
+
+      expect(command).not.toContain(own.token);
+      expect(command).not.toMatch(/[^\P{C}\n]/u);
+      const env = { PATH: process.env['PATH'], AGENTHUB_TOKEN: own.token };
+      const { stdout } = await promisify(execFile)('sh', ['-c', command], { env });
+      expect(JSON.parse(stdout)).toEqual({ mailbox: MAILBOX, id: expect.any(String) });
+      expect(contentOf(await received.next())).toEqual(contentOf(original));
+    }
+  });
+}
+
+function contentOf({
+  payload,
+  contentType,
+  type,
+  contextId,
+  priority,
+  headers,
+  serialKey,
+}: ReceivedTask): object {
+  return {
+    payload: Buffer.from(payload).toString('latin1'),
+    contentType,
+    type,
+    contextId,
+    priority,
+    headers,
+    serialKey,
+  };
+}

@@ -1,0 +1,73 @@
+import { test } from '@jest/globals';
+import type { Locator, Page } from 'playwright-core';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { fail } from './support/handlers.ts';
+import { confirm, expectRows, expectText, press, rowOf } from './support/page.ts';
+
+const DEAD = '/v1/mailboxes/flaky/dead-letters';
+const ERRORS = { a: 'no route', b: 'no route', c: 'no route', other: 'bad address' };
+
+/** The screen Dead letters. */
+export function testDeadLetters(fixture: ConsoleFixture): void {
+  /** Opens the group "no route". The mailbox is paused, so that replayed tasks stay queued. */
+  async function openGroup(): Promise<{ page: Page; group: Locator }> {
+    const { own } = fixture;
+    await own.work('flaky', fail);
+    for (const [id, payload] of Object.entries(ERRORS)) await own.publish('flaky', id, { payload });
+    await own.expectIds(DEAD, Object.keys(ERRORS));
+    await own.http.post('/v1/mailboxes/flaky/pause');
+    const page = await fixture.open('dead-letters');
+    const groupOf = (name: string) =>
+      page.getByRole('listitem').filter({ has: page.getByRole('heading', { name }) });
+    await expectText(groupOf('bad address'), '1 task in flaky');
+    await expectText(groupOf('no route'), '3 tasks in flaky');
+    await groupOf('no route').getByText('Show the tasks').click();
+    await expectRows(page, 'Dead letters', ['a', 'b', 'c']);
+    return { page, group: groupOf('no route') };
+  }
+
+  test('one dead letter can be replayed, and so can its group', async () => {
+    const { own } = fixture;
+    const { page, group } = await openGroup();
+    await press(rowOf(page, 'Dead letters', 'b'), 'Replay');
+    await confirm(page, {
+      title: 'Replay 1 dead letter?',
+      verb: 'Replay 1 task',
+      outcome: 'Replayed 1 task.',
+    });
+    await own.expectIds('/v1/unfinished-tasks', ['b']);
+
+    await expectText(group, '2 tasks in flaky');
+    await press(group, 'Replay all');
+    await confirm(page, {
+      title: 'Replay 2 dead letters?',
+      verb: 'Replay 2 tasks',
+      outcome: 'Replayed 2 tasks.',
+    });
+    await own.expectIds('/v1/unfinished-tasks', ['a', 'b', 'c']);
+    await own.expectIds(DEAD, ['other']);
+  });
+
+  test('one dead letter can be deleted, and so can its group, except for those that arrive after the count', async () => {
+    const { own } = fixture;
+    const { page, group } = await openGroup();
+    await press(rowOf(page, 'Dead letters', 'b'), 'Delete');
+    await confirm(page, {
+      title: 'Delete 1 dead letter?',
+      verb: 'Delete 1 task',
+      outcome: 'Deleted 1 dead letter.',
+    });
+    await own.expectIds(DEAD, ['a', 'c', 'other']);
+
+    await expectText(group, '2 tasks in flaky');
+    await press(group, 'Delete all');
+    await own.http.post('/v1/mailboxes/flaky/resume');
+    await own.expectTask(await own.publish('flaky', 'late', { payload: 'no route' }), { state: 'failed' });
+    await confirm(page, {
+      title: 'Delete 2 dead letters?',
+      verb: 'Delete 2 tasks',
+      outcome: 'Deleted 2 dead letters.',
+    });
+    await own.expectIds(DEAD, ['late', 'other']);
+  });
+}

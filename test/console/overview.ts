@@ -1,0 +1,55 @@
+import { test } from '@jest/globals';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { ask, fail } from './support/handlers.ts';
+import { expectRows, expectText, expectTexts, named } from './support/page.ts';
+
+const EMPTY_STATES = {
+  Overview: ['No agent has connected yet', 'agenthub task publish upper hello'],
+  Agents: ['No agent has a card yet', '--description', 'No task has been sent', 'No worker is connected'],
+  Mailboxes: ['No mailboxes yet', 'agenthub work upper'],
+  Tasks: ['There are no unfinished tasks', 'No task has ended yet', '/v1/mailboxes/upper/tasks'],
+  Questions: ['No open questions', 'job.suspend('],
+  'Dead letters': ['No dead letters', 'agenthub work flaky'],
+};
+
+/** The screen Overview, and the navigation. */
+export function testOverview(fixture: ConsoleFixture): void {
+  test('each empty screen says what to do next, with a snippet', async () => {
+    const page = await fixture.open('nowhere');
+    await expectText(page.getByRole('main'), 'There is no such screen');
+    for (const [screen, texts] of Object.entries(EMPTY_STATES)) {
+      await named(page.getByRole('navigation'), 'link', screen).click();
+      await expectTexts(page.getByRole('heading', { level: 1 }), [screen]);
+      await expectText(page.getByRole('main'), ...texts);
+    }
+  });
+
+  test('the overview counts tasks, and links to the cause of all that needs attention', async () => {
+    const { own } = fixture;
+    await Promise.all([own.work('flaky', fail), own.work('curious', ask)]);
+    await Promise.all([own.publish('deserted', 'a'), own.publish('deserted', 'b')]);
+    await own.expectTask(await own.publish('flaky', 'c', { requester: '' }), { state: 'failed' });
+    await own.expectTask(await own.publish('curious', 'd'), { state: 'suspended' });
+
+    const page = await fixture.open('overview');
+    await expectText(
+      named(page, 'list', 'Totals'),
+      'Queued 2',
+      'Open questions 1',
+      'Dead letters 1',
+      'Workers 2',
+    );
+    await named(page, 'img', 'Tasks per second over time').waitFor();
+    const attention = named(page, 'region', 'Needs attention');
+    await expectText(attention, '2 tasks in 1 mailbox without workers', '1 dead letter', '1 open question');
+
+    await named(attention, 'link', 'deserted').first().click();
+    await expectRows(page, 'Unfinished tasks', ['a', 'b']);
+    await page.goBack();
+    await named(attention, 'link', 'flaky').click();
+    await expectText(page.getByRole('main'), 'input of c', 'Replay all');
+    await page.goBack();
+    await named(attention, 'link', 'curious').click();
+    await expectText(page.getByRole('main'), 'input of d', 'Your answer');
+  });
+}

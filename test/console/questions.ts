@@ -1,0 +1,25 @@
+import { test } from '@jest/globals';
+import type { ConsoleFixture } from './support/fixture.ts';
+import { ask } from './support/handlers.ts';
+import { expectText, expectTexts, named, press } from './support/page.ts';
+
+/** The screen Questions. */
+export function testQuestions(fixture: ConsoleFixture): void {
+  test('an answer goes to the task that has asked, and its question leaves the list', async () => {
+    const { own } = fixture;
+    await own.work('curious', ask);
+    const tea = await own.publish('curious', 'tea', { payload: 'Milk?' });
+    const seat = await own.publish('curious', 'seat', { payload: 'Window or aisle?' });
+    await own.expectIds('/v1/unfinished-tasks?state=suspended', ['tea', 'seat']);
+
+    const page = await fixture.open('questions');
+    const questions = page.getByRole('main').getByRole('listitem');
+    const question = questions.filter({ hasText: 'Milk?' });
+    await named(question, 'textbox', 'Your answer').fill('No, lemon');
+    await press(question, 'Answer');
+    await expectText(page.getByRole('status'), 'Sent the answer.');
+    await own.expectTask(tea, { result: { text: 'No, lemon' } });
+    await own.expectTask(seat, { state: 'suspended' });
+    await expectTexts(questions.getByRole('link'), ['seat']);
+  });
+}

@@ -1,0 +1,86 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, beforeEach, expect } from '@jest/globals';
+import type { Page } from 'playwright-core';
+import type { Deployment } from '../../conformance/deployment.ts';
+import type { Settings } from '../../support/broker.ts';
+import { sharedBrowser } from '../../support/browser.ts';
+import { freePort } from '../../support/nats-server.ts';
+import { Namespace } from './namespace.ts';
+import { fragmentOf, signIn, watch } from './page.ts';
+import type { User } from './users.ts';
+import { NAMESPACES, tokenOf, writeUsers } from './users.ts';
+
+/** The brokers of a suite. The browser uses `near`; agents and checks use `far`. */
+export type Brokers = Omit<Deployment, 'name'>;
+
+/** What the tests of the console share. A test fails if a page does something that {@link watch} reports. */
+export interface ConsoleFixture {
+  readonly brokers: Brokers;
+  readonly browser: ReturnType<typeof sharedBrowser>;
+  /** The namespace of the current test, which starts empty. */
+  readonly own: Namespace;
+  /** Opens a screen at the private port, and signs in. Default: as the administrator of {@link own}. */
+  open(screen: string, query?: object, as?: { user?: User; namespace?: string }): Promise<Page>;
+  /** Opens a URL, without signing in. Default: the console at the private port. */
+  load(url?: string): Promise<Page>;
+  /** Removes the tokens of a user. */
+  revoke(user: User): void;
+}
+
+/** Ports that a broker keeps when it restarts. */
+export async function fixedHttpPorts(): Promise<Settings> {
+  return { http: { port: await freePort(), privatePort: await freePort() } };
+}
+
+/** Starts the brokers and the browser for all tests of a file. */
+export function consoleFixture(deploy: (settings: Settings) => Promise<Brokers>): ConsoleFixture {
+  const browser = sharedBrowser();
+  const unused = [...NAMESPACES];
+  const problems: string[] = [];
+  let dir: string;
+  let brokers: Brokers;
+  let own: Namespace;
+
+  beforeAll(async () => {
+    dir = mkdtempSync(join(tmpdir(), 'agenthub-console-'));
+    brokers = await deploy({ shards: 6, auth: writeUsers(dir), delivery: { backoffInitialMs: '0' } });
+  });
+  beforeEach(() => {
+    own = new Namespace(unused.shift()!, brokers);
+  });
+  afterEach(async () => {
+    await own.close();
+    expect(problems.splice(0)).toEqual([]);
+  });
+  afterAll(async () => {
+    await brokers?.remove();
+    rmSync(dir, { recursive: true });
+  });
+
+  const home = (): string => `http://127.0.0.1:${brokers.near.embedded.privateHttpPort}/`;
+  const load = async (url = home()): Promise<Page> => {
+    const page = await browser.open('about:blank');
+    watch(page, new URL(url).origin, (problem) => problems.push(problem));
+    await page.goto(url);
+    return page;
+  };
+  return {
+    get brokers() {
+      return brokers;
+    },
+    get own() {
+      return own;
+    },
+    browser,
+    load,
+    async open(screen, query, { user = 'admin', namespace = own.name } = {}) {
+      const page = await load(home() + fragmentOf(screen, query));
+      await signIn(page, tokenOf(user, namespace));
+      await page.getByRole('navigation').waitFor();
+      return page;
+    },
+    revoke: (user) => void writeUsers(dir, user),
+  };
+}
