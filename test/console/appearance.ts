@@ -15,7 +15,7 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
     'in the %s theme at %i px, every screen shows hostile text as text, fits the width and passes axe',
     async (colorScheme, width) => {
       const page = await fixture.open('nowhere', {}, { namespace: 'default' });
-      await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
+      await page.emulateMedia({ colorScheme });
       await page.setViewportSize({ width, height: 844 });
       await page.evaluate(axe.source);
       const defects: string[] = [];

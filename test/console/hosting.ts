@@ -55,7 +55,9 @@ export function testHosting(fixture: ConsoleFixture): void {
       response.writeHead(200, { 'content-type': 'text/html' }).end(form);
     });
     try {
-      const foreign = await fixture.browser.open(site.origin.replace('127.0.0.1', 'other.test'));
+      const foreign = await fixture.load(site.origin.replace('127.0.0.1', 'other.test'));
+      // Unlike the console, this page is meant to contact another origin.
+      foreign.removeAllListeners('request').removeAllListeners('console');
       await foreign.evaluate(async (url) => {
         await fetch(url, { method: 'POST', mode: 'no-cors', body: 'from a script' }).catch(() => {});
       }, url);

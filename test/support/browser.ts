@@ -11,10 +11,7 @@ import { findChromium } from './chromium.ts';
 export function sharedBrowser(): { open(url: string): Promise<Page> } {
   let browser: Browser;
   beforeAll(async () => {
-    browser = await chromium.launch({
-      executablePath: findChromium(),
-      args: [`--host-resolver-rules=${HOSTS}`],
-    });
+    browser = await launchChromium();
   });
   afterEach(async () => {
     await Promise.all(browser.contexts().map((context) => context.close()));
@@ -29,6 +26,11 @@ export function sharedBrowser(): { open(url: string): Promise<Page> } {
       return page;
     },
   };
+}
+
+/** Starts the Chromium from PATH, headless. */
+export function launchChromium(): Promise<Browser> {
+  return chromium.launch({ executablePath: findChromium(), args: [`--host-resolver-rules=${HOSTS}`] });
 }
 
 /** Names that end in `.test` resolve to this machine, and no other name resolves. */

@@ -2,10 +2,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from '@jest/globals';
-import type { Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import type { Deployment } from '../../conformance/deployment.ts';
 import type { Settings } from '../../support/broker.ts';
-import { sharedBrowser } from '../../support/browser.ts';
+import { launchChromium } from '../../support/browser.ts';
 import { freePort } from '../../support/nats-server.ts';
 import { Namespace } from './namespace.ts';
 import { fragmentOf, signIn, watch } from './page.ts';
@@ -18,12 +18,11 @@ export type Brokers = Omit<Deployment, 'name'>;
 /** What the tests of the console share. A test fails if a page does something that {@link watch} reports. */
 export interface ConsoleFixture {
   readonly brokers: Brokers;
-  readonly browser: ReturnType<typeof sharedBrowser>;
   /** The namespace of the current test, which starts empty. */
   readonly own: Namespace;
   /** Opens a screen at the private port, and signs in. Default: as the administrator of {@link own}. */
   open(screen: string, query?: object, as?: { user?: User; namespace?: string }): Promise<Page>;
-  /** Opens a URL, without signing in. Default: the console at the private port. */
+  /** Opens a URL in a new browser profile, without signing in. Default: the console at the private port. */
   load(url?: string): Promise<Page>;
   /** Removes the tokens of a user. */
   revoke(user: User): void;
@@ -36,14 +35,18 @@ export async function fixedHttpPorts(): Promise<Settings> {
 
 /** Starts the brokers and the browser for all tests of a file. */
 export function consoleFixture(deploy: (settings: Settings) => Promise<Brokers>): ConsoleFixture {
-  const browser = sharedBrowser();
   const unused = [...NAMESPACES];
   const problems: string[] = [];
+  const loaded: Page[] = [];
+  let browser: Browser;
+  // Tests take turns at one tab, because a new one costs more than most of them.
+  let tab: Page | undefined;
   let dir: string;
   let brokers: Brokers;
   let own: Namespace;
 
   beforeAll(async () => {
+    browser = await launchChromium();
     dir = mkdtempSync(join(tmpdir(), 'agenthub-console-'));
     brokers = await deploy({ shards: 6, auth: writeUsers(dir), delivery: { backoffInitialMs: '0' } });
   });
@@ -51,19 +54,19 @@ export function consoleFixture(deploy: (settings: Settings) => Promise<Brokers>)
     own = new Namespace(unused.shift()!, brokers);
   });
   afterEach(async () => {
-    await own.close();
+    await Promise.all([own.close(), ...loaded.splice(0).map((page) => page.close())]);
     expect(problems.splice(0)).toEqual([]);
   });
   afterAll(async () => {
+    await browser?.close();
     await brokers?.remove();
     rmSync(dir, { recursive: true });
   });
 
   const home = (): string => `http://127.0.0.1:${brokers.near.embedded.privateHttpPort}/`;
-  const load = async (url = home()): Promise<Page> => {
-    const page = await browser.open('about:blank');
+  const newPage = async (url: string): Promise<Page> => {
+    const page = await browser.newPage();
     watch(page, new URL(url).origin, (problem) => problems.push(problem));
-    await page.goto(url);
     return page;
   };
   return {
@@ -73,10 +76,19 @@ export function consoleFixture(deploy: (settings: Settings) => Promise<Brokers>)
     get own() {
       return own;
     },
-    browser,
-    load,
+    async load(url = home()) {
+      const page = await newPage(url);
+      loaded.push(page);
+      await page.goto(url);
+      return page;
+    },
     async open(screen, query, { user = 'admin', namespace = own.name } = {}) {
-      const page = await load(home() + fragmentOf(screen, query));
+      await tab?.evaluate(() => sessionStorage.clear());
+      const page = (tab ??= await newPage(home()));
+      await page.setViewportSize({ width: 1280, height: 844 });
+      await page.emulateMedia({ colorScheme: 'light', reducedMotion: 'reduce' });
+      // Another fragment alone would not load the page again.
+      await page.goto(`${home()}?${own.name}${fragmentOf(screen, query)}`);
       await signIn(page, tokenOf(user, namespace));
       await page.getByRole('navigation').waitFor();
       return page;
