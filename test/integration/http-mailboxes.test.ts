@@ -21,7 +21,7 @@ interface Clients extends AsyncDisposable {
 
 async function clientsOf({ embedded }: TestBroker, namespace = 'default'): Promise<Clients> {
   const hub = await connect({ address: `127.0.0.1:${embedded.grpcPort}`, namespace, env: {}, logger: false });
-  const http = new HttpClient(embedded.httpPort!, { headers: { 'agenthub-namespace': namespace } });
+  const http = new HttpClient(embedded.httpPort, { headers: { 'agenthub-namespace': namespace } });
   return { hub, http, [Symbol.asyncDispose]: () => hub[Symbol.asyncDispose]() };
 }
 
@@ -267,19 +267,19 @@ describe('refusals of the routes for mailboxes and dead letters', () => {
       'DELETE /v1/mailboxes/a/tasks': 403,
       'DELETE /v1/mailboxes/b/tasks': 200,
     };
-    expect(await statuses(embedded.httpPort!, expected)).toEqual(expected);
+    expect(await statuses(embedded.httpPort, expected)).toEqual(expected);
   });
 
   test('with a private port, the public one serves neither groups nor purges', async () => {
     const { embedded } = await start({ http: { privatePort: 0 } });
     const expected = { 'GET /v1/dead-letter-groups': 404, 'DELETE /v1/mailboxes/a/tasks': 404 };
-    expect(await statuses(embedded.httpPort!, expected)).toEqual(expected);
+    expect(await statuses(embedded.httpPort, expected)).toEqual(expected);
     expect(Object.values(await statuses(embedded.privateHttpPort!, expected))).toEqual([200, 200]);
   });
 
   test('an invalid filter is refused, naming it', async () => {
     const broker = await start();
-    const http = new HttpClient(broker.embedded.httpPort!);
+    const http = new HttpClient(broker.embedded.httpPort);
     for (const [method, path, field] of [
       ['GET', '/v1/mailboxes?kind=dead', 'kind'],
       ['GET', '/v1/dead-letter-groups?mailbox=', 'mailbox'],
@@ -312,6 +312,6 @@ describe('refusals of the routes for mailboxes and dead letters', () => {
       [`DELETE /v1/mailboxes/a/dead-letters?group=${KEY}`]: 409,
       'POST /v1/mailboxes/a/dead-letters/replay?until=2020-01-01T00:00:00Z': 409,
     };
-    expect(await statuses(embedded.httpPort!, expected)).toEqual(expected);
+    expect(await statuses(embedded.httpPort, expected)).toEqual(expected);
   });
 });

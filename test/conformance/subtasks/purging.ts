@@ -48,7 +48,7 @@ export function testPurging(fixture: SubtasksFixture): void {
   test('an HTTP wait ends when its task is purged, and only a sub-task keeps a result', async () => {
     const { requester, parent, child } = await fixture.scene();
     const { embedded } = fixture.deployment.near;
-    const http = new HttpClient(embedded.httpPort!);
+    const http = new HttpClient(embedded.httpPort);
     const root = await requester.publish({ to: parent, requester: 'asker', keepResult: true });
     const sub = await requester.publish({
       to: child,
