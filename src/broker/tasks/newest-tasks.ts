@@ -59,6 +59,8 @@ export class NewestTasks {
   private readonly untilMs: number;
   /** Whether queued or delayed tasks may match. If not, a backlog is skipped without calling the filter. */
   private readonly wantsBacklog: boolean;
+  /** Whether only suspended tasks may match. Then one byte rules out each of the others. */
+  private readonly wantsOnlyQuestions: boolean;
 
   constructor(search: NewestSearch, clock: Clock) {
     this.search = search;
@@ -68,6 +70,7 @@ export class NewestTasks {
     const { states } = search.request;
     this.wantsBacklog =
       states.length === 0 || states.includes(TaskState.QUEUED) || states.includes(TaskState.DELAYED);
+    this.wantsOnlyQuestions = !this.wantsBacklog && !states.includes(TaskState.RUNNING);
   }
 
   /** Scans the shards, and calls `done` with the matches, newest first. */
@@ -113,13 +116,14 @@ export class NewestTasks {
   ): number {
     const { state, accepted, order } = owner.state.tasks;
     const { transition } = owner.uncommitted;
-    const { wantsBacklog, untilMs } = this;
+    const { wantsBacklog, wantsOnlyQuestions, untilMs } = this;
     let { sinceMs } = this;
     const { shard } = owner;
     const { after, limit } = this.search;
     const maxWork = filter.work + budget;
     const stop = Math.max(last, first - Math.ceil(budget));
     for (let slot = first; slot >= stop; slot--) {
+      if (wantsOnlyQuestions && state[slot] !== State.suspended) continue;
       const acceptedAt = accepted[slot]!;
       if (acceptedAt < sinceMs || acceptedAt >= untilMs) continue;
       if (!wantsBacklog && state[slot] === State.queued && transition[slot] !== PendingTransition.leasing)
