@@ -46,7 +46,7 @@ export function usePolled<R extends Route<'get'>>(
   {
     enabled = true,
     frozen = false,
-    intervalMs = 2000,
+    intervalMs = 5000,
     keepPrevious = false,
     isFinal,
   }: Polling<ResponseOf<'get', R>> = {},

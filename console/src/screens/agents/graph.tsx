@@ -12,7 +12,7 @@ const MAX_EDGES = 30;
 
 /** The graph of who sends work to whom. */
 export function Graph(): ReactNode {
-  const flows = usePolled('/v1/flows', {}, { intervalMs: 5000 });
+  const flows = usePolled('/v1/flows', {});
   const agents = usePolled('/v1/agents', { query: { pageSize: 500 } }, { intervalMs: 15_000 });
   return (
     <Loaded query={flows}>

@@ -7,7 +7,7 @@ import { duration, number, plural } from '../../format.ts';
 
 /** Each broker's connection to NATS, and the health of the streams. */
 export function Nats(): ReactNode {
-  const query = usePolled('/v1/nats', {}, { intervalMs: 4000 });
+  const query = usePolled('/v1/nats', {});
   return (
     <Panel title="NATS">
       <Loaded query={query}>

@@ -14,7 +14,7 @@ import { Group } from './group.tsx';
 export function DeadLettersScreen(): ReactNode {
   const mailbox = useRoute().parameters.get('mailbox') || undefined;
   const enabled = useCaller().readsAll || mailbox !== undefined;
-  const query = usePolled('/v1/dead-letter-groups', { query: { mailbox } }, { enabled, intervalMs: 5000 });
+  const query = usePolled('/v1/dead-letter-groups', { query: { mailbox } }, { enabled });
   const may = usePermissions(query.data?.groups.map((group) => group.mailbox) ?? []);
   return (
     <Page

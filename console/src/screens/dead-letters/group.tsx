@@ -62,11 +62,10 @@ export function Group(props: GroupProps): ReactNode {
 
 function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps): ReactNode {
   const pages = usePages(group);
-  const query = usePolled(
-    '/v1/mailboxes/{mailbox}/dead-letters',
-    { path: { mailbox }, query: { group, pageSize: PAGE_SIZE, pageToken: pages.token } },
-    { intervalMs: 5000 },
-  );
+  const query = usePolled('/v1/mailboxes/{mailbox}/dead-letters', {
+    path: { mailbox },
+    query: { group, pageSize: PAGE_SIZE, pageToken: pages.token },
+  });
   const one = (id: string) => ({ mailbox, count: 1, query: { id: [id] } });
   return (
     <Loaded query={query}>

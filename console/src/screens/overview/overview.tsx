@@ -17,7 +17,7 @@ import './overview.css';
 
 /** Rates, latencies and the backlog, and what needs attention. */
 export function OverviewScreen(): ReactNode {
-  const query = usePolled('/v1/overview', {});
+  const query = usePolled('/v1/overview', {}, { intervalMs: 3000 });
   return (
     <Page title="Overview" description="What your agents are doing now, and over the last ten minutes.">
       <Loaded query={query}>

@@ -20,7 +20,7 @@ export function Timeline({ task }: { readonly task: Task }): ReactNode {
   const query = usePolled(
     '/v1/mailboxes/{mailbox}/tasks/{id}/tree',
     { path: { mailbox, id } },
-    { isFinal: ({ tasks }) => !isUnfinished(task) && !tasks.some(isUnfinished) },
+    { intervalMs: 2000, isFinal: ({ tasks }) => !isUnfinished(task) && !tasks.some(isUnfinished) },
   );
   const tree = query.data;
   const error = useLatestError(query);

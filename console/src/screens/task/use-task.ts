@@ -10,11 +10,11 @@ export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcrip
   // An ended task changes until the history has its payload, and a dead letter can be replayed.
   const query = usePolled(
     '/v1/mailboxes/{mailbox}/tasks/{id}',
+    { path, query: { payload: true, explain: true, actions: true } },
     {
-      path,
-      query: { payload: true, explain: true, actions: true },
+      intervalMs: 2000,
+      isFinal: ({ finishedAt, payload, deadLetter }) => Boolean(finishedAt && payload && !deadLetter),
     },
-    { isFinal: ({ finishedAt, payload, deadLetter }) => Boolean(finishedAt && payload && !deadLetter) },
   );
   const transcript = useTranscript(path);
   const { refetch } = query;
