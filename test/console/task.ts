@@ -13,6 +13,7 @@ export function testTask(fixture: ConsoleFixture): void {
     const [status, output] = [named(page, 'region', 'Status'), named(page, 'region', 'Output')];
     await expectText(status, 'queued', 'No worker is attached to writer');
     await expectText(named(page, 'region', 'Input'), 'input of later');
+    await expectTexts(status.getByRole('link'), []);
 
     const { handler, advance } = stepwise(['Once upon ', 'a time']);
     await (await own.agent('author')).work('writer', handler);

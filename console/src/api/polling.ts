@@ -1,5 +1,5 @@
 import type { UseQueryResult } from '@tanstack/react-query';
-import { QueryClient, useQuery } from '@tanstack/react-query';
+import { QueryCache, QueryClient, useQuery } from '@tanstack/react-query';
 import { useRef, useState } from 'react';
 import { createStore, useStore } from '../store.ts';
 import { request, statusOf } from './request.ts';
@@ -13,7 +13,13 @@ const MAX_INTERVAL_MS = 30_000;
 export const isLive = createStore(true);
 
 /** The cache of all responses. */
-export const responses = new QueryClient({
+export const responses: QueryClient = new QueryClient({
+  queryCache: new QueryCache({
+    onError(error) {
+      // The token has expired or was revoked, so the sign-in form is due.
+      if (statusOf(error) === 401) void responses.invalidateQueries({ queryKey: ['caller'] });
+    },
+  }),
   defaultOptions: {
     queries: {
       retry: false,

@@ -20,7 +20,7 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
         <StateBadge state={state} />
         <p>
           {explain(task, useNow())}{' '}
-          {wait?.blockedBy !== undefined && (
+          {wait?.cause === 'serial-key' && wait.blockedBy !== undefined && (
             <a href={taskHref({ mailbox, id: wait.blockedBy })}>Open that task</a>
           )}
           {MAILBOX_CAUSES.includes(wait?.cause) && administers(caller, 'listMailboxes') && (
