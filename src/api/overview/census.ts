@@ -6,24 +6,21 @@ import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { runSliced } from '../../std/slices.ts';
 import { addAffected, emptyCounts } from './counts.ts';
-import { scanMailboxes } from './mailbox-scan.ts';
+import { visitMailboxes } from './mailbox-scan.ts';
 import type { Counts } from './messages.ts';
 
 /** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
-export function takeCensus(
+export async function takeCensus(
   { owners, shardMap }: Pick<Broker, 'owners' | 'shardMap'>,
-  clock: Pick<Clock, 'now' | 'soon'>,
+  clock: Clock,
 ): Promise<ReadonlyMap<string, Counts>> {
   const census = new Census(clock.now(), !shardMap.neverHadRules);
-  return new Promise((resolve) =>
-    scanMailboxes(
-      owners,
-      clock,
-      (owner, id) => census.add(owner, id),
-      () => resolve(census.byNamespace),
-    ),
-  );
+  const scan = visitMailboxes(owners, (owner, id) => census.add(owner, id));
+  await promised<undefined>((done) => runSliced(clock, scan, done));
+  return census.byNamespace;
 }
 
 /** The age of something that began at `since`; `undefined` if that is `Infinity`, which stands for "nothing". */

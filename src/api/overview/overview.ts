@@ -11,7 +11,7 @@ import { REPORT_FLOWS, REPORT_OVERVIEW } from './messages.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { Reporter } from './reporter.ts';
 import { mergeSamples } from './samples.ts';
-import { SharedResults } from './shared-results.ts';
+import { SharedResults } from '../shared-results.ts';
 
 /** How long the callers of one namespace share a result, in milliseconds. */
 const OVERVIEW_MAX_AGE_MS = 500;

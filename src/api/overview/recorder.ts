@@ -3,10 +3,11 @@ import type { Owner } from '../../broker/owner/owner.ts';
 import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import type { RecentLatencies } from '../../obs/sliding-histogram.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
+import { runSliced } from '../../std/slices.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 import { BacklogHistory, LargestBacklogs } from './backlogs.ts';
 import { RecentFlows } from './flows.ts';
-import { scanMailboxes } from './mailbox-scan.ts';
+import { visitMailboxes } from './mailbox-scan.ts';
 import type { FlowList } from './messages.ts';
 import type { Measurement } from './samples.ts';
 import { SAMPLE_MS, SampleHistory } from './samples.ts';
@@ -78,16 +79,13 @@ export class Recorder {
     this.#collectFlows();
     broker.metrics.flows.restart();
     const loads = new Map<string, Load>();
-    scanMailboxes(
-      broker.owners,
-      clock,
-      (owner, id) => addLoad(loads, owner, id),
-      () => {
-        this.samples.add(now, this.#measure(loads));
-        this.backlogs.add(loads);
-        this.#schedule();
-      },
-    );
+    const scan = visitMailboxes(broker.owners, (owner, id) => addLoad(loads, owner, id));
+    runSliced(clock, scan, (error) => {
+      if (error) throw error;
+      this.samples.add(now, this.#measure(loads));
+      this.backlogs.add(loads);
+      this.#schedule();
+    });
   }
 
   #measure(loads: ReadonlyMap<string, Load>): ReadonlyMap<string, Measurement> {

@@ -4,7 +4,7 @@ import { addAffected, emptyCounts, sumCounts } from './counts.ts';
 import type { BrokerReport, Counts, FlowList } from './messages.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { Recorder } from './recorder.ts';
-import { SharedResults } from './shared-results.ts';
+import { SharedResults } from '../shared-results.ts';
 
 /** How long one census serves all namespaces and all brokers that ask, in milliseconds. */
 const CENSUS_MAX_AGE_MS = 1500;

@@ -13,6 +13,7 @@ import { checkQualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { promised } from '../../std/done.ts';
+import { runSliced } from '../../std/slices.ts';
 import { invalid } from '../../std/errors.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
@@ -88,7 +89,9 @@ export class UnfinishedTasks {
     const size = pageSize(search.request.pageSize);
     const after = parseToken(search.request.pageToken);
     const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
-    new NewestTasks({ ...search, after, limit: size + 1 }, this.clock).scan(owners, (matches) => {
+    const scan = new NewestTasks({ ...search, after, limit: size + 1 }, this.clock).scan(owners);
+    runSliced(this.clock, scan, (error, matches) => {
+      if (error) return done(error, undefined);
       const rows: Row[] = [];
       let bytes = 0;
       for (const match of matches.slice(0, size).filter(stillMatches)) {

@@ -1,5 +1,6 @@
 import { State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
+import type { Sliced } from '../../std/slices.ts';
 import type { SearchTasksRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -73,17 +74,8 @@ export class NewestTasks {
     this.wantsOnlyQuestions = !this.wantsBacklog && !states.includes(TaskState.RUNNING);
   }
 
-  /** Scans the shards, and calls `done` with the matches, newest first. */
-  scan(owners: readonly Owner[], done: (matches: readonly Match[]) => void): void {
-    const slices = this.slices(owners);
-    const step = (): void => {
-      if (slices.next().done) done(this.found);
-      else this.clock.soon(step);
-    };
-    step();
-  }
-
-  private *slices(owners: readonly Owner[]): Generator<void> {
+  /** Scans the shards, and returns the matches, newest first. */
+  *scan(owners: readonly Owner[]): Sliced<readonly Match[]> {
     let budget = SLICE_WORK;
     for (const owner of owners) {
       const { newest, end } = owner.state.tasks;
@@ -104,6 +96,7 @@ export class NewestTasks {
       }
       this.trim();
     }
+    return this.found;
   }
 
   /** Scans from `first` down to `last`, or until the budget is spent. Returns the next slot. */

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { scanMailboxes } from '../../../../src/api/overview/mailbox-scan.ts';
+import { visitMailboxes } from '../../../../src/api/overview/mailbox-scan.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -15,14 +15,8 @@ test('a scan visits each mailbox once, in slices, and skips those for results an
     return owner;
   });
   const names: string[] = [];
-  let isDone = false;
-  scanMailboxes(
-    owners,
-    clock,
-    ({ state }, id) => names.push(state.mailboxes.name(id)),
-    () => (isDone = true),
-  );
-  expect([names.length, isDone]).toEqual([10_000, false]);
-  clock.run(() => isDone);
+  const scan = visitMailboxes(owners, ({ state }, id) => names.push(state.mailboxes.name(id)));
+  expect([scan.next().done, names.length]).toEqual([false, 10_000]);
+  expect([...scan]).toHaveLength(1);
   expect([names.length, new Set(names).size]).toEqual([21_000, 21_000]);
 });

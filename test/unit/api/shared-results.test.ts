@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { SharedResults } from '../../../../src/api/overview/shared-results.ts';
-import { VirtualClock } from '../../../support/clock.ts';
+import { SharedResults } from '../../../src/api/shared-results.ts';
+import { VirtualClock } from '../../support/clock.ts';
 
 const answer = (value: string) => () => Promise.resolve(value);
 
