@@ -6,6 +6,7 @@ import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { NatsConnectionState } from '../../wire/documents/nats-connection.ts';
 import { readNatsConnection, writeNatsConnection } from '../../wire/documents/nats-connection.ts';
+import { SharedResults } from '../shared-results.ts';
 import { callAll } from './call-all.ts';
 
 /** The timeout for each broker, in milliseconds. */
@@ -17,13 +18,14 @@ const CACHE_MS = 1000;
 export class NatsStatus {
   private readonly options: NatsStatusOptions;
   private readonly rpc: BrokerRpc<undefined, NatsConnectionState> | undefined;
-  private cached: { readonly at: number; readonly report: Promise<NatsReport> } | undefined;
+  private readonly reports: SharedResults<NatsReport>;
   /** The last known number of reconnects of each member. */
   private reconnects: ReadonlyMap<string, number> = new Map();
 
   constructor(options: NatsStatusOptions) {
     const { broker, natsConnection } = options;
     this.options = options;
+    this.reports = new SharedResults(options.clock, CACHE_MS);
     this.rpc =
       natsConnection &&
       broker.router.defineBrokerRpc(
@@ -49,11 +51,8 @@ export class NatsStatus {
       const message = 'NATS serves all namespaces, so its state is shown only in the default namespace';
       caller.refuse(new HubError('permission', message));
     }
-    if (!this.rpc) return { connections: [] };
-    const now = this.options.clock.elapsed();
-    if (!this.cached || now - this.cached.at >= CACHE_MS)
-      this.cached = { at: now, report: this.collect(this.rpc) };
-    return await this.cached.report;
+    const { rpc } = this;
+    return rpc ? await this.reports.get('', () => this.collect(rpc)) : { connections: [] };
   }
 
   private async collect(rpc: BrokerRpc<undefined, NatsConnectionState>): Promise<NatsReport> {

@@ -80,7 +80,7 @@ export class Recorder {
     broker.metrics.flows.restart();
     const loads = new Map<string, Load>();
     const scan = visitMailboxes(broker.owners, (owner, id) => addLoad(loads, owner, id));
-    runSliced(clock, scan, (error) => {
+    runSliced(clock, scan, (error, _ended) => {
       if (error) throw error;
       this.samples.add(now, this.#measure(loads));
       this.backlogs.add(loads);

@@ -90,7 +90,7 @@ export async function visit(page: Page, screen: string, query: object = {}): Pro
 
 /** The part of the console's URL that selects a screen. */
 export function fragmentOf(screen: string, query: object = {}): string {
-  return `#/${screen}?${new URLSearchParams({ ...query })}`;
+  return `#/${screen}?${new URLSearchParams({ ...query }).toString()}`;
 }
 
 /** Enters a token into the sign-in form. */
