@@ -29,7 +29,7 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
       }
       await visit(page, 'mailboxes');
       await press(rowOf(page, 'Mailboxes', QUEUED.mailbox), 'Purge');
-      await expectText(page.getByRole('dialog'), QUEUED.mailbox);
+      await expectText(page.getByRole('dialog'), QUEUED.mailbox.replace('\u202e', '\\u202e'));
       await inspect('dialog');
       await press(page, 'Back');
       await press(page, 'Sign out');
@@ -44,7 +44,8 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
     await named(page, 'link', RUNNING.mailbox).click();
     await named(page, 'link', RUNNING.id).click();
     await named(named(page, 'region', 'Timeline'), 'link', QUEUED.mailbox).click();
-    await expectText(named(page, 'region', 'Status'), `No worker is attached to ${QUEUED.mailbox}.`);
+    const escaped = QUEUED.mailbox.replace('\u202e', '\\u202e');
+    await expectText(named(page, 'region', 'Status'), `No worker is attached to ${escaped}.`);
     await visit(page, 'task', FAILED);
     await named(page, 'link', 'Open the dead letters').click();
     await expectTexts(page.getByRole('heading', { level: 2 }), [expect.stringContaining('error<img')]);

@@ -4,6 +4,7 @@ import type { ReactNode } from 'react';
 import { useEffect, useRef } from 'react';
 import { refresh } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
+import { escapeBidi } from '../format.ts';
 import { closeDialog, Dialog, openDialog } from './dialog.tsx';
 import { Notice } from './notice.tsx';
 import { showToast } from './toast.tsx';
@@ -33,7 +34,7 @@ export function ActionError({ error }: { readonly error: Error | null }): ReactN
   const isUnknown = statusOf(error) === 0 || statusOf(error) === 503;
   return (
     <Notice tone="danger">
-      {error.message}
+      {escapeBidi(error.message)}
       {isUnknown && '. The action may have taken effect anyway.'}
     </Notice>
   );

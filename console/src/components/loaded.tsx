@@ -2,7 +2,7 @@ import type { UseQueryResult } from '@tanstack/react-query';
 import type { ReactNode } from 'react';
 import { useLatestError } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
-import { dateTime } from '../format.ts';
+import { dateTime, escapeBidi } from '../format.ts';
 import { Notice } from './notice.tsx';
 
 interface LoadedProps<T> {
@@ -17,14 +17,14 @@ export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
   const status = statusOf(error) ?? 0;
   const isRefused = status >= 400 && status < 500 && status !== 429;
   if (error && (data === undefined || isRefused))
-    return <Notice tone="danger">Could not load this: {error.message}</Notice>;
+    return <Notice tone="danger">Could not load this: {escapeBidi(error.message)}</Notice>;
   if (data === undefined) return <Loading />;
   return (
     <>
       {/* The banner reports a lost connection. */}
       {error && status !== 0 && (
         <Notice tone="warning">
-          This is from {dateTime(dataUpdatedAt)}. The latest update has failed: {error.message}
+          This is from {dateTime(dataUpdatedAt)}. The latest update has failed: {escapeBidi(error.message)}
         </Notice>
       )}
       {children(data)}

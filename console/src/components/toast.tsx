@@ -1,6 +1,7 @@
 import { X } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { useEffect } from 'react';
+import { escapeBidi } from '../format.ts';
 import { createStore, useStore } from '../store.ts';
 import { IconButton } from './icon-button.tsx';
 
@@ -24,7 +25,7 @@ export function ToastHost(): ReactNode {
     <div role="status">
       {toast && (
         <div className="toast">
-          <span>{toast.text}</span>
+          <span>{escapeBidi(toast.text)}</span>
           <IconButton icon={X} label="Dismiss" onClick={() => current.set(undefined)} />
         </div>
       )}

@@ -55,7 +55,11 @@ const COLUMNS = [
     cell: ({ agent, client, peer }: Agent) => (
       <>
         <bdi className="one-line">{agent}</bdi>
-        <small className="one-line">{[client, peer].filter(Boolean).join(' · ')}</small>
+        <small className="one-line">
+          <bdi>{client}</bdi>
+          {client && peer && ' · '}
+          {peer}
+        </small>
       </>
     ),
   },

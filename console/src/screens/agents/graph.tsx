@@ -83,7 +83,7 @@ function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
       <ul aria-label="Connections">
         {edges.map(({ from, to, tasks }, index) => (
           <li key={index}>
-            {labelOf(from)} sent {plural(tasks, 'task')} to {to}
+            <bdi>{labelOf(from)}</bdi> sent {plural(tasks, 'task')} to <bdi>{to}</bdi>
           </li>
         ))}
       </ul>

@@ -4,6 +4,7 @@ import type { Task, WaitCause } from '../../api/types.ts';
 import { STATE_TONES, StateBadge } from '../../components/badge.tsx';
 import { Meter } from '../../components/meter.tsx';
 import { useNow } from '../../components/time.tsx';
+import { escapeBidi } from '../../format.ts';
 import { href, taskHref } from '../../route.ts';
 import { CAUSE_LABELS, explain } from './why.ts';
 
@@ -19,7 +20,7 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
       <div className="actions">
         <StateBadge state={state} />
         <p>
-          {explain(task, useNow())}{' '}
+          {escapeBidi(explain(task, useNow()))}{' '}
           {wait?.cause === 'serial-key' && wait.blockedBy !== undefined && (
             <a href={taskHref({ mailbox, id: wait.blockedBy })}>Open that task</a>
           )}
