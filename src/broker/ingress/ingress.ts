@@ -247,9 +247,10 @@ export class Ingress {
       throw tooLarge(end - start, taskBytes);
     scan.read(bytes, start, end);
     if (scan.head.kind === Kind.schedule) scan.head.notBefore = this.firstDueTime();
-    else {
-      if (scan.delay > 0) scan.head.notBefore = Math.min(MAX_DATE_MS, clock.now() + scan.delay);
-      if (scan.ttl > 0) scan.head.deadline = Math.min(MAX_DATE_MS, clock.now() + scan.ttl);
+    else if (scan.delay > 0 || scan.ttl > 0) {
+      const now = clock.now();
+      if (scan.delay > 0) scan.head.notBefore = Math.min(MAX_DATE_MS, now + scan.delay);
+      if (scan.ttl > 0) scan.head.deadline = Math.min(MAX_DATE_MS, now + scan.ttl);
     }
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
