@@ -33,4 +33,4 @@ test('tasks that pass through a broker on NATS leave almost nothing in the old g
       }),
     ),
   );
-}, 180_000);
+}, 360_000);

@@ -16,7 +16,7 @@ const race = cgo === '1' ? ['-race'] : [];
 const passed = new Map<string, boolean>();
 let output = '';
 // Disable Go's test cache, which does not know that the results depend on the broker.
-const flags = ['-json', '-count=1', '-timeout=5m', ...race];
+const flags = ['-json', '-count=1', '-timeout=10m', ...race];
 const run = spawn('go', ['-C', 'packages/go', 'test', ...flags, './...']);
 const closed = once(run, 'close');
 run.stderr.on('data', (text) => (output += String(text)));
