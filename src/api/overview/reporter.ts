@@ -1,32 +1,32 @@
 import { bareName, DEFAULT_NAMESPACE } from '../../core/namespace.ts';
-import { ageOf, takeCensus } from './census.ts';
+import { SharedResults } from '../shared-results.ts';
 import { addAffected, emptyCounts, sumCounts } from './counts.ts';
+import { ageOf, countMailboxes } from './mailbox-counter.ts';
 import type { BrokerReport, Counts, FlowList } from './messages.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { Recorder } from './recorder.ts';
-import { SharedResults } from '../shared-results.ts';
 
-/** How long one census serves all namespaces and all brokers that ask, in milliseconds. */
-const CENSUS_MAX_AGE_MS = 1500;
+/** How long the counts are cached, for all namespaces and all brokers that ask, in milliseconds. */
+const COUNTS_MAX_AGE_MS = 1500;
 
 /** Reports this broker's part of the overview and of the flows. */
 export class Reporter {
   readonly #options: RecorderOptions;
   readonly #recorder: Recorder;
-  readonly #censuses: SharedResults<ReadonlyMap<string, Counts>>;
+  readonly #counts: SharedResults<ReadonlyMap<string, Counts>>;
 
   constructor(options: RecorderOptions) {
     this.#options = options;
     this.#recorder = new Recorder(options);
-    this.#censuses = new SharedResults(options.clock, CENSUS_MAX_AGE_MS);
+    this.#counts = new SharedResults(options.clock, COUNTS_MAX_AGE_MS);
   }
 
   async overview(namespace: string): Promise<BrokerReport> {
     const { broker, clock, latencies } = this.#options;
     const shards = broker.owners.map(({ shard }) => shard);
-    // After a shard has moved, an earlier census would count it twice or not at all.
-    const census = await this.#censuses.get(shards.join(), () => takeCensus(broker, clock));
-    const counts = sumCounts([census.get(namespace) ?? emptyCounts()]);
+    // After a shard has moved, cached counts would include it twice or not at all.
+    const byNamespace = await this.#counts.get(shards.join(), () => countMailboxes(broker, clock));
+    const counts = sumCounts([byNamespace.get(namespace) ?? emptyCounts()]);
     this.#addPaused(counts, namespace);
     this.#addGrowing(counts, namespace);
     const report = { ...counts, shards, samples: this.#recorder.samples.of(namespace) };

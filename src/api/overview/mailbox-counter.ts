@@ -13,14 +13,14 @@ import { visitMailboxes } from './mailbox-scan.ts';
 import type { Counts } from './messages.ts';
 
 /** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
-export async function takeCensus(
+export async function countMailboxes(
   { owners, shardMap }: Pick<Broker, 'owners' | 'shardMap'>,
   clock: Clock,
 ): Promise<ReadonlyMap<string, Counts>> {
-  const census = new Census(clock.now(), !shardMap.neverHadRules);
-  const scan = visitMailboxes(owners, (owner, id) => census.add(owner, id));
+  const counter = new MailboxCounter(clock.now(), !shardMap.neverHadRules);
+  const scan = visitMailboxes(owners, (owner, id) => counter.add(owner, id));
   await promised<undefined>((done) => runSliced(clock, scan, done));
-  return census.byNamespace;
+  return counter.byNamespace;
 }
 
 /** The age of something that began at `since`; `undefined` if that is `Infinity`, which stands for "nothing". */
@@ -29,7 +29,7 @@ export function ageOf(since: number, now: number): number | undefined {
 }
 
 /** Reads as few names as possible, because each one misses the CPU cache. */
-class Census {
+class MailboxCounter {
   readonly byNamespace = new Map<string, Counts>();
   readonly #now: number;
   readonly #mayHavePartitions: boolean;
