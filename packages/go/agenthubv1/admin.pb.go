@@ -1710,7 +1710,7 @@ type ShardView struct {
 	// ones are refused.
 	Stalled bool `protobuf:"varint,15,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	// When the owner took it over, in Unix milliseconds. 0 if the owner does not respond.
-	OwnedSinceMs  int64 `protobuf:"varint,40,opt,name=owned_since_ms,json=ownedSinceMs,proto3" json:"owned_since_ms,omitempty"`
+	OwnedSinceMs  int64 `protobuf:"varint,16,opt,name=owned_since_ms,json=ownedSinceMs,proto3" json:"owned_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3340,7 +3340,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x04pool\x18\r \x01(\tR\x04pool\x12\x16\n" +
 	"\x06pinned\x18\x0e \x01(\tR\x06pinned\x12\x18\n" +
 	"\astalled\x18\x0f \x01(\bR\astalled\x12$\n" +
-	"\x0eowned_since_ms\x18( \x01(\x03R\fownedSinceMs\"\x13\n" +
+	"\x0eowned_since_ms\x18\x10 \x01(\x03R\fownedSinceMs\"\x13\n" +
 	"\x11ListShardsRequest\"D\n" +
 	"\x12ListShardsResponse\x12.\n" +
 	"\x06shards\x18\x01 \x03(\v2\x16.agenthub.v1.ShardViewR\x06shards\"@\n" +

@@ -611,7 +611,7 @@ type GetTaskRequest struct {
 	// Return the record of an ended task from the history. Needs `mailbox`.
 	IncludeHistory bool `protobuf:"varint,6,opt,name=include_history,json=includeHistory,proto3" json:"include_history,omitempty"`
 	// Return the failed attempts that the task's shard knows.
-	IncludeFailures bool `protobuf:"varint,40,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
+	IncludeFailures bool `protobuf:"varint,7,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -707,7 +707,7 @@ type GetTaskResponse struct {
 	Record *TaskRecord `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
 	// Set if they were requested and the caller may read the task's events: the failed attempts of an unfinished task, or
 	// the last one of a dead letter. Those of an ended task are in `record`.
-	Failures      []*AttemptFailure `protobuf:"bytes,40,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failures      []*AttemptFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2816,13 +2816,13 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\aexplain\x18\x04 \x01(\bR\aexplain\x12%\n" +
 	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
 	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\x12)\n" +
-	"\x10include_failures\x18( \x01(\bR\x0fincludeFailures\"\xfe\x01\n" +
+	"\x10include_failures\x18\a \x01(\bR\x0fincludeFailures\"\xfe\x01\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
 	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
 	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\x127\n" +
-	"\bfailures\x18( \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"G\n" +
+	"\bfailures\x18\x05 \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"G\n" +
 	"\x12GetTaskTreeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +
