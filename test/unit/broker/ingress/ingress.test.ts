@@ -199,6 +199,19 @@ describe('publishing', () => {
     expect(deadlines).toEqual([fixture.clock.now() + 500, 7, 8.64e15]);
   });
 
+  test('a delay and a time to live start at the same instant, although the clock advances', () => {
+    const fixture = new IngressHarness();
+    let now = fixture.clock.now();
+    fixture.clock.now = () => ++now;
+    const spans: number[] = [];
+    fixture.publish({ delayMs: 200, ttlMs: 500 });
+    readTasks(fixture.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+      begin() {},
+      entry: ({ deadline, notBefore }) => spans.push(deadline - notBefore),
+    });
+    expect(spans).toEqual([300]);
+  });
+
   test('an invalid task is refused with its reason, and the rest of its batch is accepted', () => {
     const fixture = new IngressHarness();
     const known = fixture.publish(
