@@ -252,7 +252,8 @@ describe('informer, queue and applier together', () => {
       const random = new SeededRandom(seed);
       const watcher = new Watcher(`suite=${suite}`);
       const { informer } = watcher;
-      const applier = new Applier(kube, silent, systemClock);
+      // After five repairs of one object, the applier pauses for a minute. On this clock the pause takes 60 ms.
+      const applier = new Applier(kube, silent, { ...systemClock, now: () => systemClock.now() * 1000 });
       const queue = new WorkQueue({ backoff: BACKOFF, random: systemRandom });
       const wanted = new Map(
         Array.from({ length: 8 }, (_, index) => labelled(`${suite}-${index}`, `wanted ${index}`, suite)).map(
