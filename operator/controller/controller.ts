@@ -45,8 +45,12 @@ export class Controller {
     return this.#queue.depth;
   }
 
-  /** Queues a key for immediate reconciliation. */
+  /**
+   * Queues a key whose objects have changed for immediate reconciliation. Its back-off starts again, because a
+   * reconciliation that fails halfway causes such changes: progress must not lengthen the next delay.
+   */
   enqueue(key: string): void {
+    this.#queue.forget(key);
     this.#queue.add(key, this.#options.clock.now());
     this.#pump();
   }

@@ -4,14 +4,14 @@ import type { Random } from '../../src/std/clock.ts';
 
 /** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {
-  /** Retry delays per key. Default: from 0.5 s, doubling up to 5 min, with 50 % jitter. */
+  /** Retry delays per key. Default: from 0.5 s, doubling up to 30 s, with 50 % jitter. */
   readonly backoff?: BackoffOptions;
   readonly random: Random;
   /** Called when a key is taken, with the time that it spent ready in the queue. */
   readonly taken?: ((waitedMs: number) => void) | undefined;
 }
 
-const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 300_000 };
+const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 30_000 };
 
 /**
  * A deduplicating queue of keys with delays and per-key backoff. A key is never processed twice concurrently.
@@ -80,7 +80,7 @@ export class WorkQueue {
     return this.#attempts.get(key) ?? 0;
   }
 
-  /** Resets the back-off of a key that has succeeded, or whose object was deleted. */
+  /** Resets the back-off of a key that has succeeded, or whose object has changed or was deleted. */
   forget(key: string): void {
     this.#attempts.delete(key);
   }
