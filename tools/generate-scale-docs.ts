@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { significant } from '../src/cli/format.ts';
+import { significant } from '../src/cli/output/format.ts';
 import { churns } from '../test/support/churn.ts';
 
 const BROKERS = 100;

@@ -4,10 +4,10 @@ import type { ByteWriter } from '../wire/codec/bytes.ts';
 import { RESERVED_SHARE } from '../log/log.ts';
 import type { Owner } from './owner/owner.ts';
 import type { ShardManager } from './shard-manager.ts';
-import type { CompactionPolicy } from './owner/compactor.ts';
-import { Compactor } from './owner/compactor.ts';
-import type { Retention } from './owner/retention.ts';
-import { RetentionSweeper } from './owner/retention.ts';
+import type { CompactionPolicy } from './owner/log/compactor.ts';
+import { Compactor } from './owner/log/compactor.ts';
+import type { Retention } from './owner/tasks/retention.ts';
+import { RetentionSweeper } from './owner/tasks/retention.ts';
 
 /** Options of {@link MaintenanceScheduler}. */
 export interface MaintenanceOptions {

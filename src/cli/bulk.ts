@@ -4,10 +4,10 @@ import { HubError } from '../std/errors.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
-import { count } from './format.ts';
-import { hintAtCapability } from './suggestions.ts';
+import { count } from './output/format.ts';
+import { hintAtCapability } from './output/suggestions.ts';
 import { checkChoice } from './options.ts';
-import { warn } from './output.ts';
+import { warn } from './output/output.ts';
 
 /**
  * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with the

@@ -7,15 +7,15 @@ import type {
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '@grpc/grpc-js';
 import { connectivityState, Metadata } from '@grpc/grpc-js';
-import type { TlsOptions } from '../client/dial.ts';
-import { callOnce, dial } from '../client/dial.ts';
-import type { UnaryMethod } from '../client/link.ts';
+import type { TlsOptions } from '../client/connection/dial.ts';
+import { callOnce, dial } from '../client/connection/dial.ts';
+import type { UnaryMethod } from '../client/connection/link.ts';
 import { READS_PAYLOAD_REFS } from '../wire/native/payload-ref.ts';
-import { unreachable } from '../client/unreachable.ts';
+import { unreachable } from '../client/connection/unreachable.ts';
 import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
-import { sendStream } from './send-stream.ts';
+import { sendStream } from './transfer/send-stream.ts';
 
 /** Addresses of the brokers of one cluster, and credentials for them. */
 export interface Target {

@@ -16,7 +16,7 @@ import type { Target } from './caller.ts';
 import type { FaultProxy } from './bench/fault-proxy.ts';
 import { Caller } from './caller.ts';
 import { createLogger } from '../server/logger.ts';
-import { Output, warn } from './output.ts';
+import { Output, warn } from './output/output.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Options that all commands accept. */

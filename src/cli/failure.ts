@@ -3,7 +3,7 @@ import { TaskFailedError } from '../client/failures.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
 import type { Screen } from '../std/terminal.ts';
 import { colorsOf, printable, printableJson } from '../std/terminal.ts';
-import { note } from './output.ts';
+import { note } from './output/output.ts';
 
 /** The command has run, but its outcome is negative, such as a denied action or lost tasks. Exit code 3. */
 export class BadOutcome extends Error {}

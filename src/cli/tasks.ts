@@ -1,18 +1,18 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
 import type { TaskQuery } from '../client/index.ts';
-import { reasonOf } from '../client/task-summary.ts';
+import { reasonOf } from '../client/queries/task-summary.ts';
 import { HubError } from '../std/errors.ts';
-import { listAllTasks, TaskInfo } from '../client/task-query.ts';
+import { listAllTasks, TaskInfo } from '../client/queries/task-query.ts';
 import { shortDuration } from '../std/duration.ts';
 import type { GetTaskRequestSchema, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
-import { bytes } from './format.ts';
-import type { Column } from './output.ts';
-import { numberColumn } from './output.ts';
-import { taskView } from './views.ts';
+import { bytes } from './output/format.ts';
+import type { Column } from './output/output.ts';
+import { numberColumn } from './output/output.ts';
+import { taskView } from './output/views.ts';
 
 /** Looks a task up; undefined if it is unknown. Without its mailbox, all unfinished tasks are searched. */
 export async function getTask(

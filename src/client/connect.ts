@@ -5,15 +5,15 @@ import type { HubError } from '../std/errors.ts';
 import { silent } from '../std/logger.ts';
 import { systemClock, systemRandom } from '../std/system.ts';
 import { invalidField, checkOptionNames, checkTimeout, name, optionNames } from './checks.ts';
-import type { TlsOptions } from './dial.ts';
-import { withEnvironment } from './environment.ts';
-import type { Token } from './grpc.ts';
-import { GrpcTransport } from './grpc.ts';
+import type { TlsOptions } from './connection/dial.ts';
+import { withEnvironment } from './connection/environment.ts';
+import type { Token } from './connection/grpc.ts';
+import { GrpcTransport } from './connection/grpc.ts';
 import { Hub } from './hub.ts';
 import type { Logger } from './logger.ts';
 import { warnings } from './logger.ts';
-import { checkNodeVersion } from './node-version.ts';
-import type { SessionState } from './session.ts';
+import { checkNodeVersion } from './connection/node-version.ts';
+import type { SessionState } from './connection/session.ts';
 import { clientTraces } from './traces.ts';
 
 /**

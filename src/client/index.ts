@@ -1,11 +1,11 @@
 /** The TypeScript SDK: the public API for programs that use AgentHub. */
 export { connect, addressFromEnv } from './connect.ts';
 export type { ConnectOptions } from './connect.ts';
-export type { TlsOptions } from './dial.ts';
+export type { TlsOptions } from './connection/dial.ts';
 export type { Logger } from './logger.ts';
 export type { Hub, Mailbox } from './hub.ts';
-export type { PublishOptions, RequestOptions } from './request.ts';
-export type { SessionState } from './session.ts';
+export type { PublishOptions, RequestOptions } from './publishing/request.ts';
+export type { SessionState } from './connection/session.ts';
 export type {
   Cancellation,
   Durability,
@@ -18,11 +18,11 @@ export type {
   TaskProgress,
   TaskResult,
 } from './messages.ts';
-export { upload } from './upload.ts';
-export type { Upload, UploadOptions } from './upload.ts';
-export type { UploadSource } from './upload-source.ts';
-export type { BusyPolicy, TaskKeys } from './task-keys.ts';
-export type { BatchOutcome, PublishOutcome, TaskHandle } from './publisher.ts';
+export { upload } from './transfers/upload.ts';
+export type { Upload, UploadOptions } from './transfers/upload.ts';
+export type { UploadSource } from './transfers/upload-source.ts';
+export type { BusyPolicy, TaskKeys } from './publishing/task-keys.ts';
+export type { BatchOutcome, PublishOutcome, TaskHandle } from './publishing/publisher.ts';
 export type {
   OpenQuestion,
   TaskCause,
@@ -31,11 +31,11 @@ export type {
   TaskRecord,
   TaskState,
   TaskWait,
-} from './task-query.ts';
-export type { ParentInput, TaskParent } from './task-parent.ts';
-export type { TaskTree, TreeTask } from './task-tree.ts';
-export type { HistoryGap, SearchFilters, TaskSearch } from './task-search.ts';
-export type { EventsOptions, StreamOptions, TaskStream } from './task-stream.ts';
+} from './queries/task-query.ts';
+export type { ParentInput, TaskParent } from './publishing/task-parent.ts';
+export type { TaskTree, TreeTask } from './queries/task-tree.ts';
+export type { HistoryGap, SearchFilters, TaskSearch } from './queries/task-search.ts';
+export type { EventsOptions, StreamOptions, TaskStream } from './events/task-stream.ts';
 export type {
   AttemptEvent,
   EndEvent,
@@ -43,27 +43,27 @@ export type {
   OutputEvent,
   QuestionEvent,
   StreamEvent,
-} from './stream-event.ts';
-export type { Content, Input } from './content.ts';
-export type { TaskRef } from './event-reader.ts';
-export type { AnswerOptions, AnswerOutcome } from './answer.ts';
-export type { QuestionHandler } from './question-responder.ts';
+} from './events/stream-event.ts';
+export type { Content, Input } from './values/content.ts';
+export type { TaskRef } from './events/event-reader.ts';
+export type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
+export type { QuestionHandler } from './publishing/question-responder.ts';
 export type { TaskContext } from './job.ts';
 export type {
   SubtaskInput,
   SubtaskOptions,
   SubtaskPublishOptions,
   SubtaskRequestOptions,
-} from './subtasks.ts';
-export type { Handler, Worker, WorkOptions } from './worker.ts';
-export type { TypedHandler, TypedTask } from './typed-handler.ts';
-export type { JsonSchema, Schema, StandardSchema } from './schema.ts';
-export type { AgentCard, CardOptions } from './card.ts';
-export type { Throttle, ThrottleLimit } from './controls.ts';
-export type { BatchHandler, BatchWorker } from './batch-worker.ts';
-export type { Delivery } from './delivery.ts';
-export type { Listener } from './listener.ts';
-export type { TaskEvent, Watcher } from './watcher.ts';
+} from './workers/subtasks.ts';
+export type { Handler, Worker, WorkOptions } from './workers/worker.ts';
+export type { TypedHandler, TypedTask } from './workers/typed-handler.ts';
+export type { JsonSchema, Schema, StandardSchema } from './values/schema.ts';
+export type { AgentCard, CardOptions } from './queries/card.ts';
+export type { Throttle, ThrottleLimit } from './queries/controls.ts';
+export type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';
+export type { Delivery } from './connection/delivery.ts';
+export type { Listener } from './workers/listener.ts';
+export type { TaskEvent, Watcher } from './events/watcher.ts';
 export { PermanentError, RetryLater, TaskFailedError } from './failures.ts';
 export type { RetryLaterOptions } from './failures.ts';
 export { HubError } from '../std/errors.ts';

@@ -2,24 +2,24 @@ import { HubError } from '../std/errors.ts';
 import type { Timer } from '../std/clock.ts';
 import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/client-batch.ts';
-import { Content, Input } from './content.ts';
-import { addCost } from './cost.ts';
-import type { Delivery } from './delivery.ts';
+import { Content, Input } from './values/content.ts';
+import { addCost } from './publishing/cost.ts';
+import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended } from './failures.ts';
-import type { LeaseWriter } from './lease-writer.ts';
+import type { LeaseWriter } from './workers/lease-writer.ts';
 import type { Logger } from './logger.ts';
 import type { ReceivedTask, TaskResult } from './messages.ts';
-import type { TaskHandle } from './publisher.ts';
-import type { Session } from './session.ts';
+import type { TaskHandle } from './publishing/publisher.ts';
+import type { Session } from './connection/session.ts';
 import type {
   SubtaskInput,
   SubtaskPublishOptions,
   SubtaskRequestOptions,
   SubtaskSender,
-} from './subtasks.ts';
-import { Subtasks } from './subtasks.ts';
+} from './workers/subtasks.ts';
+import { Subtasks } from './workers/subtasks.ts';
 import type { Processing } from './traces.ts';
-import type { WaitingHandlers } from './waiting-handlers.ts';
+import type { WaitingHandlers } from './workers/waiting-handlers.ts';
 
 /** What a handler can do while it works on a task. */
 export interface TaskContext {

@@ -17,14 +17,14 @@ import {
   text,
   time,
 } from './checks.ts';
-import { Content } from './content.ts';
-import { parseJson } from './json.ts';
-import { decodeText, encodePayload } from './payload.ts';
-import type { BusyPolicy, TaskKeys } from './task-keys.ts';
-import { BUSY_POLICIES, keyFieldsOf } from './task-keys.ts';
-import type { ParentInput, TaskParent } from './task-parent.ts';
-import { budgetOf, parentFieldsOf, parentOf } from './task-parent.ts';
-import { Upload } from './upload.ts';
+import { Content } from './values/content.ts';
+import { parseJson } from './values/json.ts';
+import { decodeText, encodePayload } from './values/payload.ts';
+import type { BusyPolicy, TaskKeys } from './publishing/task-keys.ts';
+import { BUSY_POLICIES, keyFieldsOf } from './publishing/task-keys.ts';
+import type { ParentInput, TaskParent } from './publishing/task-parent.ts';
+import { budgetOf, parentFieldsOf, parentOf } from './publishing/task-parent.ts';
+import { Upload } from './transfers/upload.ts';
 
 export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
 /** A mailbox hands out higher priorities first; `urgent` is the highest. */

@@ -10,7 +10,7 @@ import {
   TOP,
   WIDTH,
 } from '../../src/cli/bench/svg.ts';
-import { significant } from '../../src/cli/format.ts';
+import { significant } from '../../src/cli/output/format.ts';
 
 /** A chart of bars, in named groups. */
 export interface Bars {

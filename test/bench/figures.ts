@@ -1,4 +1,4 @@
-import { significant as short } from '../../src/cli/format.ts';
+import { significant as short } from '../../src/cli/output/format.ts';
 
 export { short };
 

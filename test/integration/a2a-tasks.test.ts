@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect, PermanentError } from '../../src/client/index.ts';
-import { BytesResult } from '../../src/client/payload.ts';
+import { BytesResult } from '../../src/client/values/payload.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { TestBroker } from '../support/broker.ts';
 import { brokers, sharedBroker } from '../support/broker.ts';

@@ -3,7 +3,7 @@ import { status as grpc } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { Admin, connect, PermanentError } from '../../src/client/index.ts';
-import { BytesResult } from '../../src/client/payload.ts';
+import { BytesResult } from '../../src/client/values/payload.ts';
 import { silent } from '../../src/std/logger.ts';
 import { Role, TaskState } from '../../src/wire/gen/compat/a2a_pb.ts';
 import { AgentEventSchema, AgentHub, Priority } from '../../src/wire/gen/compat/agenthub_pb.ts';

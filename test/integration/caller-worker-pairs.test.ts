@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler, Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { BytesResult } from '../../src/client/payload.ts';
+import { BytesResult } from '../../src/client/values/payload.ts';
 import { JS_CLIENTS } from '../support/a2a-clients.ts';
 import type { Agent } from '../support/a2a-server.ts';
 import { ServedMailbox } from '../support/a2a-sidecar.ts';

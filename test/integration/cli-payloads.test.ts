@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { afterAll, beforeAll, beforeEach, expect, test } from '@jest/globals';
 import { connect, upload } from '../../src/client/index.ts';
-import { BytesResult } from '../../src/client/payload.ts';
+import { BytesResult } from '../../src/client/values/payload.ts';
 import { TestBroker } from '../support/broker.ts';
 import { TestTerminal } from '../support/terminal.ts';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { CAUSES, stateOf } from '../../src/client/task-query.ts';
+import { CAUSES, stateOf } from '../../src/client/queries/task-query.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../support/broker.ts';
 import { HttpClient } from '../support/http-api.ts';

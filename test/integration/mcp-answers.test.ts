@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler, Hub } from '../../src/client/index.ts';
 import { connect, upload } from '../../src/client/index.ts';
-import { BytesResult } from '../../src/client/payload.ts';
+import { BytesResult } from '../../src/client/values/payload.ts';
 import { Registry } from '../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { TestBroker } from '../support/broker.ts';
 import { HttpMcpCaller, StdioMcpCaller, suggestedArguments } from '../support/mcp-caller.ts';

@@ -2,8 +2,8 @@ import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/prot
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Hub } from '../../src/client/hub.ts';
 import type { HubOptions } from '../../src/client/hub.ts';
-import type { EventCall, Link, LinkEvents, Transport } from '../../src/client/link.ts';
-import type { SessionState } from '../../src/client/session.ts';
+import type { EventCall, Link, LinkEvents, Transport } from '../../src/client/connection/link.ts';
+import type { SessionState } from '../../src/client/connection/session.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';
 import type { ReadEventsRequest } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';

@@ -1,6 +1,6 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { Link, LinkEvents } from '../../src/client/link.ts';
+import type { Link, LinkEvents } from '../../src/client/connection/link.ts';
 import type { ErrorCode } from '../../src/std/errors.ts';
 import { ERRORS, HubError, retryable } from '../../src/std/errors.ts';
 import { TaskState } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';

@@ -1,7 +1,7 @@
-import { Replayer } from '../../src/broker/owner/replay.ts';
-import { NO_LISTENER } from '../../src/broker/owner/state-machine.ts';
-import { writeCheckpoint } from '../../src/broker/owner/checkpoint.ts';
-import { copySlot } from '../../src/broker/owner/compactor.ts';
+import { Replayer } from '../../src/broker/owner/log/replay.ts';
+import { NO_LISTENER } from '../../src/broker/owner/log/state-machine.ts';
+import { writeCheckpoint } from '../../src/broker/owner/log/checkpoint.ts';
+import { copySlot } from '../../src/broker/owner/log/compactor.ts';
 import { idKey } from '../../src/std/hash/id-hash.ts';
 import { type Epoch, ShardState } from '../../src/core/shard/state.ts';
 import { Flag, Kind, NONE, State } from '../../src/core/shard/task-table.ts';

@@ -1,7 +1,7 @@
-import { type CompactionPolicy, Compactor } from '../../src/broker/owner/compactor.ts';
+import { type CompactionPolicy, Compactor } from '../../src/broker/owner/log/compactor.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
-import { type Retention, RetentionSweeper } from '../../src/broker/owner/retention.ts';
-import { fieldsOf } from '../../src/broker/owner/task-fields.ts';
+import { type Retention, RetentionSweeper } from '../../src/broker/owner/tasks/retention.ts';
+import { fieldsOf } from '../../src/broker/owner/tasks/task-fields.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import type { TaskFields } from '../../src/wire/native/task.ts';

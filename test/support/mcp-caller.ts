@@ -1,5 +1,5 @@
 import { PassThrough } from 'node:stream';
-import { stringifyJson } from '../../src/client/json.ts';
+import { stringifyJson } from '../../src/client/values/json.ts';
 import type { TestBroker } from './broker.ts';
 import { until } from './inbox.ts';
 import { TestTerminal } from './terminal.ts';

@@ -1,5 +1,5 @@
 import { Cancellations } from '../../src/broker/tasks/cancel.ts';
-import { fieldsOf } from '../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../src/broker/owner/tasks/task-fields.ts';
 import { Ingress } from '../../src/broker/ingress/ingress.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { Router } from '../../src/broker/rpc/router.ts';

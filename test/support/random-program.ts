@@ -1,11 +1,11 @@
 import { PermanentError, RetryLater } from '../../src/client/failures.ts';
 import type { Hub } from '../../src/client/hub.ts';
-import type { BatchWorker } from '../../src/client/batch-worker.ts';
-import type { Listener } from '../../src/client/listener.ts';
+import type { BatchWorker } from '../../src/client/workers/batch-worker.ts';
+import type { Listener } from '../../src/client/workers/listener.ts';
 import type { TaskInput } from '../../src/client/messages.ts';
-import type { TaskHandle } from '../../src/client/publisher.ts';
+import type { TaskHandle } from '../../src/client/publishing/publisher.ts';
 import type { TaskContext } from '../../src/client/job.ts';
-import type { Worker } from '../../src/client/worker.ts';
+import type { Worker } from '../../src/client/workers/worker.ts';
 import type { Clock, Timer } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { FaultyBroker } from './faulty-broker.ts';

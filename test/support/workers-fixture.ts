@@ -1,5 +1,5 @@
 import { deepEqual } from 'node:assert/strict';
-import type { Consumer, Sink } from '../../src/broker/owner/consumer.ts';
+import type { Consumer, Sink } from '../../src/broker/owner/delivery/consumer.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import type { TaskFields } from '../../src/wire/native/task-scan.ts';

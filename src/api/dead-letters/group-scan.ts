@@ -1,4 +1,4 @@
-import type { DeadLetterIndex, IndexedGroup } from '../../broker/owner/dead-letter-index.ts';
+import type { DeadLetterIndex, IndexedGroup } from '../../broker/owner/tasks/dead-letter-index.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { deadMailbox } from '../../core/mailbox-name.ts';
 import { TopList } from '../../std/collections/top-list.ts';

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts';
-import { LEASE_LOST } from '../../broker/owner/consumer.ts';
-import type { Deliveries } from '../../broker/owner/lease-table.ts';
+import { LEASE_LOST } from '../../broker/owner/delivery/consumer.ts';
+import type { Deliveries } from '../../broker/owner/delivery/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { HubError } from '../../std/errors.ts';

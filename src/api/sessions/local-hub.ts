@@ -1,5 +1,5 @@
 import { Hub } from '../../client/hub.ts';
-import type { Link, LinkEvents } from '../../client/link.ts';
+import type { Link, LinkEvents } from '../../client/connection/link.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';

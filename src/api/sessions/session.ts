@@ -1,7 +1,7 @@
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { Consumer, Progress } from '../../broker/owner/consumer.ts';
+import type { Consumer, Progress } from '../../broker/owner/delivery/consumer.ts';
 import type { Done } from '../../std/done.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
-import { settle } from '../../broker/owner/settlement.ts';
+import { settle } from '../../broker/owner/delivery/settlement.ts';
 import type { BatchItem } from '../../broker/ingress/batch-ack.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Clock } from '../../std/clock.ts';

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import { applyWrite } from '../../broker/owner/write.ts';
+import { applyWrite } from '../../broker/owner/streams/write.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
-import { fieldsOf } from '../../broker/owner/task-fields.ts';
+import { fieldsOf } from '../../broker/owner/tasks/task-fields.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import { promised } from '../../std/done.ts';

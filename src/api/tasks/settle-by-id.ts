@@ -7,11 +7,11 @@ import {
   requesterOf,
 } from '../../broker/tasks/settle-by-id.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { recipientOf } from '../../broker/owner/task-fields.ts';
+import { recipientOf } from '../../broker/owner/tasks/task-fields.ts';
 import { Presence, TaskRpc } from '../../broker/tasks/task-rpc.ts';
 import type { TaskCall, TaskResponse } from '../../broker/tasks/task-rpc.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import { PendingTransition } from '../../broker/owner/uncommitted.ts';
+import { PendingTransition } from '../../broker/owner/log/uncommitted.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec, Scoped } from '../../broker/rpc/method.ts';
 import { nothing, scoped, text } from '../../broker/rpc/method.ts';

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
-import { addresseeOf, offloadedPayloadBytes } from '../../broker/owner/task-fields.ts';
+import { addresseeOf, offloadedPayloadBytes } from '../../broker/owner/tasks/task-fields.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { message, scoped } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';

@@ -9,7 +9,7 @@ import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts
 import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
-import { historyBehind } from '../owner/stream-quota.ts';
+import { historyBehind } from '../owner/streams/stream-quota.ts';
 
 /** Results from other shards must wait when a log is this many times as large as its limit. */
 const OVERFLOW = 2;

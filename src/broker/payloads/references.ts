@@ -12,7 +12,7 @@ import { entryBody, entryBodyStart, entryKind, entryLength } from '../../wire/re
 import { readMoved } from '../../wire/records/moved-entry.ts';
 import { readTreeMessage } from '../../wire/records/tree-message.ts';
 import type { Broker } from '../broker.ts';
-import { waitForAllEnds } from '../owner/read-barrier.ts';
+import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import { json, nothing } from '../rpc/method.ts';
 import type { ShardRpc } from '../rpc/router.ts';
 

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { Owner } from '../owner/owner.ts';
-import { waitForAllEnds } from '../owner/read-barrier.ts';
+import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';

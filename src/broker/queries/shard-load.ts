@@ -5,8 +5,8 @@ import { NONE, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
 import type { Owner } from '../owner/owner.ts';
-import { fieldsOf } from '../owner/task-fields.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 
 /** The tasks and workers of a mailbox, or of a part of it. */
 export interface MailboxLoad {

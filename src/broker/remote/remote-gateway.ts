@@ -11,17 +11,17 @@ import type { LeaseId } from '../../wire/native/lease.ts';
 import { Lease } from '../../wire/native/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { TakeoverBarrier } from './takeover-barrier.ts';
-import { LEASE_LOST } from '../owner/consumer.ts';
+import { LEASE_LOST } from '../owner/delivery/consumer.ts';
 import { RemoteSession } from './remote-session.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import { bind, resize, createBinding } from '../sessions/binding.ts';
 import type { SessionRegistry } from '../sessions/registry.ts';
-import { settle } from '../owner/settlement.ts';
+import { settle } from '../owner/delivery/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
 import { WriteScan } from '../../wire/native/write-scan.ts';
-import { applyWrite } from '../owner/write.ts';
+import { applyWrite } from '../owner/streams/write.ts';
 
 /** Options of {@link RemoteGateway}. */
 export interface RemoteGatewayOptions {

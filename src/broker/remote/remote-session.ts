@@ -5,7 +5,7 @@ import type { RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../wire/native/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
-import type { Consumer, Progress } from '../owner/consumer.ts';
+import type { Consumer, Progress } from '../owner/delivery/consumer.ts';
 import type { Binding } from '../sessions/binding.ts';
 import { resume, unbind } from '../sessions/binding.ts';
 import type { RegisteredSession } from '../sessions/registry.ts';

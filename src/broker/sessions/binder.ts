@@ -9,11 +9,11 @@ import type { RelayClient } from '../remote/relay-client.ts';
 import type { Binding } from './binding.ts';
 import { bind, resize, resume, unbind } from './binding.ts';
 import type { LocalSession, SessionRegistry } from './registry.ts';
-import { settle } from '../owner/settlement.ts';
+import { settle } from '../owner/delivery/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
-import type { PoisonDetector } from '../owner/poison-detector.ts';
+import type { PoisonDetector } from '../owner/delivery/poison-detector.ts';
 import { WriteScan } from '../../wire/native/write-scan.ts';
-import { applyWrite } from '../owner/write.ts';
+import { applyWrite } from '../owner/streams/write.ts';
 
 /** Binds the attachments of local sessions to the owners of their mailboxes, local or remote. */
 export class Binder {

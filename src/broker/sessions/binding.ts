@@ -1,5 +1,5 @@
 import { replyMailbox } from '../../core/mailbox-name.ts';
-import type { Consumer, ConsumerSpec } from '../owner/consumer.ts';
+import type { Consumer, ConsumerSpec } from '../owner/delivery/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** An attachment on one shard, as its session sees it, wherever the owner is. */

@@ -6,9 +6,9 @@ import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, fieldsOf, originOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { Progress } from '../owner/consumer.ts';
+import type { Progress } from '../owner/delivery/consumer.ts';
 import type { RelayedProgress, ProgressRelay } from '../rpc/progress-relay.ts';
 import type { SessionRegistry } from './registry.ts';
 

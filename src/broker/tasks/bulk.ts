@@ -4,7 +4,7 @@ import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Broker } from '../broker.ts';
-import { addresseeOf, fieldsOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import { findTaskIn, scanTasks } from './views.ts';
 

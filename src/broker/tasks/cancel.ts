@@ -8,7 +8,7 @@ import {
   CancelTaskResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import { protobufEnvelope } from './task-envelope.ts';

@@ -10,7 +10,7 @@ import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/event-page.ts';
 import { readTaskRecord } from '../../wire/native/task-record.ts';
-import { fieldsOf } from '../owner/task-fields.ts';
+import { fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import { loadPendingRecord } from './records.ts';

@@ -9,14 +9,14 @@ import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/
 import { appendEvents, findInput } from '../../wire/native/stream-events.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import type { Owner } from '../owner/owner.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { RecordReader } from './records.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { taskNotFound } from './views.ts';
-import { waitForAllEnds } from '../owner/read-barrier.ts';
+import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 
 /** Gives suspended tasks their input, whichever broker owns their mailbox. */
 export class Inputs {

@@ -4,7 +4,7 @@ import type { Sliced } from '../../std/slices.ts';
 import type { SearchTasksRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Owner } from '../owner/owner.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Scoped } from '../rpc/method.ts';
 import { UnfinishedFilter } from './unfinished-filter.ts';
 

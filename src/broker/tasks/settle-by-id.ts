@@ -2,10 +2,10 @@ import type { PendingReply } from '../../core/shard/pending-replies.ts';
 import { bareName, broadcastMailboxFor, isIn } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
-import type { Failure } from '../owner/transitions.ts';
-import { fieldsOf, originOf } from '../owner/task-fields.ts';
+import type { Failure } from '../owner/tasks/transitions.ts';
+import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { findTaskIn } from './views.ts';
 
 /** The state of a task that an agent settles by id, without a lease. */

@@ -5,7 +5,7 @@ import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
 import { requireFeature } from '../feature-gate.ts';
 import type { Owner } from '../owner/owner.ts';
-import { waitForAllEnds } from '../owner/read-barrier.ts';
+import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import type { TaskEnvelope, TaskRequest, TaskResponse } from './task-envelope.ts';

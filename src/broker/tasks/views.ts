@@ -18,7 +18,7 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/task-fields.ts';
+import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
 import { causeOf } from './wait-reason.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';

@@ -4,8 +4,8 @@ import { acceptsType } from '../../core/shard/subscription.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, fieldsOf } from '../owner/task-fields.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** What a task is waiting for, as the API shows it. */

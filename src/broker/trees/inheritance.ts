@@ -10,7 +10,7 @@ import { levelOf, priorityOf } from '../../wire/native/task-scan.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/trace-context.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, entryBody } from '../../wire/records/entry.ts';
-import { addresseeOf, parentOf } from '../owner/task-fields.ts';
+import { addresseeOf, parentOf } from '../owner/tasks/task-fields.ts';
 
 /** W3C Trace Context requires passing on headers of this many characters. */
 const MAX_TRACE_HEADER = 512;

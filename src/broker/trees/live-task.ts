@@ -1,7 +1,7 @@
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
 import type { Owner } from '../owner/owner.ts';
-import { PendingTransition } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence } from '../tasks/task-rpc.ts';
 

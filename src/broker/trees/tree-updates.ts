@@ -6,7 +6,7 @@ import type { HubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { CancelTasks, TreeMessage } from '../../wire/records/tree-message.ts';
 import { readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
-import { parentOf } from '../owner/task-fields.ts';
+import { parentOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';

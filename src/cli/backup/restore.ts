@@ -6,7 +6,7 @@ import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { payloadRefIn } from '../../wire/native/payload-ref.ts';
 import { isSchedule } from '../../wire/native/schedule.ts';
 import type { Caller } from '../caller.ts';
-import { warn } from '../output.ts';
+import { warn } from '../output/output.ts';
 import type { Frame } from './format.ts';
 import { itemIn } from './format.ts';
 import type { PartBuffer } from './part-buffer.ts';

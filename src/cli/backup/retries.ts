@@ -4,7 +4,7 @@ import { HubError, retryable, toHubError } from '../../std/errors.ts';
 import type { Screen } from '../../std/terminal.ts';
 import type { Refusal } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
-import { note } from '../output.ts';
+import { note } from '../output/output.ts';
 
 /** How long a call is repeated while the cluster is unavailable, in milliseconds. */
 const OUTAGE_MS = 60_000;

@@ -1,9 +1,9 @@
 import type { Clock } from '../../std/clock.ts';
 import type { BackupItem } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { bytes, count } from '../format.ts';
-import type { Output } from '../output.ts';
-import { note } from '../output.ts';
-import { Progress } from '../progress.ts';
+import { bytes, count } from '../output/format.ts';
+import type { Output } from '../output/output.ts';
+import { note } from '../output/output.ts';
+import { Progress } from '../output/progress.ts';
 import type { Terminal } from '../terminal.ts';
 import { isLastPart } from './payloads.ts';
 

@@ -1,8 +1,8 @@
 import { durabilityName } from '../../client/messages.ts';
 import type { DescribeClusterResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { bytes, count, milliseconds, rate } from '../format.ts';
-import type { Output } from '../output.ts';
-import { numberColumn } from '../output.ts';
+import { bytes, count, milliseconds, rate } from '../output/format.ts';
+import type { Output } from '../output/output.ts';
+import { numberColumn } from '../output/output.ts';
 import type { LedgerTotals } from './ledger.ts';
 import type { Load } from './load.ts';
 import type { BenchPlan } from './plan.ts';

@@ -1,4 +1,4 @@
-import { significant } from '../format.ts';
+import { significant } from '../output/format.ts';
 
 /** A line of a chart. */
 export interface Series {

@@ -5,11 +5,11 @@ import { HubError } from '../../std/errors.ts';
 import type { AgentView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
-import { appendCards, deleteCard, listCards } from '../cards.ts';
+import { appendCards, deleteCard, listCards } from '../output/cards.ts';
 import type { Cli } from '../cli.ts';
-import { time } from '../format.ts';
+import { time } from '../output/format.ts';
 import { examples, integerParser } from '../options.ts';
-import { numberColumn } from '../output.ts';
+import { numberColumn } from '../output/output.ts';
 import { limited, paged } from '../paged.ts';
 
 interface Flags {

@@ -10,9 +10,9 @@ import { Retries } from '../backup/retries.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
-import { count } from '../format.ts';
+import { count } from '../output/format.ts';
 import { examples, integerParser } from '../options.ts';
-import { Output, warn } from '../output.ts';
+import { Output, warn } from '../output/output.ts';
 
 interface Flags {
   readonly dir?: string;

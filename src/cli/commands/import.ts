@@ -12,11 +12,11 @@ import type { Cli } from '../cli.ts';
 import { globalFlags } from '../cli.ts';
 import { aborted } from '../terminal.ts';
 import { BadOutcome } from '../failure.ts';
-import { count } from '../format.ts';
+import { count } from '../output/format.ts';
 import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags, examples } from '../options.ts';
-import { note } from '../output.ts';
-import { Progress } from '../progress.ts';
+import { note } from '../output/output.ts';
+import { Progress } from '../output/progress.ts';
 
 /** How long crashed brokers may still count as members of their cluster, in milliseconds. */
 const MEMBER_EXPIRY_MS = 10_000;
@@ -71,8 +71,8 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
   const source = await Promise.race([open(cli, command, config), interrupted]);
   if (source === undefined) throw interruptedError();
   try {
-    const { Transfer } = await import('../transfer.ts');
-    const { batchSender } = await import('../import-sender.ts');
+    const { Transfer } = await import('../transfer/transfer.ts');
+    const { batchSender } = await import('../transfer/import-sender.ts');
     await acquireAllShards(cli, source);
     const send = batchSender(source.broker.log, target, new Retries(cli.clock, cli.terminal.stderr, signal));
     const transfer = new Transfer(source.broker, cli.clock, async (tasks) => {

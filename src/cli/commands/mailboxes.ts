@@ -5,10 +5,10 @@ import type { MailboxView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
-import { bytes, count } from '../format.ts';
+import { bytes, count } from '../output/format.ts';
 import { examples, integerParser } from '../options.ts';
-import type { Column } from '../output.ts';
-import { numberColumn } from '../output.ts';
+import type { Column } from '../output/output.ts';
+import { numberColumn } from '../output/output.ts';
 import { limited, paged } from '../paged.ts';
 
 /** A mailbox as JSON. */

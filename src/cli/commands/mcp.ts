@@ -3,7 +3,7 @@ import type { Hub } from '../../client/index.ts';
 import { messageOf, retryable } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { durationOption, examples } from '../options.ts';
-import { warn } from '../output.ts';
+import { warn } from '../output/output.ts';
 
 interface Flags {
   readonly agent?: string;

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
-import { suggestMailbox } from '../../client/mailbox-hints.ts';
+import { suggestMailbox } from '../../client/connection/mailbox-hints.ts';
 import { hasWildcard } from '../../std/glob.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
-import { warn } from '../output.ts';
+import { warn } from '../output/output.ts';
 
 /** `agenthub pause` */
 export function addPause(program: Command, cli: Cli): void {

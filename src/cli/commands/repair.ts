@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { Cli } from '../cli.ts';
-import { count } from '../format.ts';
+import { count } from '../output/format.ts';
 import { examples } from '../options.ts';
 
 /** `agenthub repair` */

@@ -12,7 +12,7 @@ import { interruptedError, Retries } from '../backup/retries.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
-import { count } from '../format.ts';
+import { count } from '../output/format.ts';
 import { examples } from '../options.ts';
 
 const READ_BYTES = 1024 * 1024;

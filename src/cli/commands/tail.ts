@@ -1,11 +1,11 @@
 import type { Command } from 'commander';
 import type { TaskEvent } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
-import { clipped, time } from '../format.ts';
+import { clipped, time } from '../output/format.ts';
 import { examples } from '../options.ts';
-import { note } from '../output.ts';
+import { note } from '../output/output.ts';
 import { aborted } from '../terminal.ts';
-import { payloadView, payloadText } from '../views.ts';
+import { payloadView, payloadText } from '../output/views.ts';
 
 interface Flags {
   readonly type?: readonly string[];

@@ -10,17 +10,17 @@ import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
 import { aborted } from '../terminal.ts';
 import { report } from '../failure.ts';
-import { bytes, count, milliseconds, percent, rate } from '../format.ts';
+import { bytes, count, milliseconds, percent, rate } from '../output/format.ts';
 import { durationOption, examples } from '../options.ts';
-import type { Column, Output } from '../output.ts';
-import { numberColumn } from '../output.ts';
-import { messageView } from '../views.ts';
-import type { BrokerRow } from './cluster-describe.ts';
-import { brokerColumns, brokerView } from './cluster-describe.ts';
+import type { Column, Output } from '../output/output.ts';
+import { numberColumn } from '../output/output.ts';
+import { messageView } from '../output/views.ts';
+import type { BrokerRow } from './cluster/describe.ts';
+import { brokerColumns, brokerView } from './cluster/describe.ts';
 import type { MailboxRow } from './mailboxes.ts';
 import { fullestMailboxes, mailboxColumns } from './mailboxes.ts';
-import type { ShardRow } from './shards-ls.ts';
-import { SHARD_COLUMNS, shardView } from './shards-ls.ts';
+import type { ShardRow } from './shards/ls.ts';
+import { SHARD_COLUMNS, shardView } from './shards/ls.ts';
 
 interface Flags {
   readonly once?: boolean;

@@ -3,18 +3,18 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { shortDuration } from '../../std/duration.ts';
 import { HubError } from '../../std/errors.ts';
-import { checkStreamsLevel } from '../../client/feature-level.ts';
+import { checkStreamsLevel } from '../../client/connection/feature-level.ts';
 import type { ReceivedTask, TaskContext, Worker, WorkOptions } from '../../client/index.ts';
-import { a2aTargetOf, createSidecar } from '../a2a-sidecar.ts';
+import { a2aTargetOf, createSidecar } from '../work/a2a-sidecar.ts';
 import type { Cli } from '../cli.ts';
-import { count } from '../format.ts';
-import { IdleTimer } from '../idle-timer.ts';
+import { count } from '../output/format.ts';
+import { IdleTimer } from '../work/idle-timer.ts';
 import { durationOption, examples, integerParser, parseDurationArg } from '../options.ts';
-import { note } from '../output.ts';
-import { InteractiveWorker } from '../interactive-worker.ts';
-import { runCommand } from '../subprocess.ts';
+import { note } from '../output/output.ts';
+import { InteractiveWorker } from '../work/interactive-worker.ts';
+import { runCommand } from '../work/subprocess.ts';
 import { aborted } from '../terminal.ts';
-import { WorkReporter } from '../work-reporter.ts';
+import { WorkReporter } from '../work/work-reporter.ts';
 
 interface Flags {
   readonly exec?: string;

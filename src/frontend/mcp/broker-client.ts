@@ -12,7 +12,7 @@ import type {
   TaskQuery,
   TaskResult,
 } from '../../client/index.ts';
-import type { UnaryCaller } from '../../client/mailbox-hints.ts';
+import type { UnaryCaller } from '../../client/connection/mailbox-hints.ts';
 import type { TaskName } from '../../core/task-name.ts';
 
 /** The operations that the MCP tools need from a broker. The SDK's `Hub` implements and documents them. */

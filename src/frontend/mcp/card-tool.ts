@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { stringifyJson } from '../../client/json.ts';
+import { stringifyJson } from '../../client/values/json.ts';
 import type { TaskInput } from '../../client/index.ts';
 import { capabilityOf } from '../../core/mailbox-name.ts';
 import { invalid } from '../../std/errors.ts';

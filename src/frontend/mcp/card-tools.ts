@@ -1,4 +1,4 @@
-import type { UnaryCaller } from '../../client/mailbox-hints.ts';
+import type { UnaryCaller } from '../../client/connection/mailbox-hints.ts';
 import { Registry } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { CardTool } from './card-tool.ts';
 import { toolOf } from './card-tool.ts';

@@ -1,6 +1,6 @@
 /** The text of the tools that list agents and tasks. */
 import type { TaskQuery } from '../../client/index.ts';
-import { reasonOf, withoutResults } from '../../client/task-summary.ts';
+import { reasonOf, withoutResults } from '../../client/queries/task-summary.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { toHubError } from '../../std/errors.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';

@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import { Content, encodeContent } from '../../client/content.ts';
+import { Content, encodeContent } from '../../client/values/content.ts';
 import type { StreamEvent } from '../../client/index.ts';
 import { StreamEventSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { StreamEvent as WireEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';

@@ -1,4 +1,4 @@
-import { withTimeout } from '../../client/timeout.ts';
+import { withTimeout } from '../../client/async/timeout.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { CardTool } from './card-tool.ts';
 

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import { stringifyJson } from '../../client/json.ts';
+import { stringifyJson } from '../../client/values/json.ts';
 import { HubError } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
 import type { BrokerClient } from './broker-client.ts';

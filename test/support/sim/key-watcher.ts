@@ -1,8 +1,8 @@
-import type { KeySchedulerOptions } from '../../../src/broker/owner/key-scheduler.ts';
-import { KeyScheduler } from '../../../src/broker/owner/key-scheduler.ts';
-import { LeaseTable } from '../../../src/broker/owner/lease-table.ts';
-import type { TransitionsOptions } from '../../../src/broker/owner/transitions.ts';
-import { Transitions } from '../../../src/broker/owner/transitions.ts';
+import type { KeySchedulerOptions } from '../../../src/broker/owner/delivery/key-scheduler.ts';
+import { KeyScheduler } from '../../../src/broker/owner/delivery/key-scheduler.ts';
+import { LeaseTable } from '../../../src/broker/owner/delivery/lease-table.ts';
+import type { TransitionsOptions } from '../../../src/broker/owner/tasks/transitions.ts';
+import { Transitions } from '../../../src/broker/owner/tasks/transitions.ts';
 import { LEASE_BYTES, writeLease } from '../../../src/wire/native/lease.ts';
 import { FairnessChecker } from './fairness-checker.ts';
 import { leaseText } from './frames.ts';

@@ -1,11 +1,11 @@
 import { TaskImporter } from '../../../src/broker/ingress/import-export.ts';
 import { KeyMigration } from '../../../src/broker/key-migration.ts';
 import { MaintenanceScheduler } from '../../../src/broker/maintenance-scheduler.ts';
-import { KeyScheduler } from '../../../src/broker/owner/key-scheduler.ts';
-import { Migrator } from '../../../src/broker/owner/migrator.ts';
+import { KeyScheduler } from '../../../src/broker/owner/delivery/key-scheduler.ts';
+import { Migrator } from '../../../src/broker/owner/outbox/migrator.ts';
 import type { WholeTask } from '../../../src/broker/owner/offload/task-contents.ts';
-import { Overdraft } from '../../../src/broker/owner/overdraft.ts';
-import { Schedules } from '../../../src/broker/owner/schedules.ts';
+import { Overdraft } from '../../../src/broker/owner/trees/overdraft.ts';
+import { Schedules } from '../../../src/broker/owner/tasks/schedules.ts';
 import { ShardState } from '../../../src/core/shard/state.ts';
 import type { ImportedTask } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { decodeExtensions, encodeExtensions } from '../../../src/wire/records/task-snapshot.ts';

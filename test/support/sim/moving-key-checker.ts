@@ -1,8 +1,8 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { LeaseTableOptions } from '../../../src/broker/owner/lease-table.ts';
-import { LeaseTable } from '../../../src/broker/owner/lease-table.ts';
-import { NO_LISTENER } from '../../../src/broker/owner/state-machine.ts';
-import { entryOf } from '../../../src/broker/owner/task-fields.ts';
+import type { LeaseTableOptions } from '../../../src/broker/owner/delivery/lease-table.ts';
+import { LeaseTable } from '../../../src/broker/owner/delivery/lease-table.ts';
+import { NO_LISTENER } from '../../../src/broker/owner/log/state-machine.ts';
+import { entryOf } from '../../../src/broker/owner/tasks/task-fields.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../src/core/shard/task-table.ts';
 import type { Task } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';

@@ -1,5 +1,5 @@
-import { Migrator } from '../../../src/broker/owner/migrator.ts';
-import type { MigratorOptions } from '../../../src/broker/owner/migrator.ts';
+import { Migrator } from '../../../src/broker/owner/outbox/migrator.ts';
+import type { MigratorOptions } from '../../../src/broker/owner/outbox/migrator.ts';
 import { ContentCache } from '../../../src/broker/owner/offload/content-cache.ts';
 import { Offloader } from '../../../src/broker/owner/offload/offloader.ts';
 import { PackPlan } from '../../../src/broker/owner/offload/pack-plan.ts';
@@ -10,7 +10,7 @@ import type { PrefetcherOptions } from '../../../src/broker/owner/offload/prefet
 import { Prefetcher } from '../../../src/broker/owner/offload/prefetcher.ts';
 import type { WholeTask } from '../../../src/broker/owner/offload/task-contents.ts';
 import { TaskContents } from '../../../src/broker/owner/offload/task-contents.ts';
-import { entryOf } from '../../../src/broker/owner/task-fields.ts';
+import { entryOf } from '../../../src/broker/owner/tasks/task-fields.ts';
 import { OffloadedEntries } from '../../../src/core/shard/offloaded-entries.ts';
 import type { PackRange, PackUsage } from '../../../src/core/shard/packs.ts';
 import { PendingRecords } from '../../../src/core/shard/pending-records.ts';

@@ -1,6 +1,6 @@
-import { Replayer } from '../../../src/broker/owner/replay.ts';
-import type { StateListener } from '../../../src/broker/owner/state-machine.ts';
-import { NO_LISTENER } from '../../../src/broker/owner/state-machine.ts';
+import { Replayer } from '../../../src/broker/owner/log/replay.ts';
+import type { StateListener } from '../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../src/broker/owner/log/state-machine.ts';
 import { idKey } from '../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../src/core/shard/state.ts';
 import { NONE } from '../../../src/core/shard/task-table.ts';

@@ -1,9 +1,9 @@
-import { LeaseSlots } from '../../../src/broker/owner/lease-slots.ts';
-import { Gate } from '../../../src/broker/owner/gate.ts';
-import type { OutboxWriterOptions, TreeReport } from '../../../src/broker/owner/outbox-writer.ts';
-import { OutboxWriter } from '../../../src/broker/owner/outbox-writer.ts';
+import { LeaseSlots } from '../../../src/broker/owner/delivery/lease-slots.ts';
+import { Gate } from '../../../src/broker/owner/throttles/gate.ts';
+import type { OutboxWriterOptions, TreeReport } from '../../../src/broker/owner/outbox/outbox-writer.ts';
+import { OutboxWriter } from '../../../src/broker/owner/outbox/outbox-writer.ts';
 import type { OwnerOptions } from '../../../src/broker/owner/owner.ts';
-import { TreeWriter } from '../../../src/broker/owner/tree-writer.ts';
+import { TreeWriter } from '../../../src/broker/owner/trees/tree-writer.ts';
 import { ROOT, TreeLedger } from '../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../src/wire/native/result.ts';
 import type { CopiedTask } from '../../../src/wire/records/owner-record.ts';

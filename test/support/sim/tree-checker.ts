@@ -1,7 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { StateListener } from '../../../src/broker/owner/state-machine.ts';
-import { NO_LISTENER } from '../../../src/broker/owner/state-machine.ts';
-import { fieldsOf, parentOf } from '../../../src/broker/owner/task-fields.ts';
+import type { StateListener } from '../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../src/broker/owner/log/state-machine.ts';
+import { fieldsOf, parentOf } from '../../../src/broker/owner/tasks/task-fields.ts';
 import { Outcome, ShardState } from '../../../src/core/shard/state.ts';
 import { Kind } from '../../../src/core/shard/task-table.ts';
 import type { TreeLedger, TreeNode } from '../../../src/core/shard/tree-ledger.ts';

@@ -1,5 +1,5 @@
 import type { Broker, BrokerLimits } from '../../../src/broker/broker.ts';
-import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../src/broker/owner/tasks/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../src/broker/tasks/views.ts';
 import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';

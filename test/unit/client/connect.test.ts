@@ -5,9 +5,9 @@ import { createServer as createTcpServer } from 'node:net';
 import { afterAll, describe, expect, test } from '@jest/globals';
 import type { ConnectOptions } from '../../../src/client/connect.ts';
 import { addressFromEnv, connect } from '../../../src/client/connect.ts';
-import { withEnvironment } from '../../../src/client/environment.ts';
-import { checkNodeVersion } from '../../../src/client/node-version.ts';
-import { unreachable } from '../../../src/client/unreachable.ts';
+import { withEnvironment } from '../../../src/client/connection/environment.ts';
+import { checkNodeVersion } from '../../../src/client/connection/node-version.ts';
+import { unreachable } from '../../../src/client/connection/unreachable.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
 // For calls that must fail before they dial: if one dials after all, it reaches only this server.

@@ -1,7 +1,7 @@
 import { format } from 'node:util';
 import { expect, jest, test } from '@jest/globals';
 import { pino } from 'pino';
-import { guarded } from '../../../src/client/guarded.ts';
+import { guarded } from '../../../src/client/async/guarded.ts';
 import { warnings } from '../../../src/client/logger.ts';
 
 test.each([

@@ -8,7 +8,7 @@ import type { Clock } from '../../../std/clock.ts';
 import { ChurnMap } from '../../../std/collections/churn-map.ts';
 import type { Done } from '../../../std/done.ts';
 import { HubError } from '../../../std/errors.ts';
-import type { Journal } from '../journal.ts';
+import type { Journal } from '../log/journal.ts';
 import type { ContentCache } from './content-cache.ts';
 import { blobOf } from './pack-name.ts';
 

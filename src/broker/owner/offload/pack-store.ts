@@ -5,7 +5,7 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
-import type { Journal } from '../journal.ts';
+import type { Journal } from '../log/journal.ts';
 import { blobOf, packOf } from './pack-name.ts';
 import type { PackPlan } from './pack-plan.ts';
 import type { PackReader } from './pack-reader.ts';

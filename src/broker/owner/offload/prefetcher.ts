@@ -11,7 +11,7 @@ import { NO_BYTES } from '../../../wire/native/delivery.ts';
 import { withContinuation } from '../../../wire/native/stream-events.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { decodeExtensions } from '../../../wire/records/task-snapshot.ts';
-import type { Transitions } from '../transitions.ts';
+import type { Transitions } from '../tasks/transitions.ts';
 import type { ContentCache } from './content-cache.ts';
 import type { PackReader } from './pack-reader.ts';
 import type { TaskContents } from './task-contents.ts';

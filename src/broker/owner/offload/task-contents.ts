@@ -12,7 +12,7 @@ import { entryBody } from '../../../wire/records/entry.ts';
 import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
-import { encodeRecord, entryOf } from '../task-fields.ts';
+import { encodeRecord, entryOf } from '../tasks/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
 
 /** A task that refers to no pack, so that it can leave its shard. */

@@ -8,7 +8,7 @@ import { hasInexactNumber } from '../../../std/json-text.ts';
 import type { ParsedBody } from '../../../transport/http/api/json-body.ts';
 import { MalformedJsonError, parseJsonBody } from '../../../transport/http/api/json-body.ts';
 import { checkValues, MAX_DEPTH } from '../binding/values.ts';
-import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
+import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
 
 /** The JSON body of a request. */
 export class JsonBody {

@@ -7,7 +7,7 @@ import { statusOf } from '../../../transport/http/api/problem.ts';
 import type { Failure } from '../binding/errors.ts';
 import { errorInfoOf } from '../binding/errors.ts';
 import { versionOf } from '../binding/version.ts';
-import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
+import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
 import type { Binding, ErrorResponse } from './binding.ts';
 import { methodNotAllowed } from './binding.ts';
 import type { Outcome } from './invoke.ts';

@@ -3,7 +3,7 @@ import { Role } from '@a2a-js/sdk';
 import { ExtensionSupportRequiredError, RequestMalformedError, TaskNotFoundError } from '@a2a-js/sdk/errors';
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
-import { declaredIn, requiredExtensionsOf } from '../mapping/agent-card.ts';
+import { declaredIn, requiredExtensionsOf } from '../../../wire/a2a/agent-card.ts';
 
 /** The id of an input is that of its message, and may have a suffix. */
 const MAX_MESSAGE_ID_BYTES = MAX_ID_BYTES - 16;

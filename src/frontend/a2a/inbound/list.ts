@@ -2,7 +2,7 @@ import type { ListTasksRequest, ListTasksResponse, Task } from '@a2a-js/sdk';
 import { TaskState } from '@a2a-js/sdk';
 import { TaskNotFoundError } from '@a2a-js/sdk/errors';
 import type { Client } from '../../../api/client.ts';
-import type { TaskFold } from '../mapping/task-fold.ts';
+import type { TaskFold } from '../../../wire/a2a/task-fold.ts';
 import { checkHistoryLength, malformed } from './checks.ts';
 import type { TaskRow } from './task-rows.ts';
 import { taskRows } from './task-rows.ts';

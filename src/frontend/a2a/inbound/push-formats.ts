@@ -1,9 +1,9 @@
 import { StreamResponse } from '@a2a-js/sdk';
 import { V03PushNotificationSerializer } from '@a2a-js/sdk/compat/v0_3/server';
 import type { Notification, WebhookFormat } from '../../../api/webhooks/format.ts';
-import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
-import { TaskFold } from '../mapping/task-fold.ts';
-import { originOf } from '../mapping/task-origin.ts';
+import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
+import { TaskFold } from '../../../wire/a2a/task-fold.ts';
+import { originOf } from '../../../wire/a2a/task-origin.ts';
 
 /** The key in the metadata of each notification that names the task's namespace. Strict parsers refuse another field. */
 const NAMESPACE_KEY = 'agenthub.namespace';

@@ -11,11 +11,11 @@ import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
-import { A2A_MEDIA_TYPE, A2aHeader } from '../mapping/media-type.ts';
-import { isInterrupted, isTerminal } from '../mapping/messages.ts';
-import type { AddressedRequest } from '../mapping/request.ts';
-import { bodyOf, inputIdFor, inputOf } from '../mapping/request.ts';
-import { TaskFold } from '../mapping/task-fold.ts';
+import { A2A_MEDIA_TYPE, A2aHeader } from '../../../wire/a2a/media-type.ts';
+import { isInterrupted, isTerminal } from '../../../wire/a2a/messages.ts';
+import type { AddressedRequest } from '../../../wire/a2a/request.ts';
+import { bodyOf, inputIdFor, inputOf } from '../../../wire/a2a/request.ts';
+import { TaskFold } from '../../../wire/a2a/task-fold.ts';
 import { checkExtensions, checkHistoryLength, checkMessage, checkTaskId, malformed } from './checks.ts';
 import type { PushConfigs } from './push.ts';
 import type { TaskReader } from './task-reader.ts';

@@ -7,8 +7,8 @@ import { HubError, toHubError } from '../../../std/errors.ts';
 import type { GetTaskResponse, ReadEventsRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../../wire/native/event-page.ts';
-import { TaskFold } from '../mapping/task-fold.ts';
-import { originOf } from '../mapping/task-origin.ts';
+import { TaskFold } from '../../../wire/a2a/task-fold.ts';
+import { originOf } from '../../../wire/a2a/task-origin.ts';
 import { taskNotFound } from './checks.ts';
 
 /** The pause before the events are read again, for example while the shard moves, in milliseconds. */

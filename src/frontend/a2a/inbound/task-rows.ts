@@ -10,9 +10,9 @@ import {
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { A2A_MEDIA_TYPE } from '../mapping/media-type.ts';
-import { isTerminal } from '../mapping/messages.ts';
-import { outcomeOf } from '../mapping/task-fold.ts';
+import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
+import { isTerminal } from '../../../wire/a2a/messages.ts';
+import { outcomeOf } from '../../../wire/a2a/task-fold.ts';
 
 /** A2A wants a total and an order that no index has, so a list covers this many unfinished and ended tasks each. */
 const MAX_ROWS = 1000;

@@ -2,7 +2,7 @@ import type { DescMessage, DescMethod, Message, MessageInitShape, MessageShape }
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import type { PublishOutcome } from '../../../api/tasks/publisher.ts';
-import { encodeContent } from '../../../client/content.ts';
+import { encodeContent } from '../../../client/values/content.ts';
 import type {
   AnswerOptions,
   AnswerOutcome,
@@ -14,11 +14,11 @@ import type {
   TaskInput,
   TaskQuery,
 } from '../../../client/index.ts';
-import type { UnaryMethod } from '../../../client/link.ts';
+import type { UnaryMethod } from '../../../client/connection/link.ts';
 import type { Downloader } from '../../../client/messages.ts';
 import { cancellationOf, fieldsOf } from '../../../client/messages.ts';
-import { streamEventOf } from '../../../client/stream-event.ts';
-import { listAllTasks, TaskInfo } from '../../../client/task-query.ts';
+import { streamEventOf } from '../../../client/events/stream-event.ts';
+import { listAllTasks, TaskInfo } from '../../../client/queries/task-query.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import { HubError, toHubError } from '../../../std/errors.ts';
 import type { Exchange } from '../../../transport/http/api/exchange.ts';

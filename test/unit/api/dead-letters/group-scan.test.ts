@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { scanGroups } from '../../../../src/api/dead-letters/group-scan.ts';
-import { DeadLetterIndex } from '../../../../src/broker/owner/dead-letter-index.ts';
+import { DeadLetterIndex } from '../../../../src/broker/owner/tasks/dead-letter-index.ts';
 import { errorPattern } from '../../../../src/core/dead-letter-group.ts';
 import { sourceMailbox } from '../../../../src/core/mailbox-name.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/owner.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { DEFAULT_NAMESPACE } from '../../../../src/core/namespace.ts';

@@ -1,0 +1,189 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { CreditWindow } from '../../../core/credit.ts';
+import type { Attachment } from '../../../core/shard/subscription.ts';
+import type { Delivery } from '../../../wire/native/delivery.ts';
+import type { ProgressSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { LeaseId } from '../../../wire/native/lease.ts';
+
+/** How fast adaptive windows follow the speed of a worker: the time constant, in milliseconds. */
+const SMOOTHING_MS = 500;
+
+/**
+ * The receiver of an owner's deliveries: a session whose client is connected to this broker or another one.
+ *
+ * An owner never waits for a sink. It skips a sink that is not `ready`, and the sink must call `Owner.resume` when it
+ * is ready again.
+ */
+export interface Sink {
+  /** The session's id, 16 hexadecimal digits. */
+  readonly session: string;
+  /** Incremented with each connection of the session; 0 if its client can't resume it, as on the event bus. */
+  readonly incarnation: number;
+  /** The client's self-reported name, for display. */
+  readonly client: string;
+  /** Whether the client can download large payloads. Default: false. */
+  readonly readsPayloadRefs?: boolean;
+  /** Whether more can be delivered through the attachment now. */
+  ready(consumer: Consumer): boolean;
+  deliver(delivery: Delivery): void;
+  /** The session keeps a lease that predates this owner or this sink. All lease objects passed to a sink are reused. */
+  leaseKept(lease: LeaseId): void;
+  /** A lease of the session has ended. */
+  leaseEnded(lease: LeaseId): void;
+  /** The holder must stop working, because it no longer has the lease. */
+  abort(lease: LeaseId, reason: string): void;
+  /** Forwards the progress of a task that an agent of the session requested. Best effort. */
+  sendProgress(progress: Progress): void;
+}
+
+/** The abort reason for a lease that a session reports but no longer holds. */
+export const LEASE_LOST = 'the task was given to another worker, or has ended';
+
+/** A progress report for the requester of a task. */
+export type Progress = MessageInitShape<typeof ProgressSchema>;
+
+/** The properties of an attachment. */
+export interface ConsumerSpec {
+  readonly sink: Sink;
+  /** The client's number for the attachment. */
+  readonly number: number;
+  readonly listener: boolean;
+  readonly types: ReadonlySet<string>;
+  /** For listeners: the ids of the tasks to receive; empty means all. */
+  readonly taskIds: ReadonlySet<string>;
+  /** The agent that the attachment works for. */
+  readonly agent: string;
+  /** 0 means adaptive. */
+  readonly window: number;
+  /** The upper limit of the window. */
+  readonly maxWindow: number;
+  /** Unix milliseconds. */
+  readonly attachedAt: number;
+}
+
+/** A window that adapts to the worker's speed. */
+class AdaptiveWindow {
+  private readonly credit: CreditWindow;
+  private settled = 0;
+  private busyMs = 0;
+  private adaptedAt: number;
+
+  constructor({ maxWindow, attachedAt }: ConsumerSpec) {
+    this.credit = creditOf(maxWindow);
+    this.adaptedAt = attachedAt;
+  }
+
+  /** Counts a task that has ended. Returns the new window. */
+  settledOne(window: number, tookMs: number, now: number): number {
+    this.settled++;
+    this.busyMs += tookMs;
+    const elapsed = now - this.adaptedAt;
+    // The clock was set back. Start over instead of waiting for it to catch up.
+    if (elapsed < 0) this.restart(now);
+    if (this.settled < window || elapsed <= 0) return window;
+    // Little's law. The result can't be much more than the window, unless the clock was set forward.
+    this.credit.observe(Math.min(this.busyMs / elapsed, 2 * window), now);
+    this.restart(now);
+    return this.credit.window;
+  }
+
+  private restart(now: number): void {
+    this.settled = 0;
+    this.busyMs = 0;
+    this.adaptedAt = now;
+  }
+}
+
+function creditOf(bound: number): CreditWindow {
+  return new CreditWindow({ acknowledged: true, bound, smoothingMs: SMOOTHING_MS });
+}
+
+/** An attachment, as the owner of its mailbox sees it. */
+export class Consumer implements Attachment {
+  readonly id: number;
+  readonly mailbox: number;
+  readonly spec: ConsumerSpec;
+  readonly sink: Sink;
+  readonly listener: boolean;
+  readonly filtered: boolean;
+  /**
+   * A results attachment exists twice: at the agent's reply mailbox and at the session's reply queue. This is the other
+   * one.
+   */
+  sibling: Consumer | undefined;
+  /**
+   * The tasks whose leases count in this window. Tracking them costs time per task, so it starts only when the session
+   * removes an attachment that holds leases.
+   */
+  slots: Set<number> | undefined;
+  index = 0;
+  next: this | undefined;
+  previous: this | undefined;
+  /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
+  delay: { over: boolean } | undefined;
+  /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */
+  private readonly primary: Consumer;
+  private size = 0;
+  private held = 0;
+  /**
+   * Whether the window is adaptive. The object is created when the first task ends, because most attachments are idle.
+   */
+  private adaptive: AdaptiveWindow | boolean = false;
+
+  /** `id` and `mailbox` are assigned by the owner, see `Owner.attach`. */
+  constructor(id: number, mailbox: number, spec: ConsumerSpec, sibling?: Consumer) {
+    this.id = id;
+    this.mailbox = mailbox;
+    this.spec = spec;
+    this.sink = spec.sink;
+    this.listener = spec.listener;
+    this.filtered = spec.types.size > 0;
+    this.primary = sibling ?? this;
+    this.sibling = sibling;
+    if (sibling) sibling.sibling = this;
+    else this.resize(spec.window);
+  }
+
+  get session(): string {
+    return this.sink.session;
+  }
+
+  get types(): ReadonlySet<string> {
+    return this.spec.types;
+  }
+
+  /** The maximum number of tasks in flight, shared with the twin. */
+  get window(): number {
+    return this.primary.size;
+  }
+
+  /** Sets the window that the client requests; 0 means adaptive. */
+  resize(window: number): void {
+    const { primary, spec } = this;
+    if (window === 0 && primary.adaptive !== false) return;
+    primary.adaptive = window === 0;
+    primary.size = window === 0 ? creditOf(spec.maxWindow).window : Math.min(window, spec.maxWindow);
+  }
+
+  get inFlight(): number {
+    return this.primary.held;
+  }
+
+  set inFlight(tasks: number) {
+    this.primary.held = tasks;
+  }
+
+  /** The free credit, in tasks. */
+  get free(): number {
+    return Math.max(0, this.window - this.inFlight);
+  }
+
+  /** Counts a task that ended `tookMs` after its delivery, and updates an adaptive window. */
+  settledOne(tookMs: number, now: number): void {
+    const { primary } = this;
+    primary.held--;
+    if (primary.adaptive === false) return;
+    if (primary.adaptive === true) primary.adaptive = new AdaptiveWindow(this.spec);
+    primary.size = primary.adaptive.settledOne(primary.size, tookMs, now);
+  }
+}

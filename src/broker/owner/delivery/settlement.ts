@@ -1,0 +1,88 @@
+import { Kind } from '../../../core/shard/task-table.ts';
+import { HubError, invalid } from '../../../std/errors.ts';
+import { textOf } from '../../../wire/codec/bytes.ts';
+import { decode } from '../../../wire/codec/decode.ts';
+import { SuspensionSchema } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { SettlementScan } from '../../../wire/native/client-frame.ts';
+import { Verdict } from '../../../wire/native/client-frame.ts';
+import type { Lease } from '../../../wire/native/lease.ts';
+import type { ResultPayload } from '../../../wire/native/result.ts';
+import type { Holder } from '../streams/event-writer.ts';
+import type { Owner } from '../owner.ts';
+
+/**
+ * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. Only the current holder may fail,
+ * release or suspend the task. A completion is also accepted from a former holder, and the first one wins, unless the
+ * task has events: the result would not match the output, or would bypass a question.
+ *
+ * @throws HubError `precondition` if the lease has ended, or `exhausted` with a retry delay if a suspension has to wait.
+ */
+export function settle(
+  owner: Owner,
+  session: string,
+  lease: Lease,
+  scan: SettlementScan,
+  bytes: Uint8Array,
+  now: number,
+): void {
+  const { leaseTable, transitions, throttling, abortedLeases, events, trees } = owner;
+  abortedLeases.settled(lease);
+  const slot = leaseTable.slotOfLive(lease);
+  const hasEvents = events.count(slot) > 0;
+  if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
+  const { cost, suspension } = scan;
+  if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.reported(slot, cost);
+  // A suspension may be refused for a while, and its cost must count only once.
+  const refusal = suspension && addQuestion(owner, slot, { session, lease }, suspension, now);
+  if (cost !== undefined) trees.addCost(slot, cost);
+  if (refusal) {
+    // A retry would ask the same again.
+    const by = { executor: leaseTable.executor(slot), payload: undefined };
+    return transitions.deadLetter(
+      slot,
+      'rejected',
+      `the task can't be suspended: ${refusal.message}`,
+      now,
+      by,
+    );
+  }
+  if (suspension) return transitions.suspend(slot, now);
+  const { kind, mailbox } = owner.state.tasks;
+  if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
+  if (scan.verdict === Verdict.released) return transitions.requeue(slot, now, now + scan.retryAfterMs);
+  if (hasEvents) events.supersedeOutput(slot, { session, lease }, now);
+  if (scan.verdict === Verdict.completed) {
+    const isHolder = leaseTable.isHolder(slot, session, lease);
+    if (!isHolder) leaseTable.abort(slot, 'completed under another lease');
+    const executor = isHolder ? leaseTable.executor(slot) : leaseTable.agentOf(session, slot);
+    return transitions.succeed(slot, executor, payloadIn(bytes, scan), now);
+  }
+  const error = textOf(bytes, scan.errorStart, scan.errorEnd);
+  const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
+  const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
+  if (scan.retryable) transitions.retry(slot, error, scan.retryAfterMs, now, by);
+  else transitions.deadLetter(slot, 'rejected', error, now, by);
+}
+
+/** Writes the question of a suspension. Returns the error if it can never be stored, and throws any other. */
+function addQuestion(
+  { state, events }: Owner,
+  slot: number,
+  holder: Holder,
+  suspension: Uint8Array,
+  now: number,
+): HubError | undefined {
+  if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
+  try {
+    events.question(slot, holder, decode(SuspensionSchema, suspension), now);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
+    return error;
+  }
+}
+
+function payloadIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {
+  const { payloadStart, payloadEnd, payloadRef, contentTypeStart, contentTypeEnd, headers } = scan;
+  return { bytes, payloadStart, payloadEnd, payloadRef, contentTypeStart, contentTypeEnd, headers };
+}

@@ -1,0 +1,115 @@
+import type { PendingReply } from '../../../core/shard/pending-replies.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { ByteReader, ByteWriter } from '../../../wire/codec/bytes.ts';
+import type { CheckpointPart } from '../../../wire/records/owner-record.ts';
+
+/**
+ * The state that truncation would lose, as of a sequence number: the deduplication window, undropped duplicates, the
+ * outbox's high-water marks and the pending replies.
+ */
+export interface Checkpoint {
+  readonly sequence: number;
+  /** The tasks that were live at `sequence` are in this record or later ones. */
+  readonly floor: number;
+  readonly ring: Uint8Array;
+  /** Order and tag of the duplicates that have no `drop` operation yet. */
+  readonly undropped: readonly (readonly [number, number])[];
+  readonly forwarded: readonly number[];
+  readonly received: readonly number[];
+  readonly pendingReplies: readonly (readonly [string, PendingReply])[];
+  readonly repliedTasks: readonly (readonly [string, PendingReply])[];
+}
+
+/** The approximate size of a checkpoint of the current state, in bytes. */
+export function checkpointBytes({ dedup, pendingReplies, repliedTasks }: ShardState): number {
+  return dedup.size * 17 + (pendingReplies.size + repliedTasks.size) * 100;
+}
+
+/**
+ * Writes a checkpoint of the current state to an empty writer. The returned bytes are valid until the next write:
+ * `f64 sequence | f64 floor | u32 length, ring | u32 count, (f64 order, u32 tag) of each duplicate |
+ * u16 shards, f64 forwarded, f64 received of each | u32 count, (id, mailbox, type, requester) of each pending reply`.
+ * Tasks that already have their result are in the last list too, without a requester.
+ */
+export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): Uint8Array {
+  const { dedup } = state;
+  const marks = state.outbox.marks();
+  writer.f64(state.sequence);
+  writer.f64(state.floor);
+  writer.u32(dedup.ringBytes);
+  const at = writer.claim(dedup.ringBytes);
+  dedup.exportRing(writer.target.subarray(at, writer.length));
+  writer.u32(state.undropped.size);
+  for (const [order, tag] of state.undropped) {
+    writer.f64(order);
+    writer.u32(tag);
+  }
+  writer.u16(marks.forwarded.length);
+  for (const number of marks.forwarded) writer.f64(number);
+  for (const number of marks.received) writer.f64(number);
+  writer.u32(state.pendingReplies.size + state.repliedTasks.size);
+  for (const [id, { mailbox, type, requester }] of [
+    ...state.pendingReplies.entries(),
+    ...state.repliedTasks.entries(),
+  ]) {
+    writer.text(id);
+    writer.text(mailbox);
+    writer.text(type);
+    writer.text(requester);
+  }
+  return writer.written();
+}
+
+/** Reads the head of a checkpoint from its first part. Throws a RangeError if `bytes` is too short. */
+export function readCheckpointHead(bytes: Uint8Array): { readonly sequence: number; readonly floor: number } {
+  const reader = new ByteReader(bytes);
+  return { sequence: reader.f64(), floor: reader.f64() };
+}
+
+/** Reads what {@link writeCheckpoint} has written. Throws a RangeError if it is incomplete. */
+export function readCheckpoint(bytes: Uint8Array): Checkpoint {
+  const reader = new ByteReader(bytes);
+  const sequence = reader.f64();
+  const floor = reader.f64();
+  const ring = reader.take(reader.u32());
+  const undropped: [number, number][] = [];
+  for (let left = reader.u32(); left > 0; left--) undropped.push([reader.f64(), reader.u32()]);
+  const shards = reader.u16();
+  const forwarded = Array.from({ length: shards }, () => reader.f64());
+  const received = Array.from({ length: shards }, () => reader.f64());
+  const pendingReplies: [string, PendingReply][] = [];
+  const repliedTasks: [string, PendingReply][] = [];
+  for (let left = reader.u32(); left > 0; left--) {
+    const id = reader.text();
+    const reply = { mailbox: reader.text(), type: reader.text(), requester: reader.text() };
+    (reply.requester === '' ? repliedTasks : pendingReplies).push([id, reply]);
+  }
+  return { sequence, floor, ring, undropped, forwarded, received, pendingReplies, repliedTasks };
+}
+
+/**
+ * Reassembles a checkpoint that spans several records. The first part of a new checkpoint discards an incomplete one.
+ */
+export class CheckpointParts {
+  private parts: Uint8Array[] = [];
+
+  /** Whether a checkpoint is incomplete. */
+  get isIncomplete(): boolean {
+    return this.parts.length > 0;
+  }
+
+  /** Adds the next part. Returns all parts if it was the last. */
+  add([bytes, number, count]: CheckpointPart): readonly Uint8Array[] | undefined {
+    const before = number === 0 ? [] : this.parts;
+    this.parts = [];
+    if (number !== before.length) return undefined;
+    const parts = [...before, bytes];
+    if (number + 1 === count) return parts;
+    this.parts = parts;
+    return undefined;
+  }
+
+  clear(): void {
+    this.parts = [];
+  }
+}

@@ -1,0 +1,604 @@
+import type { IncomingTask, DeadLetterReason } from '../../../core/shard/state.ts';
+import type { IdKey } from '../../../std/hash/id-hash.ts';
+import { broadcastMailboxFor } from '../../../core/namespace.ts';
+import { outranks, type ShardState } from '../../../core/shard/state.ts';
+import { Flag, ENTRY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../../../core/shard/task-table.ts';
+import type { Subject } from '../../../log/log.ts';
+import { HubError } from '../../../std/errors.ts';
+import { ByteReader } from '../../../wire/codec/bytes.ts';
+import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/task-scan.ts';
+import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
+import { readMoved } from '../../../wire/records/moved-entry.ts';
+import type {
+  CheckpointPart,
+  CopiedTask,
+  OwnerOperations,
+  OutboxMessageFields,
+  TaskEnding,
+} from '../../../wire/records/owner-record.ts';
+import { readOwner, readOwnerHead } from '../../../wire/records/owner-record.ts';
+import type { TasksVisitor } from '../../../wire/records/tasks-record.ts';
+import { readTasks } from '../../../wire/records/tasks-record.ts';
+import type { TextCache } from '../../../wire/codec/text-cache.ts';
+import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
+import type { EndedRecord } from '../../../core/shard/pending-records.ts';
+import type { Extensions } from '../../../wire/records/task-snapshot.ts';
+import {
+  addFailures,
+  applyOffloading,
+  extendStream,
+  restoreSnapshot,
+} from '../../../wire/records/task-snapshot.ts';
+import { rangesOf } from '../../../core/shard/packs.ts';
+import { splitRecord } from '../../../wire/records/offloaded.ts';
+import { readTreeMessage } from '../../../wire/records/tree-message.ts';
+import { buildRecord } from '../tasks/task-fields.ts';
+
+/** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
+export interface StateListener {
+  /** A new task or result has arrived in its mailbox. */
+  arrived(slot: number): void;
+  /** A task or result has been migrated here from another shard. */
+  migratedIn(slot: number): void;
+  /** A task is back in its mailbox, because it was released, resumed or redriven. */
+  queued(slot: number): void;
+  /** A broadcast waits to be fanned out. */
+  broadcast(slot: number): void;
+  /** The lease of the task is committed. */
+  leased(slot: number): void;
+  /** It is committed that the busy policy of the task was applied. */
+  admitted(slot: number): void;
+  /** The task has new events. */
+  eventsAdded(slot: number): void;
+  /** The ledger of the task has changed. */
+  ledgerChanged(slot: number): void;
+  /** The task has a new failed attempt. */
+  failureAdded(slot: number): void;
+  /** The task waits for input. */
+  suspended(slot: number): void;
+  /** A retained task has ended, and its record has to be stored. */
+  recordAdded(record: EndedRecord): void;
+  /** The task has become a dead letter, or has been replaced by its kept result. */
+  deadLettered(slot: number): void;
+  /** The slot is about to be freed. */
+  removing(slot: number): void;
+  /** A task with a known id has arrived. The owner must write a `drop` for it. */
+  duplicate(order: number, tag: number): void;
+  /** The outbox has a new message for that shard. */
+  posted(destination: number): void;
+  /** An owner has begun a later epoch: this one, or another. */
+  epochBegan(): void;
+}
+
+/** The listener during a replay. */
+export const NO_LISTENER: StateListener = {
+  arrived() {},
+  migratedIn() {},
+  queued() {},
+  broadcast() {},
+  leased() {},
+  admitted() {},
+  eventsAdded() {},
+  ledgerChanged() {},
+  failureAdded() {},
+  suspended() {},
+  recordAdded() {},
+  deadLettered() {},
+  removing() {},
+  duplicate() {},
+  posted() {},
+  epochBegan() {},
+};
+
+/** Applies the records of a shard's log to its state. Pure: the same records always give the same state. */
+export class StateMachine implements TasksVisitor, OwnerOperations {
+  listener: StateListener = NO_LISTENER;
+  /** The latest timestamp in an owner record, in Unix milliseconds. In the future if the clock was set back. */
+  latest = 0;
+  private readonly state: ShardState;
+  private readonly textCache: TextCache;
+  private readonly key: IdKey;
+  private readonly scratch = new Entry();
+  private readonly incoming: IncomingTask = {
+    order: 0,
+    tag: 0,
+    mailbox: 0,
+    type: 0,
+    kind: 0,
+    priority: 0,
+    flags: 0,
+    a: 0,
+    b: 0,
+    c: 0,
+    d: 0,
+    accepted: 0,
+    notBefore: 0,
+    deadline: 0,
+    batch: 0,
+    offset: 0,
+    length: 0,
+  };
+  private sequence = 0;
+  private bytes: Uint8Array = new Uint8Array(0);
+  private batch = NONE;
+  private tag = 0;
+  private now = 0;
+  private names: readonly string[] = [];
+  /** The mailbox and type ids of the record's names, looked up lazily. */
+  private mailboxIds: number[] = [];
+  private typeIds: number[] = [];
+  /** Number of tasks that the current owner record has fanned out so far. */
+  private fanoutCount = 0;
+  /** The entry of the latest outbox message in the current record. */
+  private posted: Uint8Array | undefined;
+  /** The parts of the checkpoint that is being applied. */
+  private readonly parts = new CheckpointParts();
+
+  /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
+  constructor(state: ShardState, textCache: TextCache, key: IdKey) {
+    this.state = state;
+    this.key = key;
+    this.textCache = textCache;
+  }
+
+  /**
+   * Applies a record.
+   *
+   * @throws HubError `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part before the
+   * unreadable position has been applied.
+   */
+  apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
+    const { state } = this;
+    state.sequence = sequence;
+    this.sequence = sequence;
+    this.bytes = bytes;
+    this.batch = NONE;
+    // An empty record is the placeholder that a repair writes for a lost one.
+    if (bytes.length === 0) return;
+    try {
+      if (subject === 'tasks') readTasks(bytes, this.scratch, this.textCache, this);
+      else this.applyOwner();
+    } catch (error) {
+      if (error instanceof HubError) throw error;
+      throw new HubError('corrupt', `record ${sequence} can't be read`, { cause: error });
+    } finally {
+      for (const id of this.mailboxIds) if (id !== undefined) state.mailboxes.release(id);
+      for (const id of this.typeIds) if (id !== undefined) state.types.release(id);
+      this.mailboxIds = [];
+      this.typeIds = [];
+      this.posted = undefined;
+      if (this.batch !== NONE) state.batches.release(this.batch);
+    }
+  }
+
+  /**
+   * Registers the id of a task that was added before the deduplication window was restored. Drops the task if it is a
+   * duplicate.
+   */
+  registerId(slot: number): void {
+    const { tasks, batches, mailboxes } = this.state;
+    this.scratch.read(new ByteReader(batches.bytes(tasks.batch[slot]!)), tasks.offset[slot]!);
+    const { a, b, c, d } = this.scratch;
+    // A copy of a broadcast stores the entry of the broadcast, with the broadcast's hash.
+    const copy = (tasks.flags[slot]! & Flag.once) !== 0;
+    const first = copy ? copyHash(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
+    const other = this.slotOf(first, b, c, d);
+    const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, this.bodyOf(slot));
+    // Without a checkpoint, no record has decided yet which of the two to drop.
+    if (isNewer) this.dropDuplicate(other);
+    if (isNewer || other === NONE) this.state.registerId(slot, first, b, c, d);
+    else this.dropDuplicate(slot);
+  }
+
+  /** Call after {@link registerId}. Forgets the slices of broadcasts whose end the replay could not apply. */
+  pruneBroadcasts(): void {
+    this.state.partialBroadcasts.prune((hash) => this.broadcastSequence(hash));
+  }
+
+  /** The sequence number of the first record of the unfinished broadcast with this id hash, or `Infinity`. */
+  private broadcastSequence(hash: Uint32Array): number {
+    const { kind, state, order } = this.state.tasks;
+    const slot = this.slotOf(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    const isUnfinished = slot !== NONE && kind[slot] === Kind.broadcast && state[slot] === State.queued;
+    return isUnfinished ? sequenceOf(order[slot]!) : Infinity;
+  }
+
+  private forgetSlices(slot: number): void {
+    const { tasks, batches, partialBroadcasts } = this.state;
+    if (tasks.kind[slot] === Kind.broadcast)
+      partialBroadcasts.delete(entryHash(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+  }
+
+  private applyOwner(): void {
+    const { state } = this;
+    const head = readOwnerHead(this.bytes);
+    state.ownerSequence = this.sequence;
+    if (outranks(state.epoch, head.epoch)) return;
+    const begins = outranks(head.epoch, state.epoch);
+    state.epoch = head.epoch;
+    if (begins) this.listener.epochBegan();
+    this.tag = head.tag;
+    this.now = head.now;
+    this.latest = Math.max(this.latest, head.now);
+    this.fanoutCount = 0;
+    readOwner(this.bytes, this.textCache, this);
+  }
+
+  begin(tag: number, accepted: number, entries: number, names: readonly string[]): void {
+    this.tag = tag;
+    this.incoming.accepted = accepted;
+    this.names = names;
+    this.batch = this.state.batches.open(this.sequence, this.bytes, entries);
+  }
+
+  entry(entry: Entry, index: number, source: number, number: number): void {
+    const { incoming, state } = this;
+    incoming.order = orderOf(this.sequence, index);
+    incoming.tag = this.tag;
+    this.fill(entry);
+    if (source >= 0 && state.dedupRestored && !state.outbox.receive(source, number)) {
+      this.duplicate();
+      return;
+    }
+    incoming.batch = this.batch;
+    incoming.mailbox = this.mailboxIds[entry.mailbox] ??= state.mailboxes.acquire(this.name(entry.mailbox));
+    incoming.type = this.typeIds[entry.type] ??= state.types.acquire(this.name(entry.type));
+    if (entry.kind === Kind.moved) return this.addMigrated(entry);
+    if (entry.kind === Kind.schedule) this.replaceSchedule(entry);
+    const slot = state.enqueue(incoming);
+    if (slot === NONE) {
+      this.duplicate();
+      return;
+    }
+    if (incoming.kind === Kind.broadcast) this.listener.broadcast(slot);
+    else this.listener.arrived(slot);
+  }
+
+  /** Drops the existing schedule with the same id, if the new one differs from it. */
+  private replaceSchedule({ a, b, c, d, offset }: Entry): void {
+    const slot = this.slotOf(a, b, c, d);
+    if (this.isOutdated(slot, entryBody(this.bytes, offset))) this.dropDuplicate(slot);
+  }
+
+  /** The slot of the live task with this id hash, or `NONE`. */
+  private slotOf(a: number, b: number, c: number, d: number): number {
+    const { dedup } = this.state;
+    const entry = dedup.find(a, b, c, d);
+    return entry < 0 ? NONE : dedup.slot(entry);
+  }
+
+  /** Whether the slot holds a schedule that differs from `schedule`. */
+  private isOutdated(slot: number, schedule: Uint8Array): boolean {
+    if (slot === NONE || this.state.tasks.kind[slot] !== Kind.schedule) return false;
+    return !isSameSchedule(this.bodyOf(slot), schedule);
+  }
+
+  private bodyOf(slot: number): Buffer {
+    const { tasks, batches } = this.state;
+    return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+  }
+
+  /** Drops a task that has the id of another one. The owner must write a `drop` for it. */
+  private dropDuplicate(slot: number): void {
+    const { state } = this;
+    const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
+    this.listener.removing(slot);
+    state.undropped.set(order, tag);
+    state.drop(slot);
+    this.listener.duplicate(order, tag);
+  }
+
+  /** Adds a task that another shard has migrated here with its state. */
+  private addMigrated({ offset }: Entry): void {
+    const { incoming, state } = this;
+    const { task, start } = readMoved(this.bytes, offset);
+    const { accepted } = incoming;
+    incoming.kind = task.kind;
+    incoming.flags = task.flags;
+    incoming.accepted = task.accepted;
+    incoming.notBefore = task.notBefore;
+    incoming.deadline = task.deadline;
+    incoming.offset = start;
+    incoming.length = entryLength(this.bytes, start);
+    const slot = state.enqueueMigrated(incoming);
+    incoming.accepted = accepted;
+    if (slot === NONE) return this.duplicate();
+    restoreSnapshot(state, slot, task);
+    // Its publisher was told that it is accepted.
+    state.admit(slot);
+    // The epochs of this shard may repeat those of the other, so no lease here may count as the writer.
+    const stream = state.streams.get(slot);
+    if (stream?.writer) stream.writer = { ...stream.writer, delivery: 0 };
+    this.listener.migratedIn(slot);
+  }
+
+  lease(session: string, order: number, tag: number, hint: number, resumes: boolean): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    const id = this.state.sessions.acquire(session);
+    this.state.lease(slot, id, this.now, resumes);
+    this.state.sessions.release(id);
+    this.listener.leased(slot);
+  }
+
+  finish(order: number, tag: number, hint: number, outcome: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.listener.removing(slot);
+    this.forgetSlices(slot);
+    this.state.finish(slot, outcome);
+  }
+
+  drop(order: number, tag: number, hint: number): void {
+    this.state.undropped.delete(order);
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.listener.removing(slot);
+    this.state.drop(slot);
+  }
+
+  release(
+    order: number,
+    tag: number,
+    hint: number,
+    deliveries: number,
+    notBefore: number,
+    counts: boolean,
+    marks: number,
+  ): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.release(slot, deliveries, notBefore, counts, marks);
+    this.listener.queued(slot);
+  }
+
+  deadLetter(
+    order: number,
+    tag: number,
+    hint: number,
+    deliveries: number,
+    reason: DeadLetterReason,
+    error: string,
+    counts: boolean,
+  ): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.forgetSlices(slot);
+    this.state.deadLetter(slot, deliveries, { reason, error, at: this.now }, counts);
+    this.listener.deadLettered(slot);
+  }
+
+  redrive(order: number, tag: number, hint: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE || this.state.tasks.state[slot] !== State.dead) return;
+    this.listener.removing(slot);
+    this.state.redrive(slot, this.now);
+    this.listener.queued(slot);
+  }
+
+  repeat(order: number, tag: number, hint: number, last: number, next: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.repeat(slot, last, next);
+    this.listener.queued(slot);
+  }
+
+  fanout(mailboxes: readonly string[], type: string, bytes: Uint8Array): void {
+    const { incoming, state } = this;
+    this.openOwnerBatch();
+    this.readEntry(bytes);
+    const { a } = incoming;
+    const hash = entryHash(bytes, 0);
+    if (!state.dedupRestored || this.broadcastSequence(hash) < Infinity)
+      state.partialBroadcasts.add(hash, this.sequence, mailboxes);
+    incoming.kind = Kind.task;
+    incoming.tag = this.tag;
+    incoming.batch = this.batch;
+    const typeId = state.types.acquire(type);
+    incoming.type = typeId;
+    for (const mailbox of mailboxes) {
+      incoming.mailbox = state.mailboxes.acquire(mailbox);
+      incoming.order = orderOf(this.sequence, this.fanoutCount++);
+      incoming.a = copyHash(a, mailbox);
+      const slot = state.enqueue(incoming);
+      if (slot === NONE) this.duplicate();
+      else this.listener.arrived(slot);
+      state.mailboxes.release(incoming.mailbox);
+    }
+    state.types.release(typeId);
+  }
+
+  copy(task: CopiedTask, bytes: Uint8Array): void {
+    const { incoming, state } = this;
+    this.openOwnerBatch();
+    const offset = bytes.byteOffset - this.bytes.byteOffset;
+    const existing = state.find(task.order, task.tag);
+    if (existing !== NONE) {
+      state.relocate(existing, this.batch, offset);
+      applyOffloading(state, existing, task, bytes.length);
+      return;
+    }
+    // The log has lost the record that the writer of the copy saw, and another task has or may get the same order. A
+    // replay may not see that other task, so the owner must write a `drop` for this one.
+    const isTaken = state.dedupRestored && state.at(task.order) !== NONE;
+    if (isTaken || task.order >= orderOf(this.sequence, 0)) return this.duplicate(task);
+    this.readEntry(bytes);
+    // Another schedule replaced this one while the copy was being written. The owner is about to drop it.
+    if (
+      incoming.kind === Kind.schedule &&
+      this.slotOf(incoming.a, incoming.b, incoming.c, incoming.d) !== NONE
+    )
+      return;
+    incoming.order = task.order;
+    incoming.tag = task.tag;
+    incoming.accepted = task.accepted;
+    incoming.notBefore = task.notBefore;
+    incoming.deadline = task.deadline;
+    incoming.flags = task.flags | (incoming.flags & ENTRY_FLAGS);
+    if (task.flags & Flag.once) {
+      // A copy of a broadcast stores the entry of the broadcast.
+      incoming.kind = Kind.task;
+      incoming.a = copyHash(incoming.a, task.mailbox);
+    }
+    incoming.batch = this.batch;
+    incoming.mailbox = state.mailboxes.acquire(task.mailbox);
+    incoming.type = state.types.acquire(task.type);
+    const slot = state.adopt(incoming);
+    if (task.session !== '') {
+      const session = state.sessions.acquire(task.session);
+      state.lease(slot, session, task.notBefore);
+      state.sessions.release(session);
+    }
+    restoreSnapshot(state, slot, task);
+    if (task.deadLetter) this.listener.deadLettered(slot);
+    state.mailboxes.release(incoming.mailbox);
+    state.types.release(incoming.type);
+  }
+
+  post(message: OutboxMessageFields): void {
+    const { destination, number, mailbox, type, entry } = message;
+    this.state.outbox.add(destination, { number, mailbox, type, entry, sequence: this.sequence });
+    this.posted = entry;
+    this.listener.posted(destination);
+  }
+
+  forwarded(destination: number, upTo: number): void {
+    this.state.outbox.forwarded(destination, upTo);
+  }
+
+  expect(id: string, mailbox: string, type: string, requester: string): void {
+    const { pendingReplies, dedup, tasks } = this.state;
+    const entry = this.entryOf(id, mailbox);
+    const slot = entry < 0 ? NONE : dedup.slot(entry);
+    const times = slot === NONE ? {} : { acceptedAt: tasks.accepted[slot]!, deliveredAt: this.now };
+    pendingReplies.add(id, { mailbox, type, requester, ...times });
+  }
+
+  resolved(id: string, mailbox: string, outcome: number): void {
+    const { pendingReplies, repliedTasks, dedup } = this.state;
+    pendingReplies.delete(id, mailbox);
+    repliedTasks.add(id, { mailbox, type: '', requester: '' });
+    const entry = this.entryOf(id, mailbox);
+    if (entry >= 0 && dedup.slot(entry) === NONE) dedup.finish(entry, outcome);
+  }
+
+  /** The entry in `Dedup` for the task with this id in this mailbox, or -1. */
+  private entryOf(id: string, mailbox: string): number {
+    const hash = new Uint32Array(4);
+    taskHash(this.key, mailbox, id, hash);
+    return this.state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  }
+
+  checkpoint(...part: CheckpointPart): void {
+    if (!this.parts.isIncomplete) this.state.checkpointFrom = this.sequence;
+    const whole = this.parts.add(part);
+    if (!whole) return;
+    this.state.checkpointFloor = readCheckpointHead(whole[0]!).floor;
+    this.state.checkpointEnd = this.sequence;
+  }
+
+  events(order: number, tag: number, hint: number, change: Extensions): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    if (change.failures) {
+      addFailures(this.state, slot, change.failures);
+      return this.listener.failureAdded(slot);
+    }
+    extendStream(this.state, slot, change);
+    if (change.ledger) this.listener.ledgerChanged(slot);
+    else this.listener.eventsAdded(slot);
+  }
+
+  suspend(order: number, tag: number, hint: number, deliveries: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.suspend(slot, deliveries, this.now);
+    this.listener.suspended(slot);
+  }
+
+  resume(order: number, tag: number, hint: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.resume(slot, this.now);
+    this.listener.queued(slot);
+  }
+
+  retain(order: number, tag: number, hint: number, { mailbox, id, startedAt, result }: TaskEnding): void {
+    const { state } = this;
+    const slot = state.find(order, tag, hint);
+    if (slot === NONE) return;
+    const bytes = buildRecord(state, slot, result ?? resultIn(this.posted!), startedAt);
+    const record = { mailbox, id, sequence: this.sequence, bytes };
+    // A replay rebuilds the record from the task's entry and the operations after it.
+    state.records.set(record, state.tasks.batch[slot]!, rangesOf(splitRecord(bytes)?.offloaded));
+    this.listener.recordAdded(record);
+  }
+
+  copyRecord(record: EndedRecord): void {
+    const { records } = this.state;
+    if ((records.get(record.mailbox, record.id)?.sequence ?? 0) > record.sequence) return;
+    this.openOwnerBatch();
+    records.set(record, this.batch, rangesOf(splitRecord(record.bytes)?.offloaded));
+  }
+
+  archived(mailbox: string, id: string, sequence: number): void {
+    this.state.records.delete(mailbox, id, sequence);
+  }
+
+  admit(order: number, tag: number, hint: number): void {
+    const slot = this.state.find(order, tag, hint);
+    if (slot === NONE) return;
+    this.state.admit(slot);
+    this.listener.admitted(slot);
+  }
+
+  private duplicate({ order, tag }: Pick<IncomingTask, 'order' | 'tag'> = this.incoming): void {
+    this.state.undropped.set(order, tag);
+    this.listener.duplicate(order, tag);
+  }
+
+  private openOwnerBatch(): void {
+    if (this.batch === NONE) this.batch = this.state.batches.open(this.sequence, this.bytes, 0);
+  }
+
+  /** Reads an entry that is part of the owner record. */
+  private readEntry(bytes: Uint8Array): void {
+    const offset = bytes.byteOffset - this.bytes.byteOffset;
+    this.scratch.read(new ByteReader(this.bytes), offset);
+    this.fill(this.scratch);
+    this.incoming.accepted = this.now;
+    this.incoming.length = entryLength(this.bytes, offset);
+  }
+
+  private fill(entry: Entry): void {
+    const { incoming } = this;
+    incoming.kind = entry.kind;
+    incoming.priority = entry.priority;
+    incoming.flags = entry.flags;
+    incoming.a = entry.a;
+    incoming.b = entry.b;
+    incoming.c = entry.c;
+    incoming.d = entry.d;
+    incoming.notBefore = entry.notBefore;
+    incoming.deadline = entry.deadline;
+    incoming.offset = entry.offset;
+    incoming.length = entry.length;
+  }
+
+  private name(index: number): string {
+    const name = this.names[index];
+    if (name === undefined) throw new RangeError(`no name ${index}`);
+    return name;
+  }
+}
+
+/** The serialized result that an outbox message carries. */
+function resultIn(entry: Uint8Array): Uint8Array {
+  const body = entryBody(entry, 0);
+  return entryKind(entry, 0) === Kind.treeMessage ? readTreeMessage(body).result : body;
+}
+
+/** The first word of the id hash of a broadcast's copy, given that of the broadcast. */
+function copyHash(word: number, mailbox: string): number {
+  return rehashed(word, broadcastMailboxFor(mailbox), mailbox);
+}

@@ -1,0 +1,136 @@
+import type { EndedRecord } from '../../../core/shard/pending-records.ts';
+import { recordKey } from '../../../core/shard/pending-records.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { History, RecordStore } from '../../../history/history.ts';
+import type { Metrics } from '../../../obs/metrics.ts';
+import type { Clock } from '../../../std/clock.ts';
+import type { Logger } from '../../../std/logger.ts';
+import type { HubError } from '../../../std/errors.ts';
+import { lengthOf, rangesOf } from '../../../core/shard/packs.ts';
+import { splitRecord } from '../../../wire/records/offloaded.ts';
+import { withoutPayloads } from '../../../wire/native/task-record.ts';
+import type { Journal } from '../log/journal.ts';
+import type { TaskContents } from '../offload/task-contents.ts';
+import type { StreamQuota } from './stream-quota.ts';
+
+/** How long readers can still get events that the history will not store, in milliseconds. */
+const HOLD_MS = 60_000;
+/** Such records are released early while more than this share of the quota is used. */
+const MAX_HELD_FILL = 0.5;
+/** The limits on unfinished writes to the store. */
+const MAX_IN_FLIGHT = 256;
+const MAX_IN_FLIGHT_BYTES = 4 * 1024 * 1024;
+
+/** Identifies a record, whose object is replaced when it is copied forward. */
+type RecordId = Omit<EndedRecord, 'bytes'>;
+
+/** Options of {@link Archiver}. */
+export interface ArchiverOptions {
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly quota: StreamQuota;
+  readonly contents: TaskContents;
+  readonly history: History;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+}
+
+/** Moves the pending records of a shard to the history. A record leaves the shard only after it has been stored. */
+export class Archiver {
+  private readonly options: ArchiverOptions;
+  private readonly queue = new Set<RecordId>();
+  /** Records that are tried again at the next {@link housekeep}. */
+  private deferred: RecordId[] = [];
+  /** Records whose events the history will not store, with the times until which they stay. Oldest first. */
+  private readonly held = new Map<RecordId, number>();
+  private readonly inFlight = new Set<string>();
+  private inFlightBytes = 0;
+  /** Whether the last write has failed. One write at a time is tried then, once a second. */
+  private isFailing = false;
+  private isClosed = false;
+
+  constructor(options: ArchiverOptions) {
+    this.options = options;
+  }
+
+  /** Call for each pending record, then call {@link run}. */
+  add({ mailbox, id, sequence }: EndedRecord): void {
+    const { history, clock } = this.options;
+    if (history.records && history.storesPayloads(mailbox)) this.queue.add({ mailbox, id, sequence });
+    else this.held.set({ mailbox, id, sequence }, clock.elapsed() + HOLD_MS);
+  }
+
+  /** Starts as many writes as the limits allow. */
+  run(): void {
+    if (this.queue.size > 0 && !this.isFailing) this.start(MAX_IN_FLIGHT);
+  }
+
+  /** Retries failed writes, and releases held records. Call about once a second. */
+  housekeep(): void {
+    const { clock, quota } = this.options;
+    const now = quota.fill > MAX_HELD_FILL ? Infinity : clock.elapsed();
+    for (const [record, until] of this.held) {
+      if (until > now) break;
+      this.held.delete(record);
+      this.queue.add(record);
+    }
+    for (const record of this.deferred) this.queue.add(record);
+    this.deferred = [];
+    this.start(this.isFailing ? 1 : MAX_IN_FLIGHT);
+  }
+
+  close(): void {
+    this.isClosed = true;
+  }
+
+  private start(maxInFlight: number): void {
+    const { state, history } = this.options;
+    for (const next of this.queue) {
+      if (this.isClosed || this.inFlight.size >= maxInFlight || this.inFlightBytes >= MAX_IN_FLIGHT_BYTES)
+        return;
+      this.queue.delete(next);
+      const record = state.records.get(next.mailbox, next.id);
+      if (record?.sequence !== next.sequence) continue;
+      if (!history.records) this.release(next);
+      // The earlier record of a reused id must not overtake this one.
+      else if (this.inFlight.has(recordKey(next.mailbox, next.id))) this.deferred.push(next);
+      else this.put(history.records, record);
+    }
+  }
+
+  private put(store: RecordStore, { mailbox, id, sequence, bytes }: EndedRecord): void {
+    const { history, contents, metrics, logger } = this.options;
+    const key = recordKey(mailbox, id);
+    const stored = history.storesPayloads(mailbox) ? bytes : withoutPayloads(bytes);
+    const length = stored.length + lengthOf(rangesOf(splitRecord(stored)?.offloaded));
+    this.inFlight.add(key);
+    this.inFlightBytes += length;
+    const done = (error: HubError | undefined): void => {
+      this.inFlight.delete(key);
+      this.inFlightBytes -= length;
+      if (this.isClosed) return;
+      metrics.historyRecords.of(error ? 'failed' : 'stored').add();
+      if (error && !this.isFailing)
+        logger.warn(
+          { error: error.message },
+          'the history does not store task records; they stay in the log',
+        );
+      this.isFailing = error !== undefined;
+      if (error) this.deferred.push({ mailbox, id, sequence });
+      else this.release({ mailbox, id, sequence });
+      this.run();
+    };
+    contents.loadRecord(stored, (error, whole) => {
+      if (error) done(error);
+      // Meanwhile the next owner may have stored the record, and deleted its packs.
+      else if (!this.isClosed) store.put(mailbox, id, whole, done);
+    });
+  }
+
+  private release({ mailbox, id, sequence }: RecordId): void {
+    const { journal } = this.options;
+    journal.record.archived(mailbox, id, sequence);
+    journal.touch();
+  }
+}

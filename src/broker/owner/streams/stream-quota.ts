@@ -1,0 +1,141 @@
+import { namespaceOf } from '../../../core/namespace.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Log } from '../../../log/log.ts';
+import type { HubError } from '../../../std/errors.ts';
+import { limitReached } from '../../../std/errors.ts';
+import type { Journal } from '../log/journal.ts';
+
+/** The limits on task events. Errors name the configuration key of the limit that was reached. */
+export interface StreamLimits {
+  readonly chunkBytes: number;
+  readonly streamBytes: number;
+  readonly shardStreamBytes: number;
+  readonly inputsPerTask: number;
+}
+
+/**
+ * The largest size of a task or a result together with the task's events, in bytes. Copy-forward and migration write
+ * them into one record, and logs accept 8 MiB.
+ */
+export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
+
+/** Events may take 1/4 of a log's capacity, so that they never keep plain tasks out. */
+const LOG_SHARE = 4;
+/** A namespace that holds less than 1/16 of a full quota may exceed it by half, so that one tenant can't fail the others. */
+const SMALL_SHARE = 16;
+const OVERDRAFT = 1.5;
+/** Failed attempts may take a quarter as much as events, in addition to them, and at most 16 MiB. */
+const FAILURE_SHARE = 4;
+const MAX_FAILURE_BYTES = 16 * 1024 * 1024;
+/** How long a writer waits before it sends a refused write again, in milliseconds. */
+const RETRY_MS = 250;
+const LIMIT = 'limits.shardStreamBytes';
+
+/** Options of {@link StreamQuota}. */
+export interface StreamQuotaOptions {
+  readonly shard: number;
+  readonly log: Log;
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly streamLimits: StreamLimits;
+  /** Whether the log is so full that it must be compacted first. */
+  readonly deliveryBlocked: () => boolean;
+}
+
+/**
+ * Bounds the events and pending task records of a shard. They need a quota of their own, because the appends of an
+ * owner bypass the size limit of the log.
+ */
+export class StreamQuota {
+  readonly limits: StreamLimits;
+  private readonly options: StreamQuotaOptions;
+
+  constructor(options: StreamQuotaOptions) {
+    this.options = options;
+    this.limits = options.streamLimits;
+  }
+
+  /** The used share of the quota. */
+  get fill(): number {
+    const { streams, records } = this.options.state;
+    return (streams.bytes + records.bytes) / this.bytes;
+  }
+
+  /** How many bytes of events the dead letters of the shard may hold. */
+  get deadLetterBytes(): number {
+    return this.bytes / 2;
+  }
+
+  /** How many bytes of failed attempts the unfinished tasks of the shard may hold. */
+  get failureBytes(): number {
+    return Math.min(this.bytes / FAILURE_SHARE, MAX_FAILURE_BYTES);
+  }
+
+  /**
+   * The error for new retained tasks of a namespace while the history is too far behind. Without a namespace, the error
+   * for those that have no pending records.
+   */
+  recordsFull(namespace?: string): HubError | undefined {
+    const { records } = this.options.state;
+    if (records.bytes === 0 || this.fill < 1) return undefined;
+    const held = namespace === undefined ? 0 : (records.byNamespace.get(namespace) ?? 0);
+    return this.fill < OVERDRAFT && held < this.bytes / SMALL_SHARE ? undefined : historyBehind();
+  }
+
+  /** @throws HubError `exhausted` if a write to the task has to wait, or like {@link checkNotFull}. */
+  checkRoom(slot: number): void {
+    this.checkNotFull(slot);
+    this.checkKeepingUp(slot);
+  }
+
+  /** @throws HubError `exhausted` if a write to the task has to wait for the history or for the log. */
+  checkKeepingUp(slot: number): void {
+    const { state, journal, deliveryBlocked } = this.options;
+    if (state.streams.bytes < this.bytes && this.fill >= 1) {
+      const refusal = this.recordsFull(namespaceOf(state.mailboxes.name(state.tasks.mailbox[slot]!)));
+      if (refusal) throw refusal;
+    }
+    if (journal.isBacklogged || deliveryBlocked())
+      throw limitReached(LIMIT, 'the log is not keeping up with the output of tasks', RETRY_MS);
+  }
+
+  /**
+   * @throws HubError `exhausted`, without a retry delay, if live tasks and dead letters alone use up the quota. Waiting
+   * would deadlock, because no task could write its way to an end.
+   */
+  checkNotFull(slot: number): void {
+    if (!this.isFull(slot)) return;
+    throw limitReached(
+      LIMIT,
+      `the tasks and dead letters of this shard hold ${this.bytes} bytes of events already; answer, cancel or purge some, or raise the limit, which is at most a quarter of the shard's share of the log`,
+    );
+  }
+
+  /** Whether live tasks and dead letters alone use up the quota, as far as the namespace of this task may use it. */
+  isFull(slot: number): boolean {
+    const { bytes } = this;
+    const { streams } = this.options.state;
+    if (streams.bytes < bytes) return false;
+    return streams.bytes >= bytes * OVERDRAFT || streams.namespaceBytes(slot) >= bytes / SMALL_SHARE;
+  }
+
+  private get bytes(): number {
+    const { log, shard } = this.options;
+    const share = log.usage(shard).limit / LOG_SHARE / (log.shared ? log.shards : 1);
+    return Math.min(this.limits.shardStreamBytes, Math.floor(share));
+  }
+}
+
+/** The error for writes and retained tasks that have to wait for the history. */
+export function historyBehind(): HubError {
+  return limitReached(LIMIT, 'the history has not stored earlier tasks yet; check its store', RETRY_MS);
+}
+
+/** The error for a sub-task that has to wait until other trees have freed the quota. */
+export function treesMustEnd(): HubError {
+  return limitReached(
+    LIMIT,
+    'the events and sub-tasks of this shard use up its quota; add workers',
+    RETRY_MS,
+  );
+}

@@ -1,0 +1,46 @@
+import { Kind } from '../../../core/shard/task-table.ts';
+import { HubError, invalid, messageOf } from '../../../std/errors.ts';
+import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Lease } from '../../../wire/native/lease.ts';
+import type { WriteScan } from '../../../wire/native/write-scan.ts';
+import type { Owner } from '../owner.ts';
+
+/**
+ * Applies the write in `bytes` to a lease, unless it has been applied before. Call `Owner.settled` afterwards.
+ *
+ * @throws HubError `aborted` if the session does not hold the lease, `exhausted` for a limit, or `invalid`.
+ */
+export function applyWrite(
+  owner: Owner,
+  session: string,
+  lease: Lease,
+  scan: WriteScan,
+  bytes: Uint8Array,
+  now: number,
+): void {
+  const { state, leaseTable, transitions, events, journal, leaseSlots } = owner;
+  const slot = slotOfHeld(owner, session, lease);
+  if (state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
+  const holder = { session, lease };
+  const last = events.lastWrite(slot, holder);
+  if (scan.number <= last) return;
+  if (scan.number > last + 1) {
+    // The client skipped a write, or the log lost one in a power failure. The output must not continue after a gap.
+    const reason = `write ${last + 1} of the task's output is missing`;
+    leaseTable.abort(slot, reason);
+    transitions.retry(slot, reason, 0, now);
+    throw new HubError('aborted', reason);
+  }
+  if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
+  events.write(slot, holder, scan, bytes, now);
+  if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
+  journal.touch();
+}
+
+function slotOfHeld({ leaseTable }: Owner, session: string, lease: Lease): number {
+  try {
+    return leaseTable.slotOfHeld(lease, session);
+  } catch (error) {
+    throw new HubError('aborted', messageOf(error));
+  }
+}

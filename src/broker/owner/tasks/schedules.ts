@@ -1,0 +1,121 @@
+import type { IdKey } from '../../../std/hash/id-hash.ts';
+import type { IsKeyMoving } from '../../../core/shard/moving-keys.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Flag, KEY_FLAGS, Kind, NONE } from '../../../core/shard/task-table.ts';
+import { runId, CronSchedule } from '../../../core/cron.ts';
+import type { Logger } from '../../../std/logger.ts';
+import {
+  encodeEntry,
+  entryBody,
+  entryFlags,
+  entryHash,
+  entryHead,
+  entryMaxAttempts,
+} from '../../../wire/records/entry.ts';
+import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/task-scan.ts';
+import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
+import { fieldsOf } from './task-fields.ts';
+import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { Journal } from '../log/journal.ts';
+import type { OutboxWriter } from '../outbox/outbox-writer.ts';
+import type { TaskTimers } from './task-timers.ts';
+
+/** The flags that a run inherits from its schedule. */
+const INHERITED = Flag.wantsResult | Flag.runLimit | KEY_FLAGS | Flag.busyPolicy;
+
+/** The retry interval for a schedule that this broker can't evaluate, in milliseconds. */
+const UNSUPPORTED_RETRY_MS = 3_600_000;
+
+/** The retry interval for a schedule whose last run is in another shard, in milliseconds. */
+const MOVING_RETRY_MS = 250;
+
+/** Options of {@link Schedules}. */
+export interface SchedulesOptions {
+  readonly shard: number;
+  readonly idKey: IdKey;
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly outbox: OutboxWriter;
+  readonly uncommitted: Uncommitted;
+  readonly leaseTable: LeaseTable;
+  readonly timers: TaskTimers;
+  readonly isKeyMoving: IsKeyMoving;
+  readonly logger: Logger;
+}
+
+/**
+ * Creates the runs of schedules. A schedule stays in its mailbox, and creates an ordinary task (a run) at each
+ * occurrence. One record holds both the run, as an outbox message, and the next due time, so a crash neither skips nor
+ * repeats a run.
+ */
+export class Schedules {
+  private readonly options: SchedulesOptions;
+
+  constructor(options: SchedulesOptions) {
+    this.options = options;
+  }
+
+  /**
+   * Call when a schedule is due. Creates one run, however many occurrences have passed, and none while the previous run
+   * is live. If that run is still in the former shard of the mailbox, the schedule stays due.
+   */
+  due(slot: number, now: number): void {
+    const { state, journal, uncommitted, shard, logger, isKeyMoving, timers } = this.options;
+    const { tasks } = state;
+    const { id, repeat, ttlMs } = fieldsOf(state, slot);
+    const last = tasks.accepted[slot]!;
+    if (isKeyMoving(state.mailboxes.name(tasks.mailbox[slot]!), runId(id, last)))
+      return timers.after(slot, MOVING_RETRY_MS);
+    let [latest, next] = [last, now + UNSUPPORTED_RETRY_MS];
+    try {
+      const times = new CronSchedule(repeat!);
+      // After the clock was set back, the time of the last run is in the future.
+      if (tasks.notBefore[slot]! <= now || last > now) latest = times.last(now);
+      next = Math.min(times.next(now), MAX_DATE_MS);
+    } catch (error) {
+      // The broker that accepted the schedule may know more time zones.
+      logger.error(
+        { shard, task: id, error },
+        'a schedule does not run on this broker: its cron expression or time zone is not supported',
+      );
+    }
+    const runs = latest !== last && !this.isLive(slot, runId(id, last));
+    if (runs) this.run(slot, runId(id, latest), ttlMs, now);
+    journal.record.repeat(tasks.order[slot]!, tasks.tag[slot]!, slot, runs ? latest : last, next);
+    journal.touch();
+    uncommitted.transition[slot] = PendingTransition.requeuing;
+  }
+
+  private run(slot: number, id: string, ttlMs: number, now: number): void {
+    const { shard, state, outbox } = this.options;
+    const { tasks, batches, mailboxes, types } = state;
+    const record = batches.bytes(tasks.batch[slot]!);
+    const offset = tasks.offset[slot]!;
+    const mailbox = mailboxes.name(tasks.mailbox[slot]!);
+    const head = entryHead(Kind.task, tasks.priority[slot]!, this.hash(mailbox, id));
+    head.flags = entryFlags(record, offset) & INHERITED;
+    head.maxAttempts = entryMaxAttempts(record, offset);
+    if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
+    const entry = encodeEntry(head, runOf(entryBody(record, offset), id));
+    outbox.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
+  }
+
+  /** Whether a task with this id is live in the schedule's mailbox, or still in the outbox. */
+  private isLive(schedule: number, id: string): boolean {
+    const { state, leaseTable } = this.options;
+    const hash = this.hash(state.mailboxes.name(state.tasks.mailbox[schedule]!), id);
+    const entry = state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    if (entry < 0)
+      return state.outbox.has((message) =>
+        entryHash(message.entry, 0).every((word, at) => word === hash[at]),
+      );
+    const slot = state.dedup.slot(entry);
+    return slot !== NONE && !leaseTable.hasEnded(slot);
+  }
+
+  private hash(mailbox: string, id: string): Uint32Array {
+    const hash = new Uint32Array(4);
+    taskHash(this.options.idKey, mailbox, id, hash);
+    return hash;
+  }
+}

@@ -1,0 +1,148 @@
+import { parsePartition } from '../../../core/placement/rules.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Outcome } from '../../../core/shard/state.ts';
+import { Flag, KEY_FLAGS, State } from '../../../core/shard/task-table.ts';
+import type { TaskFields } from '../../../wire/native/task-scan.ts';
+import { readTaskFields } from '../../../wire/native/task-scan.ts';
+import type { TaskKeys } from '../../../wire/native/task-keys.ts';
+import { NO_KEYS, readTaskKeys } from '../../../wire/native/task-keys.ts';
+import { entryBody, entryBodyStart, entryOrigin } from '../../../wire/records/entry.ts';
+import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
+import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import { NO_BYTES } from '../../../wire/native/delivery.ts';
+import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../../wire/native/task-record.ts';
+import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { readTaskParent } from '../../../wire/native/task-parent.ts';
+import type { ResultOutcome } from '../../../wire/native/result.ts';
+import { readFailure } from '../../../wire/records/failure-text.ts';
+import type { RecordSource } from '../../../wire/native/task-record.ts';
+import { joinRecord, removedPayloadBytes } from '../../../wire/records/offloaded.ts';
+import type { CopiedTask } from '../../../wire/records/owner-record.ts';
+import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
+import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-quota.ts';
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
+
+/** Decodes the fields of the task in this slot. */
+export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
+  return readTaskFields(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+}
+
+/** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
+export function keysOf(state: ShardState, slot: number): TaskKeys {
+  const { tasks, batches } = state;
+  if ((tasks.flags[slot]! & KEY_FLAGS) === 0 && !state.isKept(slot)) return NO_KEYS;
+  const bytes = batches.bytes(tasks.batch[slot]!);
+  const offset = tasks.offset[slot]!;
+  return readTaskKeys(bytes, entryBodyStart(bytes, offset), offset + tasks.length[slot]!);
+}
+
+/** Decodes the parent of the task in this slot, if it is a sub-task. */
+export function parentOf({ tasks, batches }: ShardState, slot: number): TaskParent | undefined {
+  if ((tasks.flags[slot]! & Flag.child) === 0) return undefined;
+  const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+  return readTaskParent(task, 0, task.length);
+}
+
+/** How the task in this slot has ended, if it is a dead letter. */
+export function deadLetterOutcome(state: ShardState, slot: number): ResultOutcome | undefined {
+  const deadLetter = state.deadLetters.get(slot);
+  if (deadLetter === undefined) return undefined;
+  const { error, executor } = readFailure(deadLetter.error);
+  const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
+  return {
+    to: addresseeOf(state, slot),
+    outcome: isExpired ? Outcome.expired : Outcome.failed,
+    error,
+    executor,
+    attempts: state.tasks.attempts[slot]!,
+    finishedAtMs: deadLetter.at,
+  };
+}
+
+/** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
+export function addresseeOf(state: ShardState, slot: number): string {
+  const { tasks, mailboxes } = state;
+  const held = mailboxes.name(tasks.mailbox[slot]!);
+  const name = tasks.state[slot] === State.dead ? sourceMailbox(held) : held;
+  // Other brokers may learn of the split before this one.
+  const part = name.includes('~') ? parsePartition(name) : undefined;
+  return part && fieldsOf(state, slot).to === part.base ? part.base : name;
+}
+
+/** Id of the session that published the task, or ''. */
+export function originOf({ tasks, batches }: ShardState, slot: number): string {
+  return entryOrigin(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+}
+
+/** The recipient of the result: `agent#session`, or `agent` if any session of the agent may receive it. */
+export function recipientOf(
+  state: ShardState,
+  slot: number,
+  { requester }: TaskFields = fieldsOf(state, slot),
+): string {
+  const origin = state.tasks.flags[slot]! & Flag.shared ? '' : originOf(state, slot);
+  return origin === '' ? requester : `${requester}#${origin}`;
+}
+
+/** The entry of the task in this slot. It lacks the payload if it is offloaded. */
+export function entryOf({ tasks, batches }: ShardState, slot: number): Uint8Array {
+  const offset = tasks.offset[slot]!;
+  return batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!);
+}
+
+/** The size of the payload that the entry in this slot lacks; 0 if the entry is not offloaded. */
+export function offloadedPayloadBytes(state: ShardState, slot: number): number {
+  return removedPayloadBytes(state.entryBytes(slot) - state.tasks.length[slot]!);
+}
+
+/** The current state of the task or result in this slot, for a `copy` operation. */
+export function copiedTask(state: ShardState, slot: number): CopiedTask {
+  const { tasks, mailboxes, types, sessions } = state;
+  return {
+    order: tasks.order[slot]!,
+    tag: tasks.tag[slot]!,
+    slot,
+    mailbox: mailboxes.name(tasks.mailbox[slot]!),
+    type: types.text(tasks.type[slot]!),
+    session: tasks.state[slot] === State.leased ? sessions.text(tasks.session[slot]!) : '',
+    ...snapshotOf(state, slot),
+  };
+}
+
+/** The pending record of the task in this slot, which ends with this serialized result. */
+export function buildRecord(state: ShardState, slot: number, result: Uint8Array, startedAt: number): Buffer {
+  const task = entryBody(entryOf(state, slot), 0);
+  const stream = state.streams.get(slot);
+  const record = encodeRecord({
+    events: stream?.slice() ?? NO_BYTES,
+    eventCount: stream?.count ?? 0,
+    task,
+    result,
+    acceptedAt: state.tasks.accepted[slot]!,
+    startedAt,
+    payloadBytes: offloadedPayloadBytes(state, slot) || taskPayloadBytes(task),
+    resultBytes: resultPayloadBytes(result),
+    ledger: stream?.ledger && encodeLedger(stream.ledger),
+    failures: state.failures.get(slot),
+  });
+  const offloaded = state.offloadedOf(slot);
+  return offloaded ? joinRecord({ ...offloaded, state: undefined }, record) : record;
+}
+
+/**
+ * Serializes an `agenthub.v1.TaskRecord`. The task's payload is truncated if the record would otherwise be too large to
+ * copy forward.
+ */
+export function encodeRecord(source: RecordSource): Buffer {
+  const { events, task, result, ledger, failures } = source;
+  const bytes = events.length + task.length + result.length + (ledger?.length ?? 0);
+  const writer = new ByteWriter(bytes + (failures?.length ?? 0) + 128);
+  writeTaskRecord(
+    writer,
+    source,
+    bytes <= MAX_TASK_WITH_EVENTS_BYTES ? Infinity : INDEXED_PAYLOAD_BYTES,
+    Infinity,
+  );
+  return writer.written();
+}

@@ -1,0 +1,82 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Outcome } from '../../../core/shard/state.ts';
+import { NONE } from '../../../core/shard/task-table.ts';
+import { backoff } from '../../../std/backoff.ts';
+import type { Clock, Random } from '../../../std/clock.ts';
+import type { HubError } from '../../../std/errors.ts';
+import { entryBody } from '../../../wire/records/entry.ts';
+import type { TreeMessage } from '../../../wire/records/tree-message.ts';
+import { readTreeMessage } from '../../../wire/records/tree-message.ts';
+import type { OutboxWriter } from '../outbox/outbox-writer.ts';
+import type { Transitions } from '../tasks/transitions.ts';
+
+/** Applies a message at the owners of its tasks, which is idempotent. `done` is called when that is committed. */
+export type ApplyTreeMessage = (message: TreeMessage, done: (error: HubError | undefined) => void) => void;
+
+/** Options of {@link TreeMessages}. */
+export interface TreeMessagesOptions {
+  readonly state: ShardState;
+  readonly outbox: OutboxWriter;
+  readonly transitions: Transitions;
+  readonly applyTreeMessage: ApplyTreeMessage;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+/**
+ * Processes the tree messages that have arrived in a shard. A message stays in the log, like a task, until it has been
+ * applied. Only then is the result in it passed on, so a parent that has a result finds the cost in its budget.
+ */
+export class TreeMessages {
+  private readonly options: TreeMessagesOptions;
+  /** Orders of the messages that have not been started. */
+  private waiting: number[] = [];
+  private isOpen = false;
+
+  constructor(options: TreeMessagesOptions) {
+    this.options = options;
+  }
+
+  add(slot: number): void {
+    const { state, clock } = this.options;
+    // Deferred, because the owner is in the middle of a record.
+    if (this.waiting.push(state.tasks.order[slot]!) === 1) clock.soon(() => this.run());
+  }
+
+  open(): void {
+    this.isOpen = true;
+    this.run();
+  }
+
+  close(): void {
+    this.isOpen = false;
+  }
+
+  private run(): void {
+    if (!this.isOpen) return;
+    const { waiting } = this;
+    this.waiting = [];
+    for (const order of waiting) this.process(order, 1);
+  }
+
+  private process(order: number, attempt: number): void {
+    const { state, outbox, transitions, applyTreeMessage, clock, random } = this.options;
+    const { tasks, batches, types } = state;
+    const slot = state.at(order);
+    if (!this.isOpen || slot === NONE) return;
+    const { message, result } = readTreeMessage(
+      entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!),
+    );
+    applyTreeMessage(message, (error) => {
+      if (!this.isOpen || state.at(order) !== slot) return;
+      if (error) {
+        const delayMs = backoff(attempt, { initialMs: 50, maxMs: 2000 }, random.float());
+        return void clock.after(delayMs, () => this.process(order, attempt + 1));
+      }
+      const now = clock.now();
+      if (message.kind === 'ended' && message.recipient !== '')
+        outbox.sendEncodedResult(message.recipient, types.text(tasks.type[slot]!), result, now);
+      transitions.finishSilently(slot, Outcome.delivered, now);
+    });
+  }
+}

@@ -1,0 +1,13 @@
+import type { Command } from 'commander';
+import type { Cli } from '../../cli.ts';
+import { addAuthCheck } from './check.ts';
+import { addAuthHash } from './hash.ts';
+import { addAuthToken } from './token.ts';
+
+/** `agenthub auth` */
+export function addAuth(program: Command, cli: Cli): void {
+  const auth = program.command('auth').description('Create tokens, and test a policy');
+  addAuthCheck(auth, cli);
+  addAuthHash(auth, cli);
+  addAuthToken(auth, cli);
+}

@@ -1,0 +1,36 @@
+import { randomBytes } from 'node:crypto';
+import type { Command } from 'commander';
+import { hashedToken, isPlainWord } from '../../../auth/tokens.ts';
+import { HubError } from '../../../std/errors.ts';
+import type { Cli } from '../../cli.ts';
+import { examples } from '../../options.ts';
+
+const TOKEN_BYTES = 32;
+
+/** `agenthub auth token` */
+export function addAuthToken(auth: Command, cli: Cli): void {
+  const command = auth
+    .command('token')
+    .description('Create a token for an agent, and the line with its hash for auth.tokensFile')
+    .argument('<name>', 'name of the principal in rules and logs, as token:<name>')
+    .argument('[groups...]', 'groups of the principal, for use in rules')
+    .addHelpText(
+      'after',
+      examples(['agenthub auth token planner planners', 'a token for the planner, in the group planners']),
+    )
+    .action((name: string, groups: readonly string[]) => {
+      for (const word of [name, ...groups]) {
+        if (isPlainWord(word)) continue;
+        throw new HubError(
+          'invalid',
+          'names and groups must not be empty, have spaces, or look like a comment',
+          {
+            field: 'name',
+          },
+        );
+      }
+      const token = randomBytes(TOKEN_BYTES).toString('base64url');
+      const line = [hashedToken(token), name, ...groups].join(' ');
+      cli.output(command).item({ token, line }, { 'for the agent': token, 'for auth.tokensFile': line });
+    });
+}

@@ -1,0 +1,105 @@
+import type { Command } from 'commander';
+import { durabilityName } from '../../../client/messages.ts';
+import { shortDuration } from '../../../std/duration.ts';
+import type { BrokerView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Cli } from '../../cli.ts';
+import { count, percent, rate, time } from '../../output/format.ts';
+import { examples } from '../../options.ts';
+import type { Column } from '../../output/output.ts';
+import { numberColumn } from '../../output/output.ts';
+
+/** `agenthub cluster describe` */
+export function addClusterDescribe(cluster: Command, cli: Cli): void {
+  const command = cluster
+    .command('describe', { isDefault: true })
+    .description('Show the brokers and their pools, and how tasks are stored')
+    .addHelpText('after', examples(['agenthub cluster', 'the same as agenthub cluster describe']))
+    .action(async () => {
+      using broker = cli.caller(command);
+      const cluster = await broker.call(Broker.method.describeCluster, {});
+      const output = cli.output(command);
+      const { log, shards } = cluster;
+      const brokers = cluster.brokers.map(brokerView);
+      const durability = durabilityName(cluster.durability);
+      if (output.json) return output.document({ log, durability, shards, broker: cluster.broker, brokers });
+      const now = cli.clock.now();
+      const cutOff = brokers.some((one) => one.id === cluster.broker && one.cutOff);
+      const stalled = brokers.reduce((sum, { stalledShards = 0 }) => sum + stalledShards, 0);
+      const nats = cutOff
+        ? 'unreachable from the queried broker: no tasks are accepted'
+        : stalled > 0
+          ? `not responding for ${stalled} of ${shards} shards: they accept no tasks`
+          : '';
+      output.item({}, { log, durability, shards, 'queried broker': cluster.broker, nats });
+      output.line('');
+      output.list(brokers, brokerColumns(now), 'No brokers.');
+    });
+}
+
+/** A broker as JSON. */
+export type BrokerRow = ReturnType<typeof brokerView>;
+
+/** Columns of the table of brokers. */
+export function brokerColumns(now: number): readonly Column<BrokerRow>[] {
+  return [
+    { head: 'BROKER', value: ({ id }) => id },
+    { head: 'POOL', value: ({ pool }) => pool },
+    { head: 'ADDRESS', value: ({ address }) => address },
+    { head: 'VERSION', value: ({ version }) => version },
+    numberColumn('SHARDS', ({ shards }) => shards ?? ''),
+    numberColumn(
+      'SESSIONS',
+      ifReported(({ sessions }) => sessions, count),
+    ),
+    numberColumn(
+      'AGENTS',
+      ifReported(({ agents }) => agents, count),
+    ),
+    numberColumn(
+      'TASKS/S',
+      ifReported(({ tasksPerSecond }) => tasksPerSecond, rate),
+    ),
+    numberColumn(
+      'LOAD',
+      ifReported(({ load }) => load, percent),
+    ),
+    {
+      head: 'STATE',
+      value: ({ cutOff, draining, stalledShards }) =>
+        cutOff ? 'cut off' : stalledShards ? 'log stalled' : draining ? 'draining' : 'serving',
+    },
+    numberColumn(
+      'UP',
+      ifReported(
+        ({ startedAt }) => startedAt,
+        (at) => shortDuration(now - Date.parse(at)),
+      ),
+    ),
+  ];
+}
+
+/** Formats a value, or nothing if the broker does not report it. */
+function ifReported<T>(value: (row: BrokerRow) => T | undefined, show: (value: T) => string) {
+  return (row: BrokerRow): string => {
+    const known = value(row);
+    return known === undefined ? '' : show(known);
+  };
+}
+
+/** A broker as JSON. Within a namespace, its load and start time are not visible. */
+export function brokerView(view: BrokerView) {
+  const { id, pool, address, version, level, shards, sessions, agents, tasksPerSecond, load } = view;
+  const { draining, cutOff, stalledShards, startedAtMs } = view;
+  const startedAt = time(Number(startedAtMs));
+  return {
+    id,
+    pool,
+    address,
+    version,
+    level,
+    ...(startedAtMs > 0n && { shards, stalledShards, sessions, agents, tasksPerSecond, load, startedAt }),
+    draining,
+    cutOff,
+  };
+}

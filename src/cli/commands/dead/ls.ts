@@ -1,0 +1,34 @@
+import type { Command } from 'commander';
+import { deadMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
+import type { Cli } from '../../cli.ts';
+import { hintAtCapability } from '../../output/suggestions.ts';
+import { examples, integerParser } from '../../options.ts';
+import { limited } from '../../paged.ts';
+import { listTasks, showTasks } from '../../tasks.ts';
+
+/** `agenthub dead ls` */
+export function addDeadLs(dead: Command, cli: Cli): void {
+  const command = dead
+    .command('ls')
+    .description('List dead letters, with their reasons')
+    .argument('[mailbox]', 'only tasks sent to this mailbox')
+    .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
+    .addHelpText(
+      'after',
+      examples(
+        ['agenthub dead ls', 'the first 100'],
+        ['agenthub dead ls planner -o json', 'those of the planner, as JSON'],
+      ),
+    )
+    .action(async (mailbox: string | undefined, { limit }: { limit: number }) => {
+      using broker = cli.caller(command);
+      const query = {
+        mailbox: mailbox === undefined ? undefined : deadMailbox(sourceMailbox(mailbox)),
+        states: ['dead'],
+        pageSize: Math.min(limit + 1, 1000),
+      } as const;
+      const shown = await limited(cli, command, listTasks(cli, broker, query));
+      showTasks(cli, command, shown, 'No dead letters.');
+      if (shown.length === 0) await hintAtCapability(cli, command, broker, query);
+    });
+}

@@ -1,0 +1,46 @@
+import type { Command } from 'commander';
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { Cli } from '../../cli.ts';
+import { examples } from '../../options.ts';
+import { addBulkAction } from '../../bulk.ts';
+import type { Caller } from '../../caller.ts';
+import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
+
+/** `agenthub dead replay` */
+export function addDeadReplay(dead: Command, cli: Cli): void {
+  const command = dead
+    .command('replay')
+    .description('Put dead letters back into their mailbox, with a new set of attempts')
+    .addHelpText(
+      'after',
+      examples(
+        ['agenthub dead replay planner order-17', 'one task'],
+        ['agenthub dead replay planner --all', 'all tasks'],
+      ),
+    );
+  addBulkAction(
+    command,
+    cli,
+    {
+      what: 'dead letters',
+      done: 'replayed',
+      states: ['dead'],
+      whySkipped,
+    },
+    async (broker, mailbox, taskIds) => {
+      const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
+        mailbox: sourceMailbox(mailbox),
+        taskIds,
+      });
+      return { changed: replayed, skipped };
+    },
+  );
+}
+
+async function whySkipped(broker: Caller, mailbox: string, ids: string[]): Promise<string> {
+  // A caller that may replay dead letters need not be allowed to read them.
+  const tasks = await Promise.all(ids.map((id) => deadTask(broker, { mailbox, id }).catch(() => undefined)));
+  const reasons = new Set(tasks.map((task) => (task && replayRefusal(task)) ?? REPLAY_REFUSALS));
+  return [...reasons].join('. ') || REPLAY_REFUSALS;
+}

@@ -1,0 +1,54 @@
+import type { Command } from 'commander';
+import { documentIn } from '../../../config/document.ts';
+import { readText } from '../../../config/read-text.ts';
+import { HubError } from '../../../std/errors.ts';
+import { readPlacement } from '../../../wire/documents/cluster-documents.ts';
+import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import { writeRules } from '../../../wire/native/placement.ts';
+import type { Cli } from '../../cli.ts';
+import { examples } from '../../options.ts';
+import { placementView } from '../../output/placement.ts';
+
+/** `agenthub placement set` */
+export function addPlacementSet(placement: Command, cli: Cli): void {
+  const command = placement
+    .command('set')
+    .description(
+      'Replace the placement rules with those of a file (JSON or YAML). Tasks migrate to their new shards without downtime',
+    )
+    .argument(
+      '<file>',
+      'file with defaultPool, rules, and the version that they replace (default: the current one)',
+    )
+    .addHelpText(
+      'after',
+      examples(
+        ['agenthub placement set rules.yaml', 'use the rules in this file'],
+        [
+          "printf 'rules: [{pool: eu-west, region: eu-west}]' > rules.yaml",
+          'an example: agents such as `planner@eu-west` are placed in the pool eu-west',
+        ],
+      ),
+    )
+    .action(async (file: string) => {
+      const document = read(file);
+      using broker = cli.caller(command);
+      const { version = (await broker.call(Admin.method.getPlacement, {})).placement!.version } = document;
+      const rules = readPlacement(JSON.stringify({ ...document, version: Number(version) }));
+      const view = placementView(
+        (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!,
+      );
+      const fields = { version: view.version, rules: view.rules.length, 'default pool': view.defaultPool };
+      cli.output(command).item(view, fields);
+    });
+}
+
+/** Reads the document, without the pools that `placement get` adds. */
+function read(file: string): { version?: unknown } {
+  const document = documentIn(readText(file, file), file);
+  if (typeof document !== 'object' || document === null || Array.isArray(document)) {
+    throw new HubError('invalid', `${file}: must be an object with the key "rules"`, { field: 'file' });
+  }
+  const { pools: _, ...rules } = document as { version?: unknown; pools?: unknown };
+  return rules;
+}

@@ -1,0 +1,349 @@
+import { ReadStream } from 'node:fs';
+import type { Command } from 'commander';
+import { Option } from 'commander';
+import { MAX_COST } from '../../../client/publishing/cost.ts';
+import { TaskFailedError } from '../../../client/failures.ts';
+import type {
+  Durability,
+  Hub,
+  Payload,
+  Priority,
+  TaskInput,
+  TaskProgress,
+  TaskResult,
+} from '../../../client/index.ts';
+import { DURABILITIES, PRIORITIES } from '../../../client/messages.ts';
+import { withTimeout } from '../../../client/async/timeout.ts';
+import { HubError } from '../../../std/errors.ts';
+import { systemRandom } from '../../../std/system.ts';
+import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
+import { printable } from '../../../std/terminal.ts';
+import type { Cli } from '../../cli.ts';
+import { count } from '../../output/format.ts';
+import { durationOption, examples, headerOf, collectValues, integerParser, withChoices } from '../../options.ts';
+import { Progress } from '../../output/progress.ts';
+import type { Output } from '../../output/output.ts';
+import { note, warn } from '../../output/output.ts';
+import { readPayload, sendOrUpload } from '../../input/payload-input.ts';
+import { PayloadPrinter } from '../../output/payload-printer.ts';
+import { publishLines } from '../../input/publish-lines.ts';
+import type { KeyFlags } from '../../input/task-keys.ts';
+import { addKeyOptions, keysOf } from '../../input/task-keys.ts';
+import type { ParentFlags } from '../../input/task-parent.ts';
+import { addParentOptions, parentOptionsOf, withRetryNote } from '../../input/task-parent.ts';
+import { payloadText, readable, resultView } from '../../output/views.ts';
+import { WaitReporter } from '../../output/wait-reporter.ts';
+
+interface Flags extends KeyFlags, ParentFlags {
+  readonly file?: string;
+  readonly cost?: number;
+  readonly lines?: boolean;
+  readonly type?: string;
+  readonly id?: string;
+  readonly requester?: string;
+  readonly keepResult?: boolean;
+  readonly priority?: Priority;
+  readonly deadline?: number;
+  readonly delay?: number;
+  readonly repeat?: string;
+  readonly timeZone?: string;
+  readonly maxAttempts?: number;
+  readonly backoff?: number;
+  readonly maxRun?: number;
+  readonly contentType?: string;
+  readonly header?: readonly string[];
+  readonly context?: string;
+  readonly durability?: Durability;
+  readonly wait?: boolean;
+  readonly timeout?: number;
+}
+
+/** How long `--wait` tries to find out whether its id is in use, in milliseconds. */
+const LOOKUP_MS = 3_000;
+
+/** `agenthub task publish` */
+export function addTaskPublish(task: Command, cli: Cli): void {
+  const command = task
+    .command('publish')
+    .description('Publish a task. Exit code 0 means that the broker has stored it')
+    .argument(
+      '<mailbox>',
+      'an agent, type:<capability> for any agent that has it, or * to broadcast to every agent that is working on its own mailbox',
+    )
+    .argument(
+      '[payload]',
+      'payload of the task; - reads standard input (default: standard input, if it is redirected from a file)',
+    )
+    .option(
+      '--file <path>',
+      'read the payload from a file; above limits.taskBytes it is uploaded, as is standard input',
+    )
+    .option(
+      '--lines',
+      'publish each line of standard input (UTF-8, or UTF-16 with a byte order mark) as a task; blank lines are skipped',
+    )
+    .option('--type <type>', 'type of the task (default: its capability)')
+    .option(
+      '--id <id>',
+      'id of the task, and its idempotency key: publishing it again has no effect, and is reported as a duplicate (default: generated)',
+    )
+    .option('--requester <agent>', 'agent that receives the result')
+    .option(
+      '--keep-result',
+      'keep the result after it is delivered: repeating the command with the same --id and --wait prints it again, and neither Ctrl-C nor --timeout cancels the task',
+    )
+    .addOption(
+      withChoices(
+        new Option('--priority <level>', 'higher priorities go first (default: medium, or that of --parent)'),
+        PRIORITIES,
+      ),
+    )
+    .addOption(durationOption('--deadline', 'expire the task if no worker is running it by then'))
+    .addOption(durationOption('--delay', 'wait this long before delivering the task'))
+    .option(
+      '--repeat <cron>',
+      'run the task on the schedule of this cron expression, until agenthub task cancel <id>',
+    )
+    .option(
+      '--time-zone <zone>',
+      'with --repeat: time zone of the schedule, such as Europe/Berlin (default: UTC)',
+    )
+    .option('--max-attempts <number>', 'attempts before it becomes a dead letter', integerParser(1, 255))
+    .addOption(durationOption('--backoff', 'delay before the second attempt; doubles with each attempt'))
+    .addOption(durationOption('--max-run', 'time limit for an attempt'))
+    .option(
+      '--content-type <type>',
+      'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
+    )
+    .option('--header <name=value>', 'header of the task; can be repeated', collectValues)
+    .option('--context <id>', 'conversation that the task belongs to');
+  addKeyOptions(command);
+  command.option(
+    '--cost <number>',
+    'estimated cost of an attempt, such as tokens, for throttles that count cost',
+    integerParser(0, MAX_COST),
+  );
+  addParentOptions(command);
+  command
+    .addOption(
+      withChoices(
+        new Option('--durability <level>', 'fail if the broker is less durable than this'),
+        DURABILITIES,
+      ),
+    )
+    .option(
+      '--wait',
+      'wait for the result and print it; progress goes to standard error. Ctrl-C cancels the task',
+    )
+    .addOption(durationOption('--timeout', 'with --wait: cancel the task if there is no result in this time'))
+    .addHelpText(
+      'after',
+      examples(
+        ["agenthub task publish planner 'plan my week'", 'one task for one agent'],
+        [
+          'agenthub task publish type:summarize --file report.txt --wait',
+          'a task for any agent that can summarize; print the summary',
+        ],
+        ['seq 1000 | agenthub task publish counter --lines', 'a thousand tasks'],
+        [
+          "agenthub task publish type:chat 'Make it Paris' --key thread-42 --if-busy interrupt",
+          'a message that cancels the unfinished ones of its conversation',
+        ],
+        [
+          "agenthub task publish ops '{}' --content-type application/json --delay 1h",
+          'a task that starts in an hour',
+        ],
+        [
+          "agenthub task publish type:report --id daily --repeat '0 7 * * *' --time-zone Europe/Berlin ''",
+          'a report every morning at seven',
+        ],
+        [
+          'agenthub task publish type:ocr --file 7.png --id page-7 --keep-result --wait',
+          'an idempotent step of a script: running it again does not repeat the work',
+        ],
+        [
+          `agenthub task publish type:search 'hotels' --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX" --wait`,
+          'a sub-task, in a command of agenthub work; the command keeps its slot while it waits',
+        ],
+      ),
+    )
+    .action((mailbox: string, payload: string | undefined, flags: Flags) =>
+      publish(cli, command, mailbox, payload, flags).catch((error: unknown) => {
+        throw withRetryNote(error, flags);
+      }),
+    );
+}
+
+async function publish(
+  cli: Cli,
+  command: Command,
+  mailbox: string,
+  payload: string | undefined,
+  flags: Flags,
+): Promise<void> {
+  if (flags.lines) {
+    if (payload !== undefined || flags.file !== undefined || flags.wait || flags.id !== undefined) {
+      throw invalidFlag(
+        '--lines',
+        "reads its payloads from standard input, and can't be combined with a payload, --file, --id or --wait",
+      );
+    }
+    await using hub = await cli.connect(command, flags.requester);
+    // Awaited, because the connection closes when this function returns.
+    return await publishInput(cli, command, hub, mailbox, flags);
+  }
+  const content = await payloadOf(cli, payload, flags);
+  const task = taskOf(mailbox, content, flags);
+  if (flags.timeout !== undefined && !flags.wait) throw invalidFlag('--timeout', 'requires --wait');
+  if (flags.timeZone !== undefined && flags.repeat === undefined)
+    throw invalidFlag('--time-zone', 'requires --repeat');
+  const output = cli.output(command);
+  await using hub = await cli.connect(command, flags.requester);
+  // Awaited, because the connection closes when this function returns.
+  if (flags.wait) return await publishAndWait(cli, output, hub, task, flags);
+  const handle = await sendOrUpload(hub, task, (one) => hub.publish(one, { durability: flags.durability }));
+  // Left out for a generated id, which is never a duplicate.
+  const duplicate = task.id ? (handle.duplicate ?? 'unknown') : undefined;
+  output.item({ ...handle, duplicate }, { ...handle, duplicate: duplicateText(duplicate) });
+  // Only on a terminal: a user may have mistyped the mailbox, and can wait for the extra calls.
+  const { stderr } = cli.terminal;
+  const hint = stderr.isTTY ? await suggestMailbox(hub, mailbox) : '';
+  if (hint !== '') note(stderr, `${mailbox} has no workers. ${hint}`);
+}
+
+/** Publishes a task and prints its result, or that of the earlier task with the same id. */
+async function publishAndWait(
+  cli: Cli,
+  output: Output,
+  hub: Hub,
+  task: TaskInput & { readonly to: string },
+  { durability, timeout: timeoutMs }: Flags,
+): Promise<void> {
+  const { stdout, stderr } = cli.terminal;
+  const isDuplicate = await isIdInUse(cli, hub, task);
+  if (isDuplicate && !output.json)
+    note(
+      stderr,
+      `The id ${task.id} is already in use, so this task is a duplicate: the result is that of the earlier task.`,
+    );
+  using interruption = cli.terminal.untilInterrupted();
+  const named = { ...task, id: task.id || systemRandom.token(8) };
+  using watch = output.json ? undefined : new WaitReporter(hub, named, cli);
+  const { signal } = interruption;
+  const printer = new PayloadPrinter(stdout, signal);
+  const viewOf = (result: TaskResult): object => ({
+    ...resultView(result),
+    ...(isDuplicate ? { duplicate: true } : {}),
+  });
+  const print = async (result: TaskResult): Promise<void> => {
+    watch?.[Symbol.dispose]();
+    if (result.uploaded) await (output.json ? printer.json(result, viewOf(result)) : printer.raw(result));
+    else if (output.json) output.document(viewOf(result));
+    else if (!stdout.isTTY) output.raw(readable(result).payload);
+    else output.line(printable(payloadText(readable(result))).replace(/\n$/, ''));
+  };
+  const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
+  try {
+    const options = { durability, timeoutMs, signal, onProgress };
+    await print(await sendOrUpload(hub, named, (one) => hub.request(one, options)));
+  } catch (error) {
+    // Print the payload that the worker has attached to its error.
+    if (error instanceof TaskFailedError && error.result.size > 0) await print(error.result);
+    throw error;
+  }
+}
+
+/** Whether the broker is known to have a task with this id. `Hub.request` does not expose its acknowledgement. */
+async function isIdInUse({ clock }: Cli, hub: Hub, { id, to: mailbox }: TaskInput): Promise<boolean> {
+  let isInUse = false;
+  if (!id) return isInUse;
+  const lookup = hub.getTask({ mailbox, id }).then((info) => (isInUse = info !== undefined));
+  await withTimeout(
+    clock,
+    LOOKUP_MS,
+    lookup.catch(() => {}),
+  );
+  return isInUse;
+}
+
+function duplicateText(duplicate: boolean | 'unknown' | undefined): string | undefined {
+  if (duplicate === true) return 'yes: the id is already in use, so this task was dropped';
+  return duplicate === 'unknown' ? 'unknown: if the id was already in use, this task was dropped' : undefined;
+}
+
+/** Publishes the lines of standard input. Waits while the broker is full. */
+async function publishInput(
+  cli: Cli,
+  command: Command,
+  hub: Hub,
+  mailbox: string,
+  flags: Flags,
+): Promise<void> {
+  const task = taskOf(mailbox, '', flags);
+  using progress = new Progress(cli.terminal.stderr, 'publishing', 0);
+  const accepted = await publishLines(
+    cli.terminal.stdin,
+    (payload) => hub.publish({ ...task, payload }, { durability: flags.durability }),
+    (total) => progress.update(total, `${count(total)} accepted`),
+  );
+  cli.output(command).item({ accepted }, { accepted: count(accepted) });
+}
+
+function taskOf(mailbox: string, payload: Payload, flags: Flags): TaskInput & { readonly to: string } {
+  const { type, id, keepResult, priority, delay, maxAttempts, contentType, header } = flags;
+  return {
+    to: mailbox,
+    payload,
+    type,
+    id,
+    keepResult,
+    priority,
+    delay,
+    repeat: flags.repeat === undefined ? undefined : { cron: flags.repeat, timeZone: flags.timeZone },
+    ttlMs: flags.deadline,
+    maxAttempts,
+    backoffMs: flags.backoff,
+    maxRunMs: flags.maxRun,
+    contentType,
+    contextId: flags.context,
+    ...keysOf(flags),
+    cost: flags.cost,
+    ...parentOptionsOf(flags, mailbox),
+    headers: header && Object.fromEntries(header.map(headerOf)),
+  };
+}
+
+async function payloadOf(
+  { terminal }: Cli,
+  argument: string | undefined,
+  { file, contentType }: Flags,
+): Promise<Payload> {
+  if (file !== undefined && argument !== undefined)
+    throw invalidFlag('--file', "can't be combined with another payload");
+  const { stdin, stderr } = terminal;
+  if (argument !== undefined && argument !== '-') {
+    // Node has already replaced the invalid bytes of an argument.
+    if (argument.includes('\uFFFD'))
+      warn(
+        stderr,
+        'the payload has U+FFFD, which replaces bytes that are not UTF-8; --file keeps such bytes',
+      );
+    return argument;
+  }
+  if (file === undefined && argument === undefined) {
+    if (stdin.isTTY) return '';
+    // Files and /dev/null reach EOF. A pipe may not: programs leave it open, and some shells read their script from it.
+    if (!(stdin instanceof ReadStream)) {
+      throw new HubError(
+        'invalid',
+        "there is no payload: pass - to read it from the pipe on standard input, or '' for none",
+        { field: 'payload' },
+      );
+    }
+  }
+  return readPayload(terminal, file, contentType);
+}
+
+function invalidFlag(flag: string, what: string): HubError {
+  return new HubError('invalid', `${flag} ${what}`, { field: flag });
+}

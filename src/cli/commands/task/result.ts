@@ -1,0 +1,163 @@
+import type { Command } from 'commander';
+import { HubError } from '../../../std/errors.ts';
+import { TaskFailedError } from '../../../client/failures.ts';
+import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
+import { replyMailbox } from '../../../core/mailbox-name.ts';
+import { shortDuration } from '../../../std/duration.ts';
+import { printable } from '../../../std/terminal.ts';
+import type { Cli } from '../../cli.ts';
+import { durationOption, examples, integerParser } from '../../options.ts';
+import type { Output } from '../../output/output.ts';
+import { PayloadPrinter } from '../../output/payload-printer.ts';
+import { payloadText, readable, resultView } from '../../output/views.ts';
+
+interface Flags {
+  readonly mailbox?: string;
+  readonly follow?: boolean;
+  readonly raw?: boolean;
+  readonly limit?: number;
+  readonly wait: number;
+}
+
+/** Maximum number of results that are searched for a given id. */
+const WINDOW = 4096;
+
+/** `agenthub task result` */
+export function addTaskResult(task: Command, cli: Cli): void {
+  const command = task
+    .command('result')
+    .summary('Consume the results that wait for an agent')
+    .description(
+      'Print the results that wait for an agent, and remove them from the broker. A result goes to the session that published the task if possible; only other results wait.',
+    )
+    .argument('<requester>', 'agent that the results are for')
+    .argument('[id]', 'consume only the result of this task')
+    .option(
+      '--mailbox <mailbox>',
+      'mailbox of that task: if its result does not arrive, print it from the history',
+    )
+    .option(
+      '--raw',
+      'with an id: print only the bytes of the result; exit code 3 if the task has not succeeded',
+    )
+    .option('--follow', 'keep waiting for further results')
+    .option('--limit <number>', 'maximum number of results', integerParser(1))
+    .addOption(durationOption('--wait', 'stop after this long without a result', '1s'))
+    .addHelpText(
+      'after',
+      examples(
+        ['agenthub task result alice', 'all results for alice'],
+        ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not arrive'],
+        ['agenthub task result alice order-17 --mailbox planner', 'even if the result was consumed before'],
+        ['agenthub task result alice --follow -o json', 'a line of JSON for each result, until Ctrl-C'],
+      ),
+    )
+    .action((requester: string, id: string | undefined, flags: Flags) =>
+      consumeResults(cli, command, requester, id, flags),
+    );
+}
+
+async function consumeResults(
+  cli: Cli,
+  command: Command,
+  requester: string,
+  id: string | undefined,
+  { mailbox, follow = false, raw = false, wait, limit = id === undefined ? Infinity : 1 }: Flags,
+): Promise<void> {
+  if (mailbox !== undefined && id === undefined)
+    throw new HubError('invalid', '--mailbox needs the id of a task', { field: '--mailbox' });
+  if (raw && id === undefined)
+    throw new HubError('invalid', '--raw needs the id of a task', { field: '--raw' });
+  const output = cli.output(command);
+  using interruption = cli.terminal.untilInterrupted();
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+  interruption.signal.addEventListener('abort', () => end());
+  const startIdleTimer = (): { cancel(): void } => (follow ? { cancel() {} } : cli.clock.after(wait, end));
+  await using hub = await cli.connect(command, requester);
+  let consumed = 0;
+  let hasEnded = false;
+  let pendingBatches = 0;
+  // Batches are printed one after the other, because a download takes time.
+  let printing = Promise.resolve();
+  let timer = { cancel(): void {} };
+  const printer = new PayloadPrinter(cli.terminal.stdout, interruption.signal);
+  const print = async (result: TaskResult, onPrinted?: () => void): Promise<void> => {
+    await (raw ? printer.raw(result) : printResult(result, output, printer));
+    onPrinted?.();
+    if (raw && result.outcome !== 'succeeded' && result.outcome !== 'delivered')
+      throw new TaskFailedError(result);
+  };
+  const consume = async (deliveries: readonly Delivery[], worker: BatchWorker): Promise<void> => {
+    for (const delivery of deliveries) {
+      if (consumed >= limit || hasEnded) break;
+      const result = worker.resultOf(delivery);
+      // Results that are not taken return to the mailbox when the session ends.
+      if (id !== undefined && result.taskId !== id) continue;
+      consumed++;
+      await print(result, () => worker.complete(delivery));
+    }
+    if (consumed >= limit) end();
+    if (--pendingBatches === 0 && !hasEnded) timer = startIdleTimer();
+  };
+  const attached = hub.workBatch(
+    replyMailbox(requester),
+    (deliveries, worker) => {
+      timer.cancel();
+      pendingBatches++;
+      printing = printing.then(() => consume(deliveries, worker));
+      printing.catch(() => end());
+    },
+    { window: WINDOW, largePayloads: true },
+  );
+  // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
+  const worker = await Promise.race([attached, ended]);
+  timer.cancel();
+  if (pendingBatches === 0) timer = startIdleTimer();
+  if (worker !== undefined) await Promise.race([ended, worker.closed]);
+  timer.cancel();
+  hasEnded = true;
+  await printing;
+  if (consumed > 0 || interruption.signal.aborted) return;
+  if (id !== undefined) {
+    const stored = mailbox === undefined ? undefined : await storedResult(hub, { mailbox, id }, requester);
+    // Awaited, because the connection closes when this function returns.
+    if (stored !== undefined) return await print(stored);
+    throw new HubError(
+      'not_found',
+      `no result of task ${id} has arrived for ${requester} within ${shortDuration(wait)}`,
+    );
+  }
+  if (!output.json) output.line(printable(`No results are waiting for ${requester}.`));
+}
+
+/** The result of an ended task, if it is kept or in the history. @throws HubError `not_found` if it is truncated. */
+async function storedResult(hub: Hub, task: TaskRef, requester: string): Promise<TaskResult | undefined> {
+  const info = await hub.getTask({ ...task, includeResult: true, includeHistory: true });
+  // The stored result of a dead letter has no payload, but its record has.
+  const result = info?.state === 'dead' ? info.record?.result : (info?.result ?? info?.record?.result);
+  if (result?.requester !== requester) return undefined;
+  const fullBytes = info?.record?.resultBytes ?? 0;
+  if (result.size >= fullBytes) return result;
+  throw new HubError(
+    'not_found',
+    `the result of task ${task.id} is truncated in the history, to ${result.size} of ${fullBytes} bytes; agenthub task get shows that part`,
+  );
+}
+
+async function printResult(result: TaskResult, output: Output, printer: PayloadPrinter): Promise<void> {
+  if (!result.uploaded)
+    return output.event(
+      resultView(result),
+      `${headingOf(result)}\n${payloadText(readable(result))}`.trimEnd(),
+    );
+  if (output.json) return printer.json(result, resultView(result));
+  output.line(printable(headingOf(result)));
+  await printer.text(result);
+}
+
+function headingOf(result: TaskResult): string {
+  const { taskId, mailbox, outcome, executor, error } = result;
+  const by = executor === '' || executor === mailbox ? '' : ` by ${executor}`;
+  const why = error === '' ? '' : `: ${error}`;
+  return `${taskId} of ${mailbox} ${outcome}${by}${why}`;
+}

@@ -1,0 +1,31 @@
+import type { Command } from 'commander';
+import type { Cli } from '../../cli.ts';
+import { addTaskAnswer } from './answer.ts';
+import { addTaskCancel } from './cancel.ts';
+import { addTaskFollow } from './follow.ts';
+import { addTaskGet } from './get.ts';
+import { addTaskList } from './list.ts';
+import { addTaskPublish } from './publish.ts';
+import { addTaskPurge } from './purge.ts';
+import { addTaskResult } from './result.ts';
+import { addTaskSearch } from './search.ts';
+import { addTaskTree } from './tree.ts';
+import { addTaskWhy } from './why.ts';
+
+/** `agenthub task` */
+export function addTask(program: Command, cli: Cli): void {
+  const task = program
+    .command('task')
+    .description('Publish, follow, answer, inspect or cancel tasks, or consume their results');
+  addTaskPublish(task, cli);
+  addTaskFollow(task, cli);
+  addTaskAnswer(task, cli);
+  addTaskGet(task, cli);
+  addTaskWhy(task, cli);
+  addTaskTree(task, cli);
+  addTaskList(task, cli);
+  addTaskSearch(task, cli);
+  addTaskCancel(task, cli);
+  addTaskPurge(task, cli);
+  addTaskResult(task, cli);
+}

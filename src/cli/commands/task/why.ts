@@ -1,0 +1,179 @@
+import type { Command } from 'commander';
+import type { TaskInfo } from '../../../client/queries/task-query.ts';
+import { CAUSES } from '../../../client/queries/task-query.ts';
+import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
+import { shortDuration } from '../../../std/duration.ts';
+import type { TaskWait } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { answerCommand, commandWith, taskCommand } from '../../output/answer-command.ts';
+import type { Cli } from '../../cli.ts';
+import { count, time } from '../../output/format.ts';
+import { examples } from '../../options.ts';
+import type { Fields } from '../../output/output.ts';
+import { deadTask, replayAdvice } from '../../output/replay-advice.ts';
+import { getTask, noTask } from '../../tasks.ts';
+import { taskFields, taskView } from '../../output/views.ts';
+import { chainView, explainChain } from '../../output/wait-chain.ts';
+
+/** `agenthub task why` */
+export function addTaskWhy(task: Command, cli: Cli): void {
+  const command = task
+    .command('why')
+    .description('Explain what a task is waiting for, or how it ended')
+    .argument('<id>', 'id of the task')
+    .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
+    .addHelpText(
+      'after',
+      examples(
+        ['agenthub task why 7f3a-0', 'any task, at any broker'],
+        ['agenthub task why order-17 --mailbox planner -o json', 'as JSON'],
+      ),
+    )
+    .action(async (id: string, { mailbox = '' }: { mailbox?: string }) => {
+      using broker = cli.caller(command);
+      const found =
+        (await getTask(broker, { taskId: id, mailbox, explain: true })) ??
+        (mailbox === '' ? undefined : await getTask(broker, { taskId: id, mailbox, includeHistory: true }));
+      if (found === undefined) throw noTask('why', id, mailbox);
+      const { info, wait } = found;
+      const now = cli.clock.now();
+      const hint = await suggestMailbox(broker, info.mailbox);
+      const advice = info.state === 'dead' ? `; ${replayAdvice(info, await deadTask(broker, info))}` : '';
+      const why = [explainTask(info, wait, now) + advice, hint].filter(Boolean).join('. ');
+      const view = { ...taskView(info), why, ...(wait ? { wait: waitView(wait) } : {}) };
+      cli.output(command).item(view, { why, ...taskFields(info, now), ...waitFields(info, wait) });
+    });
+}
+
+/** What a task is waiting for, as JSON. */
+function waitView(wait: TaskWait): object {
+  const { broker, ahead, workers, willing, credit, untilMs, heldSinceMs, holderGone, error } = wait;
+  return {
+    cause: CAUSES[wait.cause],
+    broker,
+    ...(heldSinceMs > 0n
+      ? { heldSince: time(Number(heldSinceMs)), holderGone }
+      : { ahead, workers, willing, credit }),
+    ...(wait.blockedBy === '' ? {} : { blockedBy: wait.blockedBy }),
+    ...chainView(wait),
+    ...(untilMs > 0n ? { until: time(Number(untilMs)) } : {}),
+    ...(error === '' ? {} : { error }),
+  };
+}
+
+function waitFields(info: TaskInfo, wait: TaskWait | undefined): Fields {
+  if (wait === undefined) return {};
+  const isQueued = wait.heldSinceMs === 0n && wait.cause !== WaitCause.INPUT;
+  return {
+    shard: `${info.shard} at ${wait.broker}`,
+    'blocked by': wait.blockedBy || undefined,
+    'tasks ahead': isQueued ? aheadText(wait) : undefined,
+    workers: isQueued ? `${wait.workers}, of which ${wait.willing} accept its type` : undefined,
+    credit: isQueued ? count(wait.credit) : undefined,
+    'last error': wait.error || undefined,
+  };
+}
+
+/** The broker stops counting the tasks ahead at this number. */
+const MAX_AHEAD = 100_000;
+
+function aheadText({ ahead }: TaskWait): string {
+  return ahead < MAX_AHEAD ? count(ahead) : `${count(ahead)} or more`;
+}
+
+/** Explains the state of a task in a sentence, and what can be done. */
+export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
+  const { state, type } = info;
+  if (wait === undefined) return explainOutcome(info, now);
+  if (wait.chain.length > 0) return explainChain(info.id, wait);
+  // Older brokers don't report `wait.mailbox`.
+  const mailbox = wait.mailbox || info.mailbox;
+  const position = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
+  const until = shortDuration(Number(wait.untilMs) - now);
+  const isTimed = wait.cause === WaitCause.DELAY || wait.cause === WaitCause.BACKOFF;
+  if (isTimed && !info.repeat && (info.deadlineMs ?? Infinity) <= Number(wait.untilMs))
+    return `it is not due for ${until}, but its deadline passes before that, so it will expire`;
+  switch (wait.cause) {
+    case WaitCause.TURN:
+      return `it is queued in ${mailbox}; ${position}`;
+    case WaitCause.DELAY:
+      return info.repeat
+        ? `it repeats; the next run is in ${until}`
+        : `its publisher has delayed it; it is delivered in ${until}`;
+    case WaitCause.BACKOFF:
+      return info.attempts === 0
+        ? `its worker has postponed it; it is delivered again in ${until}`
+        : `attempt ${info.attempts} of ${info.maxAttempts} has failed; the next one starts in ${until}`;
+    case WaitCause.NO_WORKER:
+      return `${mailbox} has no workers: start one; agenthub agents lists the connected agents`;
+    case WaitCause.TYPE:
+      return `none of the ${count(wait.workers)} workers of ${mailbox} accepts tasks ${type === '' ? 'without a type' : `of type ${type}`}: start one that does`;
+    case WaitCause.PAUSED:
+      return `${mailbox} is paused; ${position}. To continue: ${commandWith('agenthub resume', mailbox)}`;
+    case WaitCause.THROTTLE: {
+      const next =
+        wait.untilMs > 0n
+          ? `the next task starts in ${until}`
+          : 'a running task must end first, or a shared limit must have room';
+      return `${mailbox} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
+    }
+    case WaitCause.SERIAL_KEY:
+      return explainBusyKey(info, wait);
+    case WaitCause.CREDIT:
+      return `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
+    case WaitCause.SUSPECT:
+      return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';
+    case WaitCause.WORK: {
+      const held = `${info.executor || 'a worker'} has been running it for ${shortDuration(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
+      return wait.holderGone
+        ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered, or dead-lettered if that was its last attempt`
+        : held;
+    }
+    case WaitCause.SUBTASKS:
+      return `it has given up its slot to wait for sub-tasks, and takes one again when they have ended: ${taskCommand('tree', { mailbox, id: info.id })}`;
+    case WaitCause.INPUT:
+      return `it waits for the answer to its question: ${answerCommand({ mailbox, id: info.id }, info.question!.number)}`;
+    case WaitCause.LOG:
+      return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
+    case WaitCause.OWNER:
+      return `${wait.broker} delivers nothing from shard ${info.shard} at the moment: it is taking the shard over, draining, waiting for its log, or moving the task to another shard`;
+    case WaitCause.ENDING:
+      return 'it has just ended, and its outcome is being written to the log';
+    default:
+      return `it is ${state}`;
+  }
+}
+
+function explainBusyKey({ serialKey }: TaskInfo, wait: TaskWait): string {
+  const key = serialKey === undefined ? 'its serial key' : `its serial key ${serialKey}`;
+  const holder =
+    wait.blockedBy === ''
+      ? 'the handler of an aborted task may still be running, or a task that you may not read has not ended'
+      : `task ${wait.blockedBy} has not ended`;
+  const position = wait.ahead === 0 ? 'it is next' : `tasks with that key ahead of it: ${aheadText(wait)}`;
+  return `${key} is busy: ${holder}; ${position}`;
+}
+
+function explainOutcome(info: TaskInfo, now: number): string {
+  const { state, deadReason, deadError, deadAtMs = now } = info;
+  switch (state) {
+    case 'dead': {
+      const error = deadError === '' ? '' : `: ${deadError}`;
+      return `it was dead-lettered ${shortDuration(now - deadAtMs)} ago, ${deadReason}${error}`;
+    }
+    case 'succeeded':
+      return 'it has ended: a worker completed it';
+    case 'failed':
+      return 'it has ended: a worker failed it permanently, or its attempts were used up';
+    case 'cancelled':
+      return 'it has ended: it was cancelled';
+    case 'expired':
+      return 'it has ended: its deadline or its retention passed';
+    case 'delivered':
+      return 'it has ended: it was delivered to a listener or an event bus stream, which do not acknowledge';
+    case 'finished':
+      return 'it ended long ago; the broker no longer knows its outcome';
+    default:
+      return `it is ${state}`;
+  }
+}

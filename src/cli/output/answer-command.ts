@@ -1,0 +1,25 @@
+import type { TaskRef } from '../../client/index.ts';
+
+/** The shell command that answers a question, with a placeholder for the answer. */
+export function answerCommand({ mailbox, id }: TaskRef, question: number): string {
+  const operands = `${quoted(id)} <answer>`;
+  const options = `--mailbox ${quoted(mailbox)} --question ${question}`;
+  return `agenthub task answer ${id.startsWith('-') ? `${options} -- ${operands}` : `${operands} ${options}`}`;
+}
+
+/** The shell command `agenthub task <verb>` for a task. */
+export function taskCommand(verb: 'why' | 'tree' | 'cancel', { mailbox, id }: TaskRef): string {
+  const option = `--mailbox ${quoted(mailbox)}`;
+  return `agenthub task ${verb} ${id.startsWith('-') ? `${option} -- ${quoted(id)}` : `${quoted(id)} ${option}`}`;
+}
+
+/** A shell command with operands, which are not mistaken for options. */
+export function commandWith(command: string, ...operands: string[]): string {
+  const separator = operands.some((operand) => operand.startsWith('-')) ? ['--'] : [];
+  return [command, ...separator, ...operands.map(quoted)].join(' ');
+}
+
+/** Quotes a word for a shell. Publishers choose ids and mailboxes, and the user pastes the command. */
+export function quoted(word: string): string {
+  return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}

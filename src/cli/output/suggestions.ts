@@ -1,0 +1,27 @@
+import type { Command } from 'commander';
+import { capabilityMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
+import type { TaskQuery } from '../../client/index.ts';
+import type { Caller } from '../caller.ts';
+import type { Cli } from '../cli.ts';
+import { note } from './output.ts';
+import { listTasks } from '../tasks.ts';
+
+/** After an empty result for the agent `shout`, prints a hint if `type:shout` has matching tasks. */
+export async function hintAtCapability(
+  cli: Cli,
+  command: Command,
+  broker: Caller,
+  query: TaskQuery,
+): Promise<void> {
+  const agent = sourceMailbox(query.mailbox ?? ':');
+  if (agent.includes(':') || cli.output(command).json) return;
+  const capability = capabilityMailbox(agent);
+  try {
+    for await (const _ of listTasks(cli, broker, { ...query, mailbox: capability, pageSize: 1 })) {
+      note(cli.terminal.stderr, `hint: ${capability} has matching tasks`);
+      return;
+    }
+  } catch {
+    // The hint is optional, and the caller may lack permission for the capability.
+  }
+}

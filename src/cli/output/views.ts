@@ -1,0 +1,213 @@
+import { isUtf8 } from 'node:buffer';
+import type { OpenQuestion, StreamEvent, TaskInfo, TaskProgress, TaskResult } from '../../client/index.ts';
+import { shortDuration } from '../../std/duration.ts';
+import { unescapeUnicode } from '../../std/json-escapes.ts';
+import { eventBusContent } from '../../wire/eventbus/content.ts';
+import { mediaKind } from '../../wire/native/payload-text.ts';
+import { pastTime, time } from './format.ts';
+import type { Fields } from './output.ts';
+import { keyFields, keysView } from '../input/task-keys.ts';
+import { parentFields, parentView } from '../input/task-parent.ts';
+
+/** A task, a result, a progress report, or the content of an event. */
+export interface HasPayload {
+  readonly payload: Uint8Array;
+  readonly contentType: string;
+  /** If it is true, `payload` can't be read, and `size` is set. */
+  readonly uploaded?: boolean;
+  readonly size?: number;
+}
+
+/** A payload as JSON: `payload` if it is text, otherwise `payloadBase64`. Of an upload, only the size. */
+export function payloadView(message: HasPayload): object {
+  const type = message.contentType === '' ? {} : { contentType: message.contentType };
+  if (message.uploaded) return { ...type, uploaded: true, payloadBytes: message.size };
+  const { payload } = message;
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+  const text = isUtf8(bytes) ? { payload: bytes.toString() } : { payloadBase64: bytes.toString('base64') };
+  return { ...type, ...text };
+}
+
+/** Whether the broker still stores the task. Of a finished task it knows only the outcome. */
+function isStored({ acceptedAtMs }: TaskInfo): boolean {
+  return acceptedAtMs > 0;
+}
+
+/** Whether to show the kept result. A dead letter's own fields already include its error. */
+function hasKeptResult(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
+  return info.result !== undefined && info.state !== 'dead';
+}
+
+/** A task as JSON. Times are in ISO 8601. */
+export function taskView(info: TaskInfo): object {
+  const { id, mailbox, state, type, requester, priority, attempts, maxAttempts, shard } = info;
+  const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
+  const acceptedAt = time(info.acceptedAtMs);
+  return {
+    id,
+    mailbox,
+    state,
+    ...(isStored(info) ? { type, requester, priority, attempts, maxAttempts } : {}),
+    shard,
+    ...(isStored(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
+    ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
+    ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
+    ...keysView(task ?? info),
+    ...(task?.cost === undefined ? {} : { cost: task.cost }),
+    ...(task && parentView(task)),
+    ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
+    ...(info.question === undefined ? {} : { question: questionView(info.question) }),
+    ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
+    ...(info.sessionId === '' ? {} : { session: info.sessionId }),
+    ...(info.executor === '' ? {} : { executor: info.executor }),
+    ...(heldSinceMs === undefined ? {} : { heldSince: time(heldSinceMs) }),
+    ...(deadAtMs === undefined
+      ? {}
+      : { deadAt: time(deadAtMs), deadReason: info.deadReason, deadError: info.deadError }),
+    ...(info.deadStack === '' ? {} : { deadStack: info.deadStack }),
+    ...(progress === undefined ? {} : { progress: progressView(progress) }),
+    ...(task === undefined ? {} : { headers: task.headers, contextId: task.contextId, ...payloadView(task) }),
+    ...(hasKeptResult(info) ? { result: resultView(info.result) } : {}),
+  };
+}
+
+/** A task as human-readable fields. */
+export function taskFields(info: TaskInfo, now: number): Fields {
+  const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
+  const ago = (ms: number): string => pastTime(ms, now);
+  return {
+    id: info.id,
+    mailbox: info.mailbox,
+    state: info.state,
+    type: info.type,
+    requester: info.requester,
+    priority: isStored(info) ? info.priority : undefined,
+    attempts: isStored(info) ? `${info.attempts} of ${info.maxAttempts}` : undefined,
+    accepted: isStored(info) ? ago(info.acceptedAtMs) : undefined,
+    'not before': notBeforeMs === undefined ? undefined : time(notBeforeMs),
+    deadline: deadlineMs === undefined ? undefined : time(deadlineMs),
+    repeats: info.repeat && `${info.repeat.cron} ${info.repeat.timeZone}`,
+    ...keyFields(task ?? info),
+    cost: task?.cost,
+    ...(task && parentFields(task)),
+    executor: info.executor,
+    session: info.sessionId,
+    'held since': heldSinceMs === undefined ? undefined : ago(heldSinceMs),
+    progress:
+      progress === undefined
+        ? undefined
+        : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
+    asked: info.question && ago(info.question.atMs),
+    question: info.question?.content && payloadText(info.question.content),
+    'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
+    reason: info.deadReason,
+    error: info.deadError,
+    stack: info.deadStack,
+    context: task?.contextId,
+    headers: task === undefined ? undefined : headerText(task.headers),
+    payload: task && contentOf(task),
+    result: hasKeptResult(info) ? contentOf(info.result) : undefined,
+  };
+}
+
+/** A payload with its type and size. */
+export function contentOf(
+  message: HasPayload,
+  size = `${message.size ?? message.payload.length} bytes`,
+): string {
+  if (message.uploaded)
+    return `${message.contentType} ${size}, uploaded; agenthub task get --raw prints it`.trimStart();
+  return `${message.contentType} ${size}\n${payloadText(message)}`.trimStart();
+}
+
+function questionView({ number, atMs, content }: OpenQuestion): object {
+  return { number, at: time(atMs), ...(content && payloadView(content)) };
+}
+
+/** An event of a task's stream as JSON. */
+export function streamEventView(event: StreamEvent): object {
+  const { number, kind } = event;
+  switch (kind) {
+    case 'output':
+      return { number, kind, ...payloadView(event.content) };
+    case 'attempt':
+      return { number, kind, at: time(event.atMs), attempt: event.attempt, executor: event.executor };
+    case 'question':
+      return { number, kind, ...questionView(event) };
+    case 'input':
+      return {
+        number,
+        kind,
+        at: time(event.content.atMs),
+        id: event.content.id,
+        ...payloadView(event.content),
+      };
+    case 'end':
+      return { number, kind, incomplete: event.incomplete, result: resultView(event.result) };
+  }
+}
+
+/** A result as JSON. */
+export function resultView(result: TaskResult, payload = payloadView(result)): object {
+  const { taskId, mailbox, type, requester, outcome, executor, error, attempts, headers } = result;
+  const content = !result.uploaded && eventBusContent(result.contentType, result.payload);
+  return {
+    id: taskId,
+    mailbox,
+    type,
+    requester,
+    outcome,
+    executor,
+    ...(error === '' ? {} : { error }),
+    attempts,
+    finishedAt: time(result.finishedAtMs),
+    headers,
+    ...payload,
+    ...(content && { content }),
+  };
+}
+
+/** A result for printing: the content of an event bus message as JSON, and any other payload as it is. */
+export function readable(result: HasPayload): HasPayload {
+  const content = !result.uploaded && eventBusContent(result.contentType, result.payload);
+  return content
+    ? { payload: Buffer.from(JSON.stringify(content)), contentType: 'application/json' }
+    : result;
+}
+
+/** A protobuf message as JSON, with 64-bit integers as numbers. */
+export function messageView(message: object): object {
+  const fields = Object.entries(message).filter(([name]) => !name.startsWith('$'));
+  return Object.fromEntries(fields.map(([name, value]) => [name, valueView(value)]));
+}
+
+function valueView(value: unknown): unknown {
+  if (typeof value === 'bigint') return Number(value);
+  if (Array.isArray(value)) return value.map(valueView);
+  return typeof value === 'object' && value !== null ? messageView(value) : value;
+}
+
+function progressView(progress: TaskProgress): object {
+  const { percent, message, executor, updatedAtMs } = progress;
+  return { percent, message, executor, updatedAt: time(updatedAtMs), ...payloadView(progress) };
+}
+
+/** A human-readable payload: its text, or its size if it is binary or uploaded. */
+export function payloadText(message: HasPayload): string {
+  if (message.uploaded) return `(an upload of ${message.size} bytes)`;
+  const { payload } = message;
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+  return isUtf8(bytes) ? withCharacters(bytes.toString(), message) : `(${bytes.length} bytes of binary data)`;
+}
+
+/** The text of a payload for people: JSON has characters in place of `\u` escapes, and other text is unchanged. */
+export function withCharacters(text: string, { contentType }: Pick<HasPayload, 'contentType'>): string {
+  return mediaKind(contentType) === 'json' ? unescapeUnicode(text) : text;
+}
+
+/** Headers on one line. */
+export function headerText(headers: Readonly<Record<string, string>>): string {
+  return Object.entries(headers)
+    .map(([name, value]) => `${name}=${value}`)
+    .join(' ');
+}

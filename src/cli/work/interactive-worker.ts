@@ -1,0 +1,62 @@
+import { RetryLater } from '../../client/failures.ts';
+import type { ReceivedTask, TaskContext } from '../../client/index.ts';
+import type { Line } from '../input/line-decoder.ts';
+import { LineDecoder } from '../input/line-decoder.ts';
+import { note, warn } from '../output/output.ts';
+import type { Terminal } from '../terminal.ts';
+import { contentOf, withCharacters } from '../output/views.ts';
+
+/** A worker that shows each payload on the terminal, and reads the result from the user. */
+export class InteractiveWorker implements Disposable {
+  private readonly terminal: Terminal;
+  private readonly decoder = new LineDecoder();
+  /** Set while a prompt is open. Lines typed at other times are dropped, so that they answer no unseen task. */
+  private onLine: ((line: Line) => void) | undefined;
+
+  /** `onEnd` is called at the end of the input, such as after Ctrl-D. */
+  constructor(terminal: Terminal, onEnd: () => void) {
+    this.terminal = terminal;
+    // The terminal driver provides line editing, and turns Ctrl-C into a signal.
+    terminal.stdin.on('data', this.read).once('end', onEnd);
+    note(terminal.stderr, 'Answer each task with a line. Ctrl-C stops, and requeues the open task.');
+  }
+
+  /** Shows a task, and resolves with the next line that is not empty. @throws RetryLater if the task is aborted. */
+  async answer(task: ReceivedTask, { signal }: Pick<TaskContext, 'signal'>): Promise<string> {
+    const { stderr } = this.terminal;
+    const from = task.requester === '' ? '' : ` from ${task.requester}`;
+    const shown = task.uploaded
+      ? contentOf(task)
+      : withCharacters(Buffer.from(task.payload).toString(), task);
+    note(stderr, `\n${task.id}${from}: ${shown}`);
+    for (;;) {
+      const line = await this.prompt(signal);
+      if (line === undefined) throw new RetryLater(1_000, 'the user has not answered');
+      if (line.problem !== undefined)
+        warn(stderr, `the answer was not sent: it ${line.problem}; set the terminal to UTF-8`);
+      else if (line.text.trim() !== '') return line.text;
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.terminal.stdin.off('data', this.read).pause();
+  }
+
+  private readonly read = (chunk: Buffer): void => {
+    for (const line of this.decoder.write(chunk)) this.onLine?.(line);
+  };
+
+  /** Resolves with the next line, or with undefined when the signal is aborted. */
+  private async prompt(signal: AbortSignal): Promise<Line | undefined> {
+    if (signal.aborted) return undefined;
+    const { promise, resolve } = Promise.withResolvers<Line | undefined>();
+    const abort = (): void => resolve(undefined);
+    this.onLine = resolve;
+    signal.addEventListener('abort', abort);
+    this.terminal.stderr.write('> ');
+    const line = await promise;
+    signal.removeEventListener('abort', abort);
+    this.onLine = undefined;
+    return line;
+  }
+}

@@ -1,0 +1,14 @@
+import { HubError } from '../../std/errors.ts';
+
+/** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
+export const STREAMS_LEVEL = 3;
+
+/** The error for a feature of {@link STREAMS_LEVEL} on an older broker. */
+export function brokerTooOld(feature: string, field?: string): HubError {
+  return new HubError('precondition', `this broker is too old for ${feature}; upgrade the broker`, { field });
+}
+
+/** @throws HubError `precondition` if the broker's `level` is below {@link STREAMS_LEVEL}. */
+export function checkStreamsLevel(level: number, feature: string, field?: string): void {
+  if (level < STREAMS_LEVEL) throw brokerTooOld(feature, field);
+}

@@ -1,0 +1,184 @@
+import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
+import type { ChannelOptions, Client, ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
+import { Metadata } from '@grpc/grpc-js';
+import type { Clock } from '../../std/clock.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { READS_PAYLOAD_REFS } from '../../wire/native/payload-ref.ts';
+import { serviceDefinition } from '../../wire/native/service.ts';
+import { errorOf } from '../../wire/native/status.ts';
+import type { TlsOptions } from './dial.ts';
+import { callOnce, dial } from './dial.ts';
+import { EventChannels } from '../events/event-channels.ts';
+import type { EventCall, Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
+
+/** A bearer token, or a function that returns one. */
+export type Token = string | (() => string | Promise<string>);
+
+/** Options of {@link GrpcTransport}. */
+export interface GrpcOptions {
+  readonly clock: Clock;
+  readonly token: Token | undefined;
+  /** Default: the namespace that the client belongs to. */
+  readonly namespace?: string | undefined;
+  readonly tls: TlsOptions | (() => TlsOptions) | undefined;
+  /** Largest frame to receive, in bytes. */
+  readonly maxFrameBytes: number;
+}
+
+const { connect } = serviceDefinition(Broker, ['connect']);
+
+/** HTTP/2 flow-control window. The protocol's default of 64 KiB is slow over long distances. */
+const FLOW_CONTROL_BYTES = 1024 * 1024;
+
+/** Connects over gRPC. Each connection has its own channel, so that reconnecting opens a new socket. */
+export class GrpcTransport implements Transport {
+  private readonly options: GrpcOptions;
+  private readonly channel: ChannelOptions;
+  private tls: TlsOptions | undefined;
+
+  constructor(options: GrpcOptions) {
+    this.options = options;
+    this.channel = {
+      'grpc.use_local_subchannel_pool': 1,
+      // The session does its own reconnecting and resending.
+      'grpc.enable_retries': 0,
+      'grpc.keepalive_time_ms': 30_000,
+      'grpc.keepalive_timeout_ms': 10_000,
+      'grpc.initial_reconnect_backoff_ms': 200,
+      'grpc.max_reconnect_backoff_ms': 2_000,
+      'grpc.max_receive_message_length': options.maxFrameBytes,
+      'grpc.max_send_message_length': -1,
+      'grpc-node.flow_control_window': FLOW_CONTROL_BYTES,
+    };
+  }
+
+  open(address: string, events: LinkEvents): Link {
+    const { clock, token, namespace, tls } = this.options;
+    const newClient = (): Client =>
+      dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
+    return new GrpcLink(newClient, { token, namespace }, clock, events);
+  }
+
+  /** Loads the TLS options. If that fails, as during a certificate rotation, uses the previous ones. */
+  private reloadTls(load: () => TlsOptions): TlsOptions {
+    try {
+      return (this.tls = load());
+    } catch (error) {
+      if (this.tls === undefined) throw error;
+      return this.tls;
+    }
+  }
+}
+
+class GrpcLink implements Link {
+  /** On their own connections, so that heartbeats and events don't wait behind large payloads. */
+  readonly payloads: EventChannels;
+  private readonly client: Client;
+  private readonly metadata = new Metadata();
+  private readonly eventChannels: EventChannels;
+  private readonly clock: Clock;
+  private readonly events: LinkEvents;
+  /** Undefined until the token is available; frames written before that wait. */
+  private stream: ClientDuplexStream<Buffer, Buffer> | undefined;
+  private readonly waiting: Buffer[] = [];
+  private open = true;
+
+  constructor(
+    newClient: () => Client,
+    { token, namespace }: Pick<GrpcOptions, 'token' | 'namespace'>,
+    clock: Clock,
+    events: LinkEvents,
+  ) {
+    this.client = newClient();
+    this.eventChannels = new EventChannels(newClient, this.metadata);
+    this.payloads = new EventChannels(newClient, this.metadata);
+    this.clock = clock;
+    this.events = events;
+    this.metadata.set(READS_PAYLOAD_REFS, '1');
+    if (namespace !== undefined) this.metadata.set('agenthub-namespace', namespace);
+    if (typeof token === 'function') void this.startWith(token);
+    else this.start(authorization(token));
+  }
+
+  private async startWith(load: () => string | Promise<string>): Promise<void> {
+    let header: string | undefined;
+    try {
+      header = authorization(await load());
+    } catch (cause) {
+      const message = `can't get the token: ${toHubError(cause).message}`;
+      return this.closed(new HubError('unavailable', message, { cause, field: 'token' }));
+    }
+    if (this.open) this.start(header);
+  }
+
+  private start(header: string | undefined): void {
+    const { events } = this;
+    if (header !== undefined) this.metadata.set('authorization', header);
+    const { path, requestSerialize, responseDeserialize } = connect;
+    const stream = this.client.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      this.metadata,
+    );
+    this.stream = stream;
+    for (const frame of this.waiting.splice(0)) stream.write(frame);
+    stream.on('data', (frame: Buffer) => {
+      if (this.open) events.frame(frame);
+    });
+    stream.on('drain', () => {
+      if (this.open) events.drained();
+    });
+    stream.on('error', (error: ServiceError) => this.closed(errorOf(error)));
+    stream.on('end', () => this.closed(new HubError('unavailable', 'the broker has ended the connection')));
+  }
+
+  private closed(error: HubError): void {
+    if (!this.open) return;
+    this.destroy();
+    this.events.closed(error);
+  }
+
+  write(frame: Buffer): boolean {
+    if (this.stream) return this.stream.write(frame);
+    this.waiting.push(frame);
+    return true;
+  }
+
+  end(): void {
+    if (this.stream) this.stream.end();
+    else this.closed(new HubError('cancelled', 'the connection was cancelled'));
+  }
+
+  destroy(): void {
+    if (!this.open) return;
+    this.open = false;
+    this.stream?.cancel();
+    this.client.close();
+    this.eventChannels.close();
+    this.payloads.close();
+  }
+
+  call<I extends DescMessage, O extends DescMessage>(
+    method: UnaryMethod<I, O>,
+    request: MessageShape<I>,
+    timeoutMs: number,
+  ): Promise<MessageShape<O>> {
+    return callOnce(this.client, method, request, this.metadata, this.clock.now() + timeoutMs);
+  }
+
+  readEvents(request: Buffer): EventCall {
+    return this.eventChannels.start(request);
+  }
+}
+
+/** The `authorization` header for a token. Tokens read from a file often end with a line break, which is removed. */
+function authorization(token: string | undefined): string | undefined {
+  if (token === undefined) return undefined;
+  // HTTP/2 drops a header that ends with a space, so an empty token would count as no token.
+  const header = `Bearer ${token.trim()}`.trimEnd();
+  if (/^[ -~]*$/.test(header)) return header;
+  // The message must not contain the token, because errors are logged.
+  throw new HubError('invalid', 'the token contains invalid characters', { field: 'token' });
+}

@@ -1,0 +1,163 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import { backoff } from '../../std/backoff.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
+import { asBuffer } from '../../wire/codec/bytes.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { isTemporary } from '../failures.ts';
+import { checkStreamsLevel } from '../connection/feature-level.ts';
+import type { EventCall, Link } from '../connection/link.ts';
+import type { Logger } from '../logger.ts';
+import type { Session } from '../connection/session.ts';
+import type { StreamEvent } from './stream-event.ts';
+import { streamEventOf } from './stream-event.ts';
+
+/** A broker responds at least every 5 s. After this time without a response, the connection counts as lost. */
+const SILENCE_MS = 15_000;
+const RETRY = { initialMs: 100, maxMs: 2_000 };
+/** Failures in a row after which a warning is logged. Fewer are normal when a broker restarts. */
+const WARNING_FAILURES = 5;
+
+/** Identifies a task. */
+export interface TaskRef {
+  readonly mailbox: string;
+  readonly id: string;
+}
+
+/** What the functions for streams and inputs need from a connection. */
+export interface StreamDependencies {
+  readonly session: Session;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  /** Timeout of unary calls, in milliseconds. */
+  readonly callMs: number;
+}
+
+/** Reads the events of a task, response by response. After a transient error it resumes at its cursor. */
+export class EventReader {
+  private readonly task: TaskRef;
+  private readonly deps: StreamDependencies;
+  /** The number of the last event that was received. */
+  private cursor: number;
+  private link: Link | undefined;
+  private call: EventCall | undefined;
+  private hasEnded = false;
+  /** Failed calls since the last response. */
+  private failures = 0;
+  private hasResponded = false;
+  /** Ends the wait for a connection or a retry. */
+  private interrupt: (() => void) | undefined;
+
+  constructor(task: TaskRef, after: number, deps: StreamDependencies) {
+    this.task = task;
+    this.cursor = after;
+    this.deps = deps;
+  }
+
+  /**
+   * Resolves with the events of the next response, which may be none; undefined after the last event or {@link close}.
+   * The first response comes at once. Rejects with HubError if a retry can't help.
+   */
+  async next(): Promise<StreamEvent[] | undefined> {
+    while (!this.hasEnded) {
+      let response: Uint8Array | undefined;
+      try {
+        response = await this.receive();
+      } catch (error) {
+        this.call = undefined;
+        if (!this.hasEnded) await this.recover(toHubError(error));
+        continue;
+      }
+      if (response !== undefined && !this.hasEnded) return this.eventsOf(response);
+      this.hasEnded = true;
+    }
+    return undefined;
+  }
+
+  /** Stops the call. A pending {@link next} resolves with undefined. */
+  close(): void {
+    this.hasEnded = true;
+    this.call?.cancel();
+    this.interrupt?.();
+  }
+
+  private async receive(): Promise<Uint8Array | undefined> {
+    const call = this.call ?? (await this.start());
+    if (call === undefined) return undefined;
+    const silence = this.deps.clock.after(SILENCE_MS, () => call.timeOut());
+    try {
+      return await call.next();
+    } finally {
+      silence.cancel();
+    }
+  }
+
+  private async start(): Promise<EventCall | undefined> {
+    const { session } = this.deps;
+    this.link = await this.unlessClosed(session.currentLink(SILENCE_MS));
+    if (this.link === undefined || this.hasEnded) return undefined;
+    checkStreamsLevel(session.featureLevel, 'task events');
+    const { mailbox, id: taskId } = this.task;
+    const request = create(ReadEventsRequestSchema, { mailbox, taskId, after: this.cursor });
+    return (this.call = this.link.readEvents(asBuffer(toBinary(ReadEventsRequestSchema, request))));
+  }
+
+  private eventsOf(response: Uint8Array): StreamEvent[] {
+    const { events, firstNumber } = decode(ReadEventsResponseSchema, response);
+    this.failures = 0;
+    this.hasResponded = true;
+    const known: StreamEvent[] = [];
+    for (let index = 0; index < events.length; index++) {
+      this.cursor = firstNumber + index;
+      const event = streamEventOf(events[index]!, this.cursor, this.deps.session.transfers);
+      if (event !== undefined) known.push(event);
+    }
+    if (known.at(-1)?.kind === 'end') {
+      this.hasEnded = true;
+      this.call?.finish();
+      this.call = undefined;
+    }
+    return known;
+  }
+
+  /** Waits until the next call may start. Throws the error if it is permanent. */
+  private async recover(error: HubError): Promise<void> {
+    const { session, clock, random, logger } = this.deps;
+    if (session.ended !== undefined) throw session.ended;
+    this.failures++;
+    if (error.code === 'unauthenticated' && this.failures === 1 && this.link !== undefined)
+      return session.renewCredentials(this.link, error);
+    if (!this.isTransient(error)) throw error;
+    if (this.failures === WARNING_FAILURES) {
+      const { mailbox, id: task } = this.task;
+      logger.warn(
+        { mailbox, task, code: error.code },
+        `can't read the events of a task now: ${error.message}`,
+      );
+    }
+    const due = Promise.withResolvers<void>();
+    const timer = clock.after(
+      error.retryAfterMs ?? backoff(this.failures, RETRY, random.float()),
+      due.resolve,
+    );
+    await this.unlessClosed(due.promise);
+    timer.cancel();
+  }
+
+  private isTransient(error: HubError): boolean {
+    // A new reader beyond the limit is refused. One that has lost its broker waits for room at another.
+    if (error.limit === 'limits.readers') return this.hasResponded;
+    // gRPC reports a stream that a proxy has reset as `cancelled` or `internal`.
+    return isTemporary(error) || error.code === 'cancelled' || error.code === 'internal';
+  }
+
+  private unlessClosed<T>(promise: Promise<T>): Promise<T | undefined> {
+    return new Promise((resolve, reject) => {
+      this.interrupt = () => resolve(undefined);
+      promise.then(resolve, reject);
+    });
+  }
+}

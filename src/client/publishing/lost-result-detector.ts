@@ -1,0 +1,74 @@
+import type { Clock, Timer } from '../../std/clock.ts';
+import type { TaskInfo, TaskState } from '../queries/task-query.ts';
+
+const FIRST_CHECK_MS = 1_000;
+const MAX_INTERVAL_MS = 60_000;
+/**
+ * How long the result of an ended task may take to arrive. Brokers reserve it for the session that asked until the
+ * grace period is over, and our session may have been replaced by a new one.
+ */
+const GRACE_MS = 30_000;
+const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired', 'dead', 'finished']);
+
+/**
+ * Checks whether a request can still get its result, and calls `onLost` when the task ended so long ago that the result
+ * would have arrived.
+ *
+ * For a generated id, the result is lost only if no broker knows the task. With a caller-chosen id, an earlier request
+ * may also have consumed the result.
+ */
+export class LostResultDetector {
+  private readonly clock: Clock;
+  private readonly hasGeneratedId: boolean;
+  private readonly lookUp: () => Promise<TaskInfo | undefined>;
+  private readonly onLost: (state: TaskState | undefined) => void;
+  private timer: Timer | undefined;
+  private cancelled = false;
+
+  constructor(
+    clock: Clock,
+    hasGeneratedId: boolean,
+    lookUp: () => Promise<TaskInfo | undefined>,
+    onLost: (state: TaskState | undefined) => void,
+  ) {
+    this.clock = clock;
+    this.hasGeneratedId = hasGeneratedId;
+    this.lookUp = lookUp;
+    this.onLost = onLost;
+  }
+
+  /**
+   * Schedules a check in one second. Called again for each new connection, because no result can arrive without one.
+   * For a caller-chosen id, the checks repeat.
+   */
+  begin(): void {
+    if (this.cancelled) return;
+    this.timer?.cancel();
+    this.scheduleCheck(FIRST_CHECK_MS, false);
+  }
+
+  /** Ends the checks. Called when the request has ended. */
+  cancel(): void {
+    this.cancelled = true;
+    this.timer?.cancel();
+  }
+
+  private scheduleCheck(ms: number, hasEnded: boolean): void {
+    this.timer = this.clock.after(ms, () => void this.check(ms, hasEnded));
+  }
+
+  private async check(ms: number, hadEnded: boolean): Promise<void> {
+    const { timer } = this;
+    // A failed lookup does not mean that the task is lost.
+    const state = await this.lookUp().then(
+      (task) => task?.state,
+      () => 'unknown' as const,
+    );
+    if (this.cancelled || this.timer !== timer) return;
+    if (state === undefined || (!this.hasGeneratedId && ENDED.has(state))) {
+      if (hadEnded) this.onLost(state);
+      else this.scheduleCheck(GRACE_MS, true);
+    } else if (!this.hasGeneratedId || state === 'unknown')
+      this.scheduleCheck(Math.min(2 * ms, MAX_INTERVAL_MS), false);
+  }
+}

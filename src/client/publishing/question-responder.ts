@@ -1,0 +1,79 @@
+import { sleep } from '../../std/clock.ts';
+import { toHubError } from '../../std/errors.ts';
+import { sendInput } from './answer.ts';
+import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
+import { EventReader } from '../events/event-reader.ts';
+import type { QuestionEvent } from '../events/stream-event.ts';
+
+const RETRY_MS = 1_000;
+
+/** Returns the answer to a question: text, bytes or a JSON-serializable value, or a promise of one. */
+export type QuestionHandler = (question: QuestionEvent) => unknown;
+
+/** Follows the events of a requested task, and answers each open question with the requester's callback. */
+export class QuestionResponder {
+  private readonly task: TaskRef;
+  private readonly onQuestion: QuestionHandler;
+  private readonly deps: StreamDependencies;
+  private reader: EventReader | undefined;
+  private isClosed = false;
+
+  constructor(task: TaskRef, onQuestion: QuestionHandler, deps: StreamDependencies) {
+    this.task = task;
+    this.onQuestion = onQuestion;
+    this.deps = deps;
+  }
+
+  /** Resolves when the task has ended, or after {@link close}. Rejects with the callback's error, or a refusal. */
+  async run(): Promise<void> {
+    let reader = this.readAfter(0);
+    /** The last event, if it is a question. */
+    let question: QuestionEvent | undefined;
+    for (let events = await this.next(reader); events !== undefined; events = await this.next(reader)) {
+      const last = events.at(-1);
+      if (last === undefined && question !== undefined) await this.answer(question);
+      question = last?.kind === 'question' ? last : undefined;
+      // The input may be in the next response. A new call responds at once, and without events if the question is open.
+      if (question !== undefined) reader = this.readAfter(question.number);
+    }
+  }
+
+  /** Stops reading. The answer of a callback that is still running is discarded. */
+  close(): void {
+    this.isClosed = true;
+    this.reader?.close();
+  }
+
+  private readAfter(cursor: number): EventReader {
+    this.reader?.close();
+    this.reader = new EventReader(this.task, cursor, this.deps);
+    if (this.isClosed) this.reader.close();
+    return this.reader;
+  }
+
+  /** A task without events may have ended before the call. The request itself notices a task that is lost. */
+  private next(reader: EventReader): ReturnType<EventReader['next']> {
+    return reader.next().catch((error: unknown) => {
+      if (toHubError(error).code !== 'not_found') throw error;
+      return undefined;
+    });
+  }
+
+  private async answer(question: QuestionEvent): Promise<void> {
+    const content = await this.onQuestion(question);
+    // With this id, no other requester of the task can answer the same question again.
+    const options = { id: `question-${question.number}`, question: question.number };
+    while (!this.isClosed) {
+      try {
+        return void (await sendInput(this.task, content, options, this.deps));
+      } catch (thrown) {
+        const error = toHubError(thrown);
+        // Someone else has answered, or the task has ended.
+        if (error.code === 'precondition' || error.code === 'not_found') return;
+        // A request outlasts an outage of any length.
+        if (error.code !== 'unavailable' && error.code !== 'deadline') throw error;
+        await sleep(this.deps.clock, RETRY_MS);
+      }
+    }
+  }
+}

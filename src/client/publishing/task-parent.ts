@@ -1,0 +1,56 @@
+import type { ParentFields } from '../../wire/native/task.ts';
+import { checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
+
+/** The unfinished task of which a new task is a sub-task. */
+export interface ParentInput {
+  /** The parent's mailbox, as its publisher named it. */
+  readonly mailbox: string;
+  readonly id: string;
+  /** The sub-task outlives its parent, does not get its deadline, and is the root of its own sub-tasks. */
+  readonly detached?: boolean | undefined;
+}
+
+/** The place of a sub-task in its tree. */
+export interface TaskParent {
+  /** The parent's mailbox and id. */
+  readonly mailbox: string;
+  readonly id: string;
+  readonly detached: boolean;
+  /** The root of the parent's tree. */
+  readonly root: { readonly mailbox: string; readonly id: string };
+  /** The number of the sub-task's ancestors. */
+  readonly depth: number;
+}
+
+const PARENT = optionNames<ParentInput>({ mailbox: true, id: true, detached: true });
+
+/** Validates the parent of a task, and converts it for the protocol. @throws HubError `invalid`, naming the field. */
+export function parentFieldsOf(parent: ParentInput): ParentFields {
+  checkOptionNames(parent, PARENT, 'task.parent');
+  return {
+    mailbox: required(parent.mailbox, 'task.parent.mailbox'),
+    id: required(parent.id, 'task.parent.id'),
+    detached: parent.detached === true,
+    rootMailbox: '',
+    rootId: '',
+    depth: 0,
+  };
+}
+
+/** Converts the parent of a received task. */
+export function parentOf({ mailbox, id, detached, rootMailbox, rootId, depth }: ParentFields): TaskParent {
+  return { mailbox, id, detached, root: { mailbox: rootMailbox, id: rootId }, depth };
+}
+
+/** Checks a budget; 0 if it is undefined. @throws HubError `invalid`. */
+export function budgetOf(budget: number | undefined): number {
+  if (budget === undefined) return 0;
+  if (!Number.isSafeInteger(budget) || budget < 0)
+    throw invalidField('task.budget', `must be a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+  return budget;
+}
+
+function required(value: string, field: string): string {
+  if (name(value, field) === '') throw invalidField(field, 'must not be empty');
+  return value;
+}

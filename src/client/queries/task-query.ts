@@ -1,0 +1,326 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
+import type {
+  ListTasksRequestSchema,
+  ListTasksResponse,
+  TaskView,
+  TaskWait as WireWait,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState as WireState, WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord as WireRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { count, invalidField, name, optionNames } from '../checks.ts';
+import { Content } from '../values/content.ts';
+import type { Downloader, Priority, Repetition } from '../messages.ts';
+import { PRIORITIES, ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
+
+/**
+ * State of a task. `suspended`: it waits for the answer to a question. `dead`: it is a dead letter. `finished`: it has
+ * ended, but the broker no longer knows the outcome.
+ */
+export type TaskState =
+  | 'queued'
+  | 'delayed'
+  | 'running'
+  | 'suspended'
+  | 'succeeded'
+  | 'failed'
+  | 'cancelled'
+  | 'expired'
+  | 'dead'
+  | 'delivered'
+  | 'finished'
+  | 'unknown';
+
+const STATES: Record<Exclude<TaskState, 'unknown'>, WireState> = {
+  queued: WireState.QUEUED,
+  delayed: WireState.DELAYED,
+  running: WireState.RUNNING,
+  suspended: WireState.SUSPENDED,
+  succeeded: WireState.SUCCEEDED,
+  failed: WireState.FAILED,
+  cancelled: WireState.CANCELLED,
+  expired: WireState.EXPIRED,
+  dead: WireState.DEAD,
+  delivered: WireState.DELIVERED,
+  finished: WireState.FINISHED,
+};
+const NAMES = new Map(Object.entries(STATES).map(([name, state]) => [state, name as TaskState]));
+
+/** The name of an `agenthub.v1.TaskState`. */
+export function stateOf(state: WireState): TaskState {
+  return NAMES.get(state) ?? 'unknown';
+}
+
+/**
+ * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
+ * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
+ * (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; or the broker (`log`, `owner`). A running task waits
+ * for the `work` or its `subtasks`, and then for its `ending` to be stored. A suspended task waits for `input`.
+ */
+export type TaskCause =
+  | 'turn'
+  | 'delay'
+  | 'backoff'
+  | 'no-worker'
+  | 'type'
+  | 'credit'
+  | 'work'
+  | 'log'
+  | 'owner'
+  | 'ending'
+  | 'throttle'
+  | 'paused'
+  | 'suspect'
+  | 'input'
+  | 'serial-key'
+  | 'subtasks'
+  | 'unknown';
+
+/** The names of causes. */
+export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
+  [WaitCause.UNSPECIFIED]: 'unknown',
+  [WaitCause.TURN]: 'turn',
+  [WaitCause.DELAY]: 'delay',
+  [WaitCause.BACKOFF]: 'backoff',
+  [WaitCause.NO_WORKER]: 'no-worker',
+  [WaitCause.TYPE]: 'type',
+  [WaitCause.CREDIT]: 'credit',
+  [WaitCause.WORK]: 'work',
+  [WaitCause.LOG]: 'log',
+  [WaitCause.OWNER]: 'owner',
+  [WaitCause.ENDING]: 'ending',
+  [WaitCause.THROTTLE]: 'throttle',
+  [WaitCause.PAUSED]: 'paused',
+  [WaitCause.SUSPECT]: 'suspect',
+  [WaitCause.INPUT]: 'input',
+  [WaitCause.SERIAL_KEY]: 'serial-key',
+  [WaitCause.SUBTASKS]: 'subtasks',
+};
+
+/** Why a task has not ended. */
+export interface TaskWait {
+  readonly cause: TaskCause;
+  /**
+   * If the task waits for sub-tasks, or for a task that does: the tasks that it waits for, each for the next one. The
+   * last one is the task that really waits.
+   */
+  readonly chain: readonly { readonly mailbox: string; readonly id: string; readonly cause: TaskCause }[];
+  /** The last task of `chain` is this task or an earlier one of `chain`, so none of them can ever end. */
+  readonly cycle: boolean;
+}
+
+/** Which tasks to list. */
+export interface TaskQuery {
+  /** Only the tasks and dead letters of this mailbox. Default: all mailboxes. */
+  readonly mailbox?: string | undefined;
+  /**
+   * Only tasks in these states, out of `queued`, `delayed`, `running`, `suspended` and `dead`. Default: all of these.
+   * `succeeded` and `cancelled` list the tasks whose results are kept.
+   */
+  readonly states?: readonly Exclude<TaskState, 'unknown'>[] | undefined;
+  readonly type?: string | undefined;
+  readonly requester?: string | undefined;
+  /** Tasks per page, at most 1000. */
+  readonly pageSize?: number | undefined;
+  /** Whether to include the tasks themselves, with their payloads. */
+  readonly includeTask?: boolean | undefined;
+}
+
+/** The names in a {@link TaskQuery}. */
+export const QUERY = optionNames<TaskQuery>({
+  mailbox: true,
+  states: true,
+  type: true,
+  requester: true,
+  pageSize: true,
+  includeTask: true,
+});
+
+/** The question of a suspended task. */
+export interface OpenQuestion {
+  /** Its event number. */
+  readonly number: number;
+  /** Undefined if the caller may not read the task's events. */
+  readonly content: Content | undefined;
+  /** Unix milliseconds. */
+  readonly atMs: number;
+}
+
+/** What the broker knows about a task. Times are in Unix milliseconds, and undefined if there is none. */
+export class TaskInfo {
+  readonly id: string;
+  readonly mailbox: string;
+  readonly state: TaskState;
+  readonly type: string;
+  readonly requester: string;
+  readonly priority: Priority;
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  readonly acceptedAtMs: number;
+  readonly notBeforeMs: number | undefined;
+  readonly deadlineMs: number | undefined;
+  /** The session and the agent that hold it, if it is running. For a dead letter, `executor` made the last attempt. */
+  readonly sessionId: string;
+  readonly executor: string;
+  readonly heldSinceMs: number | undefined;
+  /** What it waits for, if it is queued, delayed or suspended. */
+  readonly waitsFor: TaskCause | undefined;
+  /** Undefined if it has no such key. */
+  readonly serialKey: string | undefined;
+  readonly fairnessKey: string | undefined;
+  /** Set for a schedule, which was last due at `acceptedAtMs` and is next due at `notBeforeMs`. */
+  readonly repeat: Repetition | undefined;
+  /** Why the task was dead-lettered. */
+  readonly deadReason: string;
+  readonly deadError: string;
+  /** The stack trace of the last error, if the worker sent one. */
+  readonly deadStack: string;
+  readonly deadAtMs: number | undefined;
+  readonly payloadBytes: number;
+  readonly shard: number;
+  readonly progress: TaskProgress | undefined;
+  /** The task itself, if `includeTask` was set. */
+  readonly task: ReceivedTask | undefined;
+  /** Its result, if `includeResult` was set and it is kept. */
+  readonly result: TaskResult | undefined;
+  /** Set if it is suspended. */
+  readonly question: OpenQuestion | undefined;
+  /** Set if `includeHistory` was set, the task has ended, and the history has it. */
+  readonly record: TaskRecord | undefined;
+  /** Set if `explain` was set and the task has not ended. */
+  readonly wait: TaskWait | undefined;
+
+  constructor(
+    view: TaskView,
+    result?: Result,
+    record?: WireRecord,
+    wait?: WireWait,
+    downloader?: Downloader,
+  ) {
+    this.id = view.id;
+    this.mailbox = view.mailbox;
+    this.state = stateOf(view.state);
+    this.type = view.type;
+    this.requester = view.requester;
+    this.priority = PRIORITIES[view.priority - 1] ?? 'medium';
+    this.attempts = view.attempts;
+    this.maxAttempts = view.maxAttempts;
+    this.acceptedAtMs = Number(view.acceptedAtMs);
+    this.notBeforeMs = Number(view.notBeforeMs) || undefined;
+    this.deadlineMs = Number(view.deadlineMs) || undefined;
+    this.sessionId = view.sessionId;
+    this.executor = view.executor;
+    this.heldSinceMs = Number(view.heldSinceMs) || undefined;
+    this.waitsFor = view.waitsFor === WaitCause.UNSPECIFIED ? undefined : CAUSES[view.waitsFor];
+    this.serialKey = view.serialKey || undefined;
+    this.fairnessKey = view.fairnessKey || undefined;
+    this.repeat = view.repeat && { cron: view.repeat.cron, timeZone: view.repeat.timeZone || 'UTC' };
+    this.deadReason = view.deadReason;
+    this.deadError = view.deadError;
+    this.deadStack = view.deadStack;
+    this.deadAtMs = Number(view.deadAtMs) || undefined;
+    this.payloadBytes = view.payloadBytes;
+    this.shard = view.shard;
+    this.progress = view.progress && new TaskProgress(view.progress);
+    this.task = view.task && receivedTask(view.task, this.acceptedAtMs, downloader);
+    this.result = result && new TaskResult(result, downloader);
+    this.question = view.question && {
+      number: view.questionNumber,
+      content: view.question.content && new Content(view.question.content),
+      atMs: Number(view.question.atMs),
+    };
+    this.record = record && new TaskRecord(record, downloader);
+    this.wait = wait && waitOf(wait);
+  }
+}
+
+function waitOf({ cause, chain, cycle }: WireWait): TaskWait {
+  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: causeOf(step.cause) }));
+  return { cause: causeOf(cause), chain: steps, cycle };
+}
+
+function causeOf(cause: WaitCause): TaskCause {
+  return CAUSES[cause] ?? 'unknown';
+}
+
+/** An ended task, as the history stores it. */
+export class TaskRecord {
+  /** Its payload is truncated if it is shorter than {@link payloadBytes}. */
+  readonly task: ReceivedTask;
+  /** How and when the task ended. Its payload is truncated if it is shorter than {@link resultBytes}. */
+  readonly result: TaskResult;
+  /** Unix milliseconds. */
+  readonly acceptedAtMs: number;
+  /** Unix milliseconds at which the last worker received the task; undefined if no worker held it when it ended. */
+  readonly startedAtMs: number | undefined;
+  /** The full size of the task's payload. */
+  readonly payloadBytes: number;
+  /** The full size of the result's payload. */
+  readonly resultBytes: number;
+  /** The number of events before the end. */
+  readonly eventCount: number;
+
+  constructor(record: WireRecord, downloader?: Downloader) {
+    this.acceptedAtMs = Number(record.acceptedAtMs);
+    this.task = receivedTask(record.task ?? create(TaskSchema), this.acceptedAtMs, downloader);
+    this.result = new TaskResult(record.result ?? create(ResultSchema), downloader);
+    this.startedAtMs = Number(record.startedAtMs) || undefined;
+    this.payloadBytes = record.payloadBytes;
+    this.resultBytes = record.resultBytes;
+    this.eventCount = record.eventCount;
+  }
+}
+
+/**
+ * Yields all tasks that match the query, loading each page when the one before has been read. `missing` is called
+ * with the pools whose tasks can't be listed.
+ */
+export async function* listAllTasks(
+  fetchPage: (request: MessageInitShape<typeof ListTasksRequestSchema>) => Promise<ListTasksResponse>,
+  query: TaskQuery,
+  onMissingPools: (pools: readonly string[]) => void,
+  downloader?: Downloader,
+): AsyncGenerator<TaskInfo, undefined, undefined> {
+  const { mailbox = '', states = [], type = '', requester = '', pageSize = 0, includeTask = false } = query;
+  const wanted = {
+    mailbox: name(mailbox, 'mailbox'),
+    type: name(type, 'type'),
+    requester: name(requester, 'requester'),
+    pageSize: count(Number(pageSize), 'pageSize'),
+    includeTask,
+    states: [...states].map(stateNumber),
+  };
+  let pageToken = '';
+  do {
+    const page = await fetchPage({ ...wanted, pageToken });
+    if (page.missingPools.length > 0) onMissingPools(page.missingPools);
+    for (const view of page.tasks) yield new TaskInfo(view, undefined, undefined, undefined, downloader);
+    pageToken = page.nextPageToken;
+  } while (pageToken !== '');
+}
+
+/**
+ * The `agenthub.v1.TaskState` for a name. Also catches a string that was passed instead of a list, and spread into
+ * letters.
+ *
+ * @throws HubError `invalid`.
+ */
+export function stateNumber(state: keyof typeof STATES): WireState {
+  if (!Object.hasOwn(STATES, state))
+    throw invalidField('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
+  return STATES[state];
+}
+
+/** Converts the task in a lookup response or a task event. */
+export function receivedTask(task: Task, acceptedAtMs: number, downloader?: Downloader): ReceivedTask {
+  const { deadlineMs, notBeforeMs, delayMs, ttlMs } = task;
+  const times = {
+    deadlineMs: Number(deadlineMs),
+    notBeforeMs: Number(notBeforeMs),
+    delayMs: Number(delayMs),
+    ttlMs: Number(ttlMs),
+  };
+  return new ReceivedTask({ ...task, ...times, budget: Number(task.budget) }, acceptedAtMs, downloader);
+}

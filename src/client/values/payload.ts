@@ -1,0 +1,68 @@
+import { isUtf8 } from 'node:buffer';
+import { types } from 'node:util';
+import type { TaskOutput } from '../../wire/native/client-batch.ts';
+import { invalidField, name } from '../checks.ts';
+import { stringifyJson } from './json.ts';
+
+const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
+
+/** Encodes the return value of a handler; undefined if there is none. */
+export function outputOf(value: unknown): TaskOutput | undefined {
+  if (value === undefined) return undefined;
+  const { payload, contentType } =
+    value instanceof JsonResult || value instanceof BytesResult ? value : encodePayload(value, 'result');
+  return {
+    payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
+    contentType,
+    headers: undefined,
+  };
+}
+
+/** A result that is sent as JSON, even if it is a string. */
+export class JsonResult {
+  readonly contentType = 'application/json';
+  readonly payload: string;
+
+  /** @throws HubError `invalid`, with the path, if content would be lost. */
+  constructor(value: unknown) {
+    this.payload = stringifyJson(value, 'result');
+  }
+}
+
+/** A result of bytes with their media type. */
+export class BytesResult {
+  readonly payload: Uint8Array;
+  readonly contentType: string;
+
+  constructor(payload: Uint8Array, contentType: string) {
+    this.payload = payload;
+    this.contentType = contentType;
+  }
+}
+
+/** Encodes a payload, and derives its media type. @throws HubError `invalid`, with the path, if content would be lost. */
+export function encodePayload(
+  value: unknown,
+  field: string,
+): { payload: Uint8Array | string; contentType: string } {
+  if (value === undefined) return EMPTY_PAYLOAD;
+  if (typeof value === 'string') return { payload: name(value, field), contentType: 'text/plain' };
+  const bytes = bytesOf(value);
+  if (bytes !== undefined) return { payload: bytes, contentType: '' };
+  return { payload: stringifyJson(value, field), contentType: 'application/json' };
+}
+
+/** Decodes a payload as text. @throws HubError `invalid` if it is not UTF-8. */
+export function decodeText(payload: Uint8Array): string {
+  const decoded = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength).toString();
+  if (decoded.includes('\uFFFD') && !isUtf8(payload))
+    throw invalidField('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
+  return decoded;
+}
+
+/** A view of a binary value; undefined for any other value. */
+export function bytesOf(value: unknown): Uint8Array | undefined {
+  if (value instanceof Uint8Array) return value;
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return types.isAnyArrayBuffer(value) ? new Uint8Array(value) : undefined;
+}

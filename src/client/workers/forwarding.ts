@@ -1,0 +1,23 @@
+import { Content } from '../values/content.ts';
+import { PermanentError } from '../failures.ts';
+import { Body, TaskResult } from '../messages.ts';
+import { BytesResult } from '../values/payload.ts';
+import { upload } from '../transfers/upload.ts';
+
+/**
+ * Replaces a received task, result or content by its payload, so that a handler can pass it on. Returns other values as
+ * they are.
+ *
+ * @throws PermanentError for the result of a task that has not succeeded, which would be reported as a success.
+ */
+export function forwarded(value: unknown): unknown {
+  if (!(value instanceof Body || value instanceof Content)) return value;
+  if (value instanceof TaskResult && value.outcome !== 'succeeded' && value.outcome !== 'delivered')
+    throw new PermanentError(
+      `the handler has returned the result of task ${value.taskId}, which has not succeeded: ${value.error}`,
+    );
+  const { contentType } = value;
+  return value instanceof Body && value.uploaded
+    ? upload(value.open(), { contentType })
+    : new BytesResult(value.payload, contentType);
+}

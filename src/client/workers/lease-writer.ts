@@ -1,0 +1,164 @@
+import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { ContentValue, Write } from '../../wire/native/client-batch.ts';
+import type { Delivery } from '../connection/delivery.ts';
+
+/** Bytes of unacknowledged output per task above which `emit` waits. */
+const MAX_UNACKNOWLEDGED_BYTES = 64 * 1024;
+/** The most bytes that a key and a length add to a chunk in a write. */
+const FIELD_BYTES = 4;
+const RESOLVED = Promise.resolve();
+
+/** An encoded `agenthub.v1.Content` and its size in bytes. */
+export interface SizedContent {
+  readonly content: ContentValue;
+  readonly bytes: number;
+}
+
+/** A change of the slot if `slot` is set; otherwise a chunk, or a state if `saved` is set. */
+interface Item {
+  readonly content?: ContentValue;
+  readonly slot?: SlotChange;
+  readonly bytes: number;
+  readonly saved?: PromiseWithResolvers<void>;
+}
+
+/**
+ * The output, saved states and slot changes of one lease, until the broker has acknowledged them. One write is in
+ * flight at a time; whatever is added meanwhile forms the next write.
+ *
+ * Handlers need not await the promises of this class, so their rejections never count as unhandled.
+ */
+export class LeaseWriter {
+  readonly delivery: Delivery;
+  private readonly onReady: (writer: LeaseWriter) => void;
+  /** Unacknowledged items, oldest first. The first `inFlight` of them form the current write. */
+  private items: Item[] = [];
+  private inFlight = 0;
+  private bytes = 0;
+  private number = 1;
+  private capacity: PromiseWithResolvers<void> | undefined;
+  private idle: PromiseWithResolvers<void> | undefined;
+  /** Rejected with the reason why writing has stopped. */
+  private stopped: Promise<void> | undefined;
+
+  /** @param onReady called when there is a new write to send */
+  constructor(delivery: Delivery, onReady: (writer: LeaseWriter) => void) {
+    this.delivery = delivery;
+    this.onReady = onReady;
+  }
+
+  /** Whether writing has stopped, so that some output may be missing. */
+  get hasStopped(): boolean {
+    return this.stopped !== undefined;
+  }
+
+  /** Adds a chunk. Resolves when there is room for more. */
+  emit(chunk: SizedContent): Promise<void> {
+    if (this.stopped !== undefined) return this.stopped;
+    this.add(chunk);
+    return this.bytes <= MAX_UNACKNOWLEDGED_BYTES ? RESOLVED : (this.capacity ??= ignorable()).promise;
+  }
+
+  /** Adds a state. Resolves when the state and all earlier chunks are durable. */
+  save(state: SizedContent): Promise<void> {
+    return this.store(state);
+  }
+
+  /** Gives up or takes the lease's slot. Resolves when the broker has stored this change, or a later one instead. */
+  changeSlot(slot: SlotChange): Promise<void> {
+    return this.store({ slot, bytes: 0 });
+  }
+
+  /**
+   * Turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse. The write can't be dropped,
+   * because output may share it or follow it. The broker may store either version.
+   */
+  withdrawAcquire(): void {
+    this.items = this.items.map((item) =>
+      item.slot === SlotChange.ACQUIRE ? { ...item, slot: SlotChange.RELEASE } : item,
+    );
+  }
+
+  /** Resolves when everything is acknowledged. Rejects if writing has stopped. */
+  whenAcknowledged(): Promise<void> {
+    return this.stopped ?? (this.items.length === 0 ? RESOLVED : (this.idle ??= ignorable()).promise);
+  }
+
+  /** Drops what is unacknowledged, and rejects all pending and future calls. */
+  stop(why: Error): void {
+    if (this.stopped !== undefined) return;
+    const stopped = ignorable();
+    this.stopped = stopped.promise;
+    for (const waiting of [stopped, this.capacity, this.idle]) waiting?.reject(why);
+    for (const { saved } of this.items) saved?.reject(why);
+    this.items = [];
+  }
+
+  /**
+   * The write to send. Its content stays the same until it is {@link acknowledged}. It has at most `maxBytes` unless its
+   * first item is larger.
+   */
+  currentWrite(maxBytes: number): Write & { readonly bytes: number } {
+    this.inFlight ||= this.countWithin(maxBytes);
+    const chunks: ContentValue[] = [];
+    let state: ContentValue | undefined;
+    let slot: SlotChange | undefined;
+    let bytes = 0;
+    for (let index = 0; index < this.inFlight; index++) {
+      const item = this.items[index]!;
+      if (item.content === undefined) slot = item.slot;
+      else if (item.saved === undefined) chunks.push(item.content);
+      else state = item.content;
+      bytes += item.bytes + FIELD_BYTES;
+    }
+    return { number: this.number, chunks, state, slot, bytes };
+  }
+
+  /** Called when the broker has stored the current write. */
+  acknowledged(): void {
+    if (this.stopped !== undefined) return;
+    for (const { bytes, saved } of this.items.splice(0, this.inFlight)) {
+      this.bytes -= bytes + FIELD_BYTES;
+      saved?.resolve();
+    }
+    this.inFlight = 0;
+    this.number++;
+    if (this.bytes <= MAX_UNACKNOWLEDGED_BYTES) {
+      this.capacity?.resolve();
+      this.capacity = undefined;
+    }
+    if (this.items.length > 0) return this.onReady(this);
+    this.idle?.resolve();
+    this.idle = undefined;
+  }
+
+  private store(item: Item): Promise<void> {
+    if (this.stopped !== undefined) return this.stopped;
+    const saved = ignorable();
+    this.add({ ...item, saved });
+    return saved.promise;
+  }
+
+  private add(item: Item): void {
+    this.bytes += item.bytes + FIELD_BYTES;
+    if (this.items.push(item) === 1) this.onReady(this);
+  }
+
+  private countWithin(maxBytes: number): number {
+    let count = 0;
+    let bytes = 0;
+    for (const item of this.items) {
+      bytes += item.bytes + FIELD_BYTES;
+      if (count > 0 && bytes > maxBytes) break;
+      count++;
+    }
+    return count;
+  }
+}
+
+/** A promise whose rejection does not count as unhandled. */
+function ignorable(): PromiseWithResolvers<void> {
+  const resolvers = Promise.withResolvers<void>();
+  resolvers.promise.catch(() => {});
+  return resolvers;
+}

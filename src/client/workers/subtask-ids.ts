@@ -1,0 +1,69 @@
+import { createHash } from 'node:crypto';
+import type { TaskFields } from '../../wire/native/task.ts';
+
+const ID_DIGITS = 32;
+
+type Part = string | Uint8Array;
+
+/**
+ * Derives the ids of the sub-tasks of one delivery. The same key, or the same encoded payload, gives the same id in every
+ * delivery and SDK, so that a retry finds the sub-tasks of earlier attempts. SDKs may encode equal values differently.
+ */
+export class SubtaskIds {
+  private readonly parent: readonly Part[];
+  /** The number of calls so far with each mailbox, type and payload, by the id of the first. */
+  private readonly occurrences = new Map<string, number>();
+
+  /** A digest of the first call with each key, by the id of its sub-task. */
+  private readonly keyedCalls = new Map<string, string>();
+
+  /** @param acceptedAtMs distinguishes a replayed dead letter, which starts afresh */
+  constructor(mailbox: string, id: string, acceptedAtMs: number) {
+    this.parent = [mailbox, id, String(acceptedAtMs)];
+  }
+
+  /** The id of the next sub-task: by its key or, if that is empty, by its content and the equal ones before it. */
+  next(task: TaskFields, key: string): string {
+    const { to, type, payload, payloadRef } = task;
+    if (key !== '') return idOf([...this.parent, to, 'key', key]);
+    const content = payloadRef
+      ? [...this.parent, to, 'upload', type, payloadRef.sha256, ...optionsOf(task)]
+      : [...this.parent, to, 'payload', type, payload];
+    const first = idOf([...content, '0']);
+    const occurrence = this.occurrences.get(first) ?? 0;
+    this.occurrences.set(first, occurrence + 1);
+    return occurrence === 0 ? first : idOf([...content, String(occurrence)]);
+  }
+
+  /**
+   * Records a call with a key, and returns whether an earlier call with that id has asked for something else. A call
+   * without a payload only asks for the result of the earlier one.
+   */
+  conflicts(id: string, { type, payload, payloadRef, contextId, headers }: TaskFields): boolean {
+    const call = idOf([type, payloadRef?.sha256 ?? payload, contextId, ...headersOf(headers)]);
+    const first = this.keyedCalls.get(id);
+    if (first === undefined) this.keyedCalls.set(id, call);
+    return first !== undefined && first !== call && (payload.length > 0 || payloadRef !== undefined);
+  }
+}
+
+/** Uploads end in any order, so their numbers can't tell calls with equal payloads apart. These fields do. */
+function optionsOf({ contextId, parent, headers }: TaskFields): string[] {
+  return [contextId, parent?.detached ? 'detached' : '', ...headersOf(headers)];
+}
+
+function headersOf(headers: TaskFields['headers']): string[] {
+  return Object.entries(headers ?? {})
+    .map(idOf)
+    .sort();
+}
+
+function idOf(parts: readonly Part[]): string {
+  const hash = createHash('sha256');
+  const length = Buffer.alloc(4);
+  for (const part of parts) {
+    length.writeUInt32BE(Buffer.byteLength(part));
+    hash.update(length).update(part);
+  }
+  return hash.digest('hex').slice(0, ID_DIGITS);
+}

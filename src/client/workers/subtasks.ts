@@ -1,0 +1,276 @@
+import type { Context } from '@opentelemetry/api';
+import { HubError } from '../../std/errors.ts';
+import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { checkIsTask, checkOptionNames, invalidField, name } from '../checks.ts';
+import type { Delivery } from '../connection/delivery.ts';
+import { isCancelledByCaller, storedFailures, TaskFailedError } from '../failures.ts';
+import { ignorableIf } from '../async/guarded.ts';
+import type { LeaseWriter } from './lease-writer.ts';
+import type { Logger } from '../logger.ts';
+import type { OutgoingTask, ReceivedTask, TaskInput, TaskResult } from '../messages.ts';
+import { durabilityNumber } from '../messages.ts';
+import type { RetryPredicate, TaskHandle } from '../publishing/publisher.ts';
+import type { PublishOptions, RequestOptions } from '../publishing/request.ts';
+import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
+import { SubtaskIds } from './subtask-ids.ts';
+import type { WaitingHandlers } from './waiting-handlers.ts';
+
+/** A sub-task. Its id is derived, and its parent is the running task. */
+export type SubtaskInput = Omit<TaskInput, 'id' | 'parent' | 'repeat'>;
+
+/** The options that `context.request` and `context.publish` add to those of the hub. */
+export interface SubtaskOptions {
+  /**
+   * Identifies the sub-task among those of its parent in the same mailbox. Set it if the encoded payload may differ
+   * between attempts. Default: the type and the encoded payload identify it, and equal calls are numbered.
+   */
+  readonly key?: string | undefined;
+  /** The sub-task outlives its parent, does not get its deadline, and is the root of its own sub-tasks. */
+  readonly detached?: boolean | undefined;
+}
+
+/** Options of `context.request`. A timeout or an abort ends only the wait. */
+export interface SubtaskRequestOptions extends RequestOptions, SubtaskOptions {}
+
+/** Options of `context.publish`. */
+export interface SubtaskPublishOptions extends PublishOptions, SubtaskOptions {
+  /** Whether temporary refusals are retried. Default: true. */
+  readonly retry?: boolean | undefined;
+}
+
+/** Returns the id of a validated task. It counts as chosen by the caller. */
+export type IdDerivation = (task: OutgoingTask) => string;
+
+/** What sub-tasks need of the connection. Spans are children of `trace`. */
+export interface SubtaskSender {
+  /** Validates a task that is only published, and gives it the id that `idOf` returns. */
+  prepare(task: TaskInput, idOf: IdDerivation): OutgoingTask;
+  /** The same for a task whose result is wanted, so that it gets a requester. The options are validated, too. */
+  prepareRequest(task: TaskInput, options: RequestOptions, idOf: IdDerivation): OutgoingTask;
+  publish(
+    task: OutgoingTask,
+    durability: number,
+    retry: RetryPredicate,
+    trace?: Context,
+    uploadSignal?: AbortSignal,
+  ): Promise<TaskHandle>;
+  request(
+    task: OutgoingTask,
+    options: RequestOptions,
+    trace: Context | undefined,
+    onPublish: (published: Promise<TaskHandle>) => void,
+  ): Promise<TaskResult>;
+}
+
+/** The running task whose handler starts sub-tasks. */
+export interface ParentJob {
+  readonly task: ReceivedTask;
+  readonly delivery: Delivery;
+  readonly trace: Context | undefined;
+  readonly logger: Logger;
+  /** @throws HubError `precondition` if the handler has ended. */
+  readonly checkRunning: (method: string) => void;
+  readonly writer: () => LeaseWriter;
+}
+
+const REQUEST = new Set([...REQUEST_OPTION_NAMES, 'key', 'detached']);
+const PUBLISH = new Set([...PUBLISH_OPTION_NAMES, 'key', 'detached']);
+
+/**
+ * The sub-tasks of one delivery. While a request is pending, the handler has no slot, neither in the worker nor at the
+ * broker. The request that ends last gets both back before the handler sees its outcome.
+ */
+export class Subtasks {
+  private readonly job: ParentJob;
+  private readonly sender: SubtaskSender;
+  private readonly waitingHandlers: WaitingHandlers;
+  private readonly ids: SubtaskIds;
+  /** The pending requests, and the publishes that are retried. */
+  private readonly requests = new Set<AbortController>();
+  private readonly publishes = new Set<Promise<unknown>>();
+  /** In a retry: whether each sub-task existed before this attempt, by id. */
+  private readonly existedBefore = new Map<string, boolean>();
+  /** Set while the last request waits for the slots. */
+  private resumption: PromiseWithResolvers<void> | undefined;
+  /** Why all waits have ended. */
+  private stopReason: Error | undefined;
+  private isAborted = false;
+  private hasEnded = false;
+  /** Stops the uploads of `publish` after an abort. */
+  private uploads: AbortController | undefined;
+
+  constructor(job: ParentJob, sender: SubtaskSender, waitingHandlers: WaitingHandlers) {
+    this.job = job;
+    this.sender = sender;
+    this.waitingHandlers = waitingHandlers;
+    this.ids = new SubtaskIds(job.task.mailbox, job.task.id, job.delivery.acceptedAtMs);
+  }
+
+  /** See `TaskContext.request`. */
+  request(task: SubtaskInput, options: SubtaskRequestOptions): Promise<TaskResult> {
+    return ignorableIf(
+      this.runRequest(task, options),
+      (error) => error === this.stopReason || isCancelledByCaller(error),
+    );
+  }
+
+  /** See `TaskContext.publish`. */
+  publish(task: SubtaskInput, options: SubtaskPublishOptions): Promise<TaskHandle> {
+    return ignorableIf(this.runPublish(task, options), () => this.isAborted);
+  }
+
+  /** Ends all waits, because the delivery can't succeed. The sub-tasks continue, for the next delivery. */
+  abort(reason: Error): void {
+    this.isAborted = true;
+    this.uploads?.abort(reason);
+    // The handler runs again, to unwind.
+    if (this.stopReason === undefined) this.waitingHandlers.remove(this.job.delivery);
+    this.stop(reason);
+  }
+
+  /** Ends all waits, because the handler has ended. Resolves when the broker has answered all publishes. */
+  async end(): Promise<void> {
+    this.hasEnded = true;
+    if (this.requests.size > 0 || this.resumption !== undefined)
+      this.stop(new HubError('cancelled', 'the handler ended before its request'));
+    await Promise.all(this.publishes);
+  }
+
+  private async runRequest(task: SubtaskInput, options: SubtaskRequestOptions): Promise<TaskResult> {
+    this.job.checkRunning('request');
+    // With a writer, the result of an aborted handler is discarded, even if it catches the error below.
+    const writer = this.job.writer();
+    this.checkNotStopped();
+    checkOptionNames(options, REQUEST);
+    const { input, idOf } = this.childOf(task, options);
+    const child = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
+    const request = new AbortController();
+    const signal = options.signal ? AbortSignal.any([request.signal, options.signal]) : request.signal;
+    this.beginWait(request, writer);
+    try {
+      return await this.sender.request(child, { ...options, signal }, this.job.trace, this.track);
+    } catch (error) {
+      if (error instanceof TaskFailedError && this.existedBefore.get(error.result.taskId))
+        storedFailures.add(error);
+      throw error;
+    } finally {
+      const slots = this.endWait(request, writer);
+      if (slots) await slots;
+      this.checkNotStopped();
+    }
+  }
+
+  private async runPublish(task: SubtaskInput, options: SubtaskPublishOptions): Promise<TaskHandle> {
+    this.job.checkRunning('publish');
+    this.checkNotStopped();
+    checkOptionNames(options, PUBLISH);
+    const { retry = true } = options;
+    const durability = durabilityNumber(options.durability);
+    const { input, idOf } = this.childOf(task, options);
+    // The broker keeps a result only for a requester.
+    const child = input.keepResult
+      ? this.sender.prepareRequest(input, {}, idOf)
+      : this.sender.prepare({ ...input, requester: input.requester ?? '' }, idOf);
+    const signal = child.upload && AbortSignal.any([(this.uploads ??= new AbortController()).signal]);
+    let wait: AbortController | undefined;
+    const shouldRetry = (): boolean => {
+      if (!retry || this.isAborted) return false;
+      // The tasks that fill the mailbox may need this handler's slot.
+      if (wait === undefined) this.beginWait((wait = new AbortController()), this.job.writer());
+      return true;
+    };
+    const published = this.sender.publish(child, durability, shouldRetry, this.job.trace, signal);
+    this.track(published);
+    try {
+      return await published;
+    } finally {
+      if (wait !== undefined) await this.endWait(wait, this.job.writer());
+    }
+  }
+
+  private beginWait(wait: AbortController, writer: LeaseWriter): void {
+    if (this.requests.add(wait).size === 1) this.releaseSlot(writer);
+  }
+
+  /** After the last wait, returns a promise that resolves when the handler has its slots again. */
+  private endWait(wait: AbortController, writer: LeaseWriter): Promise<void> | undefined {
+    this.requests.delete(wait);
+    const needsSlots = this.requests.size === 0 && this.stopReason === undefined && !this.hasEnded;
+    return needsSlots ? this.acquireSlot(writer) : undefined;
+  }
+
+  private childOf(
+    task: TaskInput,
+    options: SubtaskOptions,
+  ): { readonly input: TaskInput; readonly idOf: IdDerivation } {
+    checkIsTask(task);
+    if (task.id) throw invalidField('task.id', "can't be set for a sub-task; use the option key");
+    if (task.parent) throw invalidField('task.parent', "can't be set here; the parent is the running task");
+    if (task.repeat) throw invalidField('task.repeat', "can't be set for a sub-task");
+    const key = name(options.key ?? '', 'key');
+    const { mailbox, id } = this.job.task;
+    return {
+      input: { ...task, parent: { mailbox, id, detached: options.detached } },
+      idOf: (child) => this.idOf(child, key),
+    };
+  }
+
+  private idOf(child: OutgoingTask, key: string): string {
+    const id = this.ids.next(child, key);
+    if (key !== '' && this.ids.conflicts(id, child))
+      this.job.logger.warn(
+        { task: this.job.task.id, mailbox: child.to, key },
+        'two different sub-tasks have the same key, so the second gets the result of the first; give each its own key',
+      );
+    return id;
+  }
+
+  /** The broker refuses the sub-task of a task that has ended, so the settlement waits for this publish. */
+  private readonly track = (published: Promise<TaskHandle>): void => {
+    const answered: Promise<unknown> = published
+      .then(
+        (handle) => this.accepted(handle),
+        () => {},
+      )
+      .then(() => this.publishes.delete(answered));
+    this.publishes.add(answered);
+  };
+
+  private accepted({ id, duplicate }: TaskHandle): void {
+    if (this.job.delivery.attempt > 1 && !this.existedBefore.has(id))
+      this.existedBefore.set(id, duplicate === true);
+  }
+
+  private releaseSlot(writer: LeaseWriter): void {
+    // A request that waits for the slots is no longer the last one, and continues without them.
+    this.resume();
+    this.waitingHandlers.add(this.job.delivery);
+    writer.changeSlot(SlotChange.RELEASE).catch((error: Error) => this.abort(error));
+  }
+
+  private acquireSlot(writer: LeaseWriter): Promise<void> {
+    const resumption = (this.resumption = Promise.withResolvers());
+    writer.changeSlot(SlotChange.ACQUIRE).then(
+      () => {
+        if (this.resumption === resumption) this.waitingHandlers.requestSlot(this.job.delivery, this.resume);
+      },
+      (error: Error) => this.abort(error),
+    );
+    return resumption.promise;
+  }
+
+  private readonly resume = (): void => {
+    this.resumption?.resolve();
+    this.resumption = undefined;
+  };
+
+  private stop(reason: Error): void {
+    this.stopReason ??= reason;
+    for (const request of this.requests) request.abort(reason);
+    this.resume();
+  }
+
+  private checkNotStopped(): void {
+    if (this.stopReason !== undefined) throw this.stopReason;
+  }
+}

@@ -1,0 +1,73 @@
+import { messageOf } from '../../std/errors.ts';
+import { PermanentError } from '../failures.ts';
+import { runHandler } from './generator-handler.ts';
+import { isThenable } from '../async/guarded.ts';
+import type { TaskContext } from '../job.ts';
+import type { ReceivedTask } from '../messages.ts';
+import { JsonResult } from '../values/payload.ts';
+import type { JsonSchema, Schema, StandardSchema, Validation } from '../values/schema.ts';
+import { isStandardSchema } from '../values/schema.ts';
+import { describeIssues } from '../values/schema-issues.ts';
+import { Upload } from '../transfers/upload.ts';
+import type { Handler, WorkOptions } from './worker.ts';
+
+/** Wraps a handler in the validation of its input and output. Returns the handler itself if no schema validates. */
+export function withValidation(handler: Handler, { input, output }: WorkOptions): Handler {
+  const parsing = isStandardSchema(input) ? withInput(handler, input) : handler;
+  return isStandardSchema(output) ? withOutput(parsing, output) : parsing;
+}
+
+/** A {@link Handler} whose types follow from the types of the options `input` and `output`. */
+export type TypedHandler<In extends Schema = JsonSchema, Out extends Schema = JsonSchema> = (
+  task: [In] extends [StandardSchema<unknown, infer Value>] ? TypedTask<Value> : ReceivedTask,
+  context: TaskContext,
+) => [Out] extends [StandardSchema<infer Result, unknown>] ? Returned<Result> : unknown;
+
+/** A task whose payload has passed the worker's input schema. */
+export interface TypedTask<Value> extends ReceivedTask {
+  /** The payload, as the schema has parsed it. */
+  readonly value: Value;
+}
+
+type Returned<Result> =
+  Result | PromiseLike<Result> | Generator<unknown, Result> | AsyncGenerator<unknown, Result>;
+
+function withInput(handler: Handler, schema: StandardSchema): Handler {
+  return (task, context) =>
+    andThen(schema['~standard'].validate(payloadOf(task)), (validation: Validation) => {
+      if (validation.issues) throw new PermanentError(`invalid input: ${describeIssues(validation.issues)}`);
+      return runHandler(handler, Object.assign(task, { value: validation.value }), context);
+    });
+}
+
+function withOutput(handler: Handler, schema: StandardSchema): Handler {
+  return (task, context) =>
+    andThen(runHandler(handler, task, context), (result) =>
+      andThen(schema['~standard'].validate(inMemory(result)), (validation: Validation) => {
+        // Not permanent, because a model may do better in the next attempt.
+        if (validation.issues) throw new Error(`invalid output: ${describeIssues(validation.issues)}`);
+        return validation.value === undefined ? undefined : new JsonResult(validation.value);
+      }),
+    );
+}
+
+function inMemory(result: unknown): unknown {
+  if (!(result instanceof Upload)) return result;
+  result.source.close?.();
+  throw new PermanentError(
+    "invalid output: a schema can't validate upload(); describe it with a JSON Schema",
+  );
+}
+
+function payloadOf(task: ReceivedTask): unknown {
+  try {
+    return task.json();
+  } catch (error) {
+    throw new PermanentError(`invalid input: ${messageOf(error)}`);
+  }
+}
+
+/** Stays synchronous if it can: the worker paces handlers that block by the time that their calls take. */
+function andThen<T>(value: T | PromiseLike<T>, next: (value: T) => unknown): unknown {
+  return isThenable(value) ? Promise.resolve(value).then(next) : next(value);
+}

@@ -1,0 +1,118 @@
+import { expect, test } from '@jest/globals';
+import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import { Owner } from '../../../../../src/broker/owner/owner.ts';
+import { MemoryLog } from '../../../../../src/log/memory.ts';
+import type { HubError } from '../../../../../src/std/errors.ts';
+import { VirtualClock } from '../../../../support/clock.ts';
+import { ownerOptions } from '../../../../support/owner.ts';
+import { SeededRandom } from '../../../../support/random.ts';
+import { SuspendableLog } from '../../../../support/suspendable-log.ts';
+import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
+
+/** Longer than the failure detector's timeout. */
+const LONG_MS = 5000;
+
+const clock = new VirtualClock();
+const random = new SeededRandom(1);
+
+/** An owner, its deliveries, and the error that stopped it. */
+class OwnerFixture {
+  readonly log: SuspendableLog;
+  readonly owner: Owner;
+  /** Since when its broker's heartbeats have been uninterrupted. */
+  reachableSince = -Infinity;
+  readonly delivered: string[] = [];
+  error: HubError | undefined;
+
+  constructor(log: MemoryLog) {
+    this.log = new SuspendableLog(log, clock);
+    this.owner = new Owner(
+      ownerOptions({
+        clock,
+        log: this.log,
+        random,
+        reachableSince: () => this.reachableSince,
+        lost: (error) => (this.error = error),
+      }),
+    );
+    this.owner.follow(() => this.owner.begin(0, () => this.owner.deliver()));
+    clock.advance(10);
+  }
+
+  attach(session: string): void {
+    const deliver: Sink['deliver'] = ({ bytes, start, end }) =>
+      this.delivered.push(/task-\d/.exec(Buffer.from(bytes.subarray(start, end)).toString())?.[0] ?? '?');
+    const sink = {
+      session,
+      incarnation: 1,
+      client: '',
+      ready: () => true,
+      leaseKept() {},
+      leaseEnded() {},
+      abort() {},
+      sendProgress() {},
+    };
+    this.owner.attach('ann', {
+      ...{ number: 1, listener: false, types: new Set<string>(), taskIds: new Set<string>(), agent: '' },
+      ...{ sink: { ...sink, deliver }, window: 5, maxWindow: 5, attachedAt: clock.now() },
+    });
+  }
+}
+
+function publish(log: MemoryLog, id: string): void {
+  const bytes = taskRecord(clock.now(), taskBytes({ id, to: 'ann', payload: id }));
+  log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
+  clock.advance(10);
+}
+
+test.each([
+  ['', 0],
+  [', even if its clock was set back', -3_600_000],
+])('an owner that was suspended during a takeover delivers nothing from its stale state%s', (_, setMs) => {
+  const log = new MemoryLog({ clock, shards: 1 });
+  const former = new OwnerFixture(log);
+  publish(log, 'task-1');
+  former.log.asleep = true;
+  former.reachableSince = Infinity;
+  clock.advance(LONG_MS);
+  const next = new OwnerFixture(log);
+  next.attach('000000000000000b');
+  expect(next.delivered).toEqual(['task-1']);
+
+  clock.set(setMs);
+  // The former owner resumes, and gets a worker before it reads the new epoch from the log.
+  former.attach('000000000000000a');
+  former.reachableSince = clock.now();
+  former.attach('000000000000000c');
+  clock.advance(100);
+  former.log.readOn();
+  clock.advance(100);
+  expect(former.delivered).toEqual([]);
+  expect(former.error).toMatchObject({ code: 'aborted' });
+});
+
+test('an owner that was suspended but not replaced delivers again once the log has confirmed it', () => {
+  const log = new MemoryLog({ clock, shards: 1 });
+  const fixture = new OwnerFixture(log);
+  publish(log, 'task-1');
+  fixture.reachableSince = Infinity;
+  clock.advance(LONG_MS);
+  const before = fixture.log.appended.length;
+  fixture.attach('000000000000000a');
+  expect(fixture.delivered).toEqual([]);
+  clock.advance(10);
+  expect(fixture.delivered).toEqual(['task-1']);
+  expect(fixture.log.appended.length).toBe(before + 1);
+  expect(fixture.error).toBeUndefined();
+});
+
+test('an idle owner with uninterrupted heartbeats delivers without a confirmation', () => {
+  const log = new MemoryLog({ clock, shards: 1 });
+  const fixture = new OwnerFixture(log);
+  fixture.attach('000000000000000a');
+  clock.advance(100 * LONG_MS);
+  const before = fixture.log.appended.length;
+  publish(log, 'task-1');
+  expect(fixture.delivered).toEqual(['task-1']);
+  expect(fixture.log.appended.length).toBe(before);
+});

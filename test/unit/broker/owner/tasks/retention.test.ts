@@ -1,0 +1,178 @@
+import { describe, expect, test } from '@jest/globals';
+import type { Owner } from '../../../../../src/broker/owner/owner.ts';
+import { mailboxTotals } from '../../../../../src/broker/queries/mailbox-totals.ts';
+import { qualified, WEBHOOKS_NAMESPACE } from '../../../../../src/core/namespace.ts';
+import { State } from '../../../../../src/core/shard/task-table.ts';
+import { DAY, EAGER, MaintenanceFixture, NEVER, RETENTION } from '../../../../support/maintenance-fixture.ts';
+
+describe('retention', () => {
+  test('an unclaimed task is dead-lettered after taskMs, and deleted after deadLetterMs', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' });
+    shard.clock.advance(RETENTION.taskMs - 200);
+    shard.maintain();
+    expect(shard.orders('planner')).toHaveLength(1);
+    shard.maintain(2);
+    const slot = shard.tasks.get('a')!;
+    expect([shard.orders('planner'), shard.owner.state.tasks.state[slot]]).toEqual([[], State.dead]);
+    expect(shard.owner.state.deadLetters.get(slot)?.reason).toBe('retention');
+    shard.clock.advance(RETENTION.deadLetterMs);
+    shard.maintain();
+    expect(shard.tasks.size).toBe(0);
+    expect(shard.discarded).toEqual({ 'retention.deadLetterMs': 1 });
+  });
+
+  test.each([
+    ['is released', (owner: Owner, slot: number, now: number) => owner.transitions.requeue(slot, now)],
+    [
+      'loses its worker to another task',
+      (owner: Owner, slot: number, now: number) =>
+        owner.transitions.workerLost(slot, { shard: 1, order: 0 }, now),
+    ],
+  ])('taskMs starts again for a task that %s', (_, comeBack) => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' });
+    const slot = shard.tasks.get('a')!;
+    const { state, journal } = shard.owner;
+    journal.record.lease('00000000000000a1', state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, false);
+    journal.touch();
+    shard.clock.advance(2 * RETENTION.taskMs);
+    comeBack(shard.owner, slot, shard.clock.now());
+    shard.maintain(2);
+    shard.clock.advance(RETENTION.taskMs - 5000);
+    shard.maintain();
+    expect(state.tasks.state[slot]).toBe(State.queued);
+    shard.maintain(5);
+    expect(state.deadLetters.get(slot)?.reason).toBe('retention');
+  });
+
+  test('an unclaimed result is deleted after resultMs', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.result('reply:asker');
+    shard.clock.advance(RETENTION.resultMs - 200);
+    shard.maintain();
+    expect(shard.orders('reply:asker')).toHaveLength(1);
+    shard.maintain(2);
+    expect(shard.orders('reply:asker')).toEqual([]);
+    expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
+  });
+
+  test('a kept result is deleted after resultMs, and its id stays known', async () => {
+    const shard = new MaintenanceFixture(EAGER);
+    const kept = (): number => shard.orders('dead:reply:planner').length;
+    shard.publish({ id: 'a', requester: 'asker', keepResult: true });
+    shard.cancel('a');
+    for (const done of shard.forwarding) done();
+    // A kept result counts neither as reclaimable space nor as a backlog.
+    expect(shard.owner.state.resultBytes).toBe(0);
+    expect(
+      await mailboxTotals([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask }),
+    ).toMatchObject({
+      queued: 0,
+      deadLetters: 0,
+      unserved: 0,
+    });
+    shard.maintain(10);
+    shard.restart();
+    shard.clock.advance(RETENTION.resultMs - 15_000);
+    shard.maintain();
+    expect(kept()).toBe(1);
+    shard.clock.advance(15_000);
+    shard.maintain();
+    expect([kept(), shard.owner.state.resultBytes]).toEqual([0, 0]);
+    expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
+    shard.publish({ id: 'a' });
+    expect(shard.tasks.size).toBe(0);
+  });
+
+  test('the failure of a sub-task outlives its displaced dead letter, until resultMs after its end', () => {
+    const shard = new MaintenanceFixture(EAGER);
+    const kept = (): number => shard.orders('dead:reply:planner').length;
+    const keeps = { requester: 'asker', keepResult: true };
+    const parent = {
+      mailbox: 'lead',
+      id: 'root',
+      detached: false,
+      rootMailbox: 'lead',
+      rootId: 'root',
+      depth: 1,
+    };
+    shard.publish({ id: 'sub', ...keeps, parent }, { id: 'plain', ...keeps }, { id: 'c' }, { id: 'd' });
+    for (const id of ['sub', 'plain', 'c', 'd']) shard.deadLetter(id);
+    for (const done of shard.forwarding) done();
+    shard.clock.advance(RETENTION.resultMs - 15_000);
+    shard.maintain(10);
+    shard.restart();
+    expect([shard.orders('dead:planner').length, kept()]).toEqual([2, 1]);
+    shard.maintain(10);
+    expect(kept()).toBe(0);
+  });
+
+  test('the retention of a delayed or redriven task starts when it becomes deliverable', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
+    shard.publish({ id: 'delayed', notBeforeMs }, { id: 'died' });
+    shard.clock.advance(RETENTION.taskMs);
+    shard.maintain();
+    expect(shard.orders('dead:planner')).toHaveLength(1);
+    shard.clock.advance(RETENTION.taskMs);
+    shard.owner.transitions.redrive(shard.tasks.get('died')!);
+    shard.clock.advance(RETENTION.taskMs - DAY);
+    shard.maintain();
+    expect(shard.orders('planner')).toHaveLength(2);
+    shard.clock.advance(DAY);
+    shard.maintain();
+    expect(shard.orders('dead:planner')).toHaveLength(2);
+  });
+
+  test('the oldest results beyond resultsPerMailbox are deleted, in that mailbox only', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    // Reuse a slot, so that slot order differs from age.
+    for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
+    shard.owner.transitions.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
+    shard.clock.advance(100);
+    for (let number = 0; number < 3; number++) shard.result('reply:asker');
+    const before = shard.orders('reply:asker');
+    shard.maintain(5);
+    expect(shard.orders('reply:asker')).toEqual(before.slice(-2));
+    expect(shard.orders('reply:other')).toHaveLength(1);
+    expect(shard.discarded).toEqual({ 'retention.resultsPerMailbox': before.length - 2 });
+  });
+
+  test('the dead letters beyond deadPerMailbox are deleted in the order in which they were dead-lettered', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' }, { id: 'b' }, { id: 'c' }, { id: 'd' });
+    for (const id of ['d', 'b', 'a', 'c']) shard.deadLetter(id);
+    shard.maintain(5);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'c']);
+    expect(shard.discarded).toEqual({ 'retention.deadPerMailbox': 2 });
+  });
+
+  test('of the dead letters of webhooks, the namespace with the most loses its oldest', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    const ids = ['quiet', 'busy-1', 'busy-2', 'busy-3'];
+    const to = qualified(WEBHOOKS_NAMESPACE, 'webhooks');
+    shard.publish(...ids.map((id) => ({ id, to, type: `webhook:${id.split('-')[0]}` })));
+    for (const id of ids) shard.deadLetter(id);
+    shard.maintain(5);
+    expect([...shard.tasks.keys()]).toEqual(['quiet', 'busy-3']);
+  });
+
+  test('the oldest dead letters with events are deleted when their events take half of the quota', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' }, { id: 'b' }, { id: 'live' });
+    for (const slot of shard.tasks.values())
+      shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
+    shard.publish({ id: 'only-cost', to: 'other' });
+    shard.owner.trees.addCost(shard.tasks.get('only-cost')!, 5);
+    shard.deadLetter('only-cost');
+    shard.maintain();
+    shard.deadLetter('b');
+    shard.maintain();
+    expect([...shard.tasks.keys()]).toEqual(['a', 'b', 'live', 'only-cost']);
+    shard.deadLetter('a');
+    shard.maintain(2);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'live', 'only-cost']);
+    expect(shard.discarded).toEqual({ 'limits.shardStreamBytes': 1 });
+  });
+});

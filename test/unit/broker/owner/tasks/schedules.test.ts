@@ -1,0 +1,172 @@
+import { beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
+import { PoolsFixture } from '../../../../support/pools-fixture.ts';
+
+const HOUR = 3_600_000;
+/** Virtual time begins at 01:46:40. */
+const DAILY = { to: 'planner', id: 'daily', repeat: { cron: '0 2 * * *', timeZone: 'UTC' } };
+const [FIRST, SECOND, THIRD] = [9, 10, 11].map(
+  (day) => `daily@2001-09-${day < 10 ? '0' : ''}${day}T02:00:00Z`,
+);
+
+let pools: PoolsFixture;
+const ids = (): string[] => pools.tasks.map(({ id }) => id).sort();
+
+beforeEach(() => {
+  pools = new PoolsFixture();
+});
+
+describe('schedules', () => {
+  test('a schedule creates a run at each occurrence, unless the previous run is live', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(0.2 * HOUR);
+    expect(ids()).toEqual(['daily']);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily', FIRST]);
+    pools.clock.advance(24 * HOUR);
+    expect(ids()).toEqual(['daily', FIRST]);
+    pools.complete(FIRST!);
+    expect(ids()).toEqual(['daily']);
+    pools.clock.advance(24 * HOUR);
+    expect(ids()).toEqual(['daily', THIRD]);
+  });
+
+  test('the owner yields to the event loop when many schedules are due at once', () => {
+    pools.publish(...Array.from({ length: 95 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
+    const made = jest.spyOn(pools.owners[pools.tasks[0]!.shard]!.journal, 'touch');
+    pools.clock.run(() => made.mock.calls.length > 0);
+    const atOnce = made.mock.calls.length;
+    pools.clock.advance(HOUR);
+    expect(ids()).toHaveLength(2 * 95);
+    expect(atOnce).toBeLessThan(made.mock.calls.length / 5);
+  });
+
+  test('a schedule continues after a run was dead-lettered', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    pools.deadLetter(FIRST!);
+    pools.clock.advance(24 * HOUR);
+    expect(ids()).toEqual(['daily', FIRST, SECOND]);
+  });
+
+  test('a schedule creates one late run for the occurrences that had no owner', () => {
+    pools.publish(DAILY);
+    const { shard } = pools.tasks[0]!;
+    pools.owners[shard]!.stop();
+    pools.clock.advance(50 * HOUR);
+    pools.start(shard);
+    expect(ids()).toEqual(['daily', THIRD]);
+    pools.complete(THIRD!);
+    pools.start(shard);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily']);
+  });
+
+  test('republishing a schedule changes nothing, even with another trace context', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    pools.publish(
+      { ...DAILY, headers: { traceparent: 'one' } },
+      { ...DAILY, headers: { traceparent: 'two' } },
+    );
+    // A replaced schedule would have forgotten its live run.
+    pools.clock.advance(24 * HOUR);
+    expect(ids()).toEqual(['daily', FIRST]);
+  });
+
+  test('a schedule that is republished with other times is replaced, also across a restart', () => {
+    pools.publish(DAILY);
+    pools.publish({ ...DAILY, repeat: { cron: '0 3 * * *', timeZone: 'UTC' } });
+    expect(ids()).toEqual(['daily']);
+    pools.start(pools.tasks[0]!.shard);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily']);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
+  });
+
+  test('a replaced schedule does not run at its former time, even from another slot', () => {
+    pools.publish(
+      DAILY,
+      ...Array.from({ length: 8 }, (_, index) => ({ to: 'planner', id: `other-${index}` })),
+    );
+    pools.publish({ ...DAILY, repeat: { cron: '0 3 * * *', timeZone: 'UTC' } });
+    pools.clock.advance(2 * HOUR);
+    expect(ids().filter((id) => id.startsWith('daily'))).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
+  });
+
+  test('cancelling a schedule keeps its live run, and the schedule can be published again', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    expect(pools.cancel('planner', 'daily')).toBe(CancelOutcome.CANCELLED);
+    expect(ids()).toEqual([FIRST]);
+    pools.publish(DAILY);
+    expect(ids()).toEqual(['daily', FIRST]);
+  });
+
+  test('a batch may have at most a hundred schedules', () => {
+    pools.publish(...Array.from({ length: 101 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
+    expect(pools.tasks).toHaveLength(100);
+  });
+
+  test('a schedule migrates with its mailbox, and can be cancelled there', () => {
+    const daily = { ...DAILY, to: 'type:ocr' };
+    pools.publish(daily);
+    pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
+    pools.settle();
+    expect(pools.tasks[0]!.mailbox).toMatch(/^type:ocr~/);
+    pools.publish(daily);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily', FIRST]);
+    expect(pools.cancel('type:ocr', 'daily')).toBe(CancelOutcome.CANCELLED);
+    expect(ids()).toEqual([FIRST]);
+  });
+
+  test('a schedule on a partitioned capability has one live run at a time', () => {
+    pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
+    const schedules = Array.from({ length: 9 }, (_, index) => `daily-${index}`);
+    pools.publish(...schedules.map((id) => ({ ...DAILY, id, to: 'type:ocr' })));
+    pools.clock.advance(72 * HOUR);
+    const runs = schedules.map((id) => `${id}@2001-09-09T02:00:00Z`);
+    expect(ids()).toEqual([...schedules, ...runs].sort());
+    expect(new Set(pools.tasks.map(({ mailbox }) => mailbox)).size).toBe(3);
+    for (const run of runs) expect(pools.cancel('type:ocr', run)).toBe(CancelOutcome.CANCELLED);
+  });
+
+  test('a schedule with a time zone that the owner does not know is harmless, and can be replaced', () => {
+    const task = taskBytes({ ...DAILY, repeat: { cron: '0 2 * * *', timeZone: 'Europe/Entenhausen' } });
+    const bytes = taskRecord(pools.clock.now(), task);
+    const shard = pools.gatewayMap.shardOf('planner');
+    pools.log.append(shard, { subject: 'tasks', bytes, id: '' }, () => {});
+    pools.clock.advance(24 * HOUR);
+    expect(ids()).toEqual(['daily']);
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    expect(ids()).toEqual(['daily', SECOND]);
+  });
+
+  test('a schedule keeps its times when the clock is set', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    pools.complete(FIRST!);
+    // The same occurrence comes again, but has already run.
+    pools.clock.set(-HOUR);
+    pools.clock.advance(2 * HOUR);
+    expect(ids()).toEqual(['daily']);
+    // The clock is ten years ahead for a while.
+    pools.clock.set(87_600 * HOUR);
+    pools.clock.advance(HOUR);
+    const [, wrong] = ids();
+    pools.complete(wrong!);
+    pools.clock.set(-87_600 * HOUR);
+    pools.clock.advance(48 * HOUR);
+    const [, right] = ids();
+    expect(right).toMatch(/^daily@2001-/);
+    pools.complete(right!);
+    // The clock is set to before the first possible occurrence.
+    pools.clock.set(-pools.clock.now());
+    pools.clock.advance(48 * HOUR);
+    expect(ids()[0]).toBe('daily');
+  });
+});

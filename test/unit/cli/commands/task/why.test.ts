@@ -1,0 +1,44 @@
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from '@jest/globals';
+import { explainTask } from '../../../../../src/cli/commands/task/why.ts';
+import { replayAdvice } from '../../../../../src/cli/output/replay-advice.ts';
+import { TaskInfo } from '../../../../../src/client/queries/task-query.ts';
+import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+
+test.each([
+  [99_999, '99,999'],
+  [100_000, '100,000 or more'],
+])('%p tasks ahead are shown as %s, because the broker caps the count', (ahead, expected) => {
+  const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner' }));
+  const wait = create(TaskWaitSchema, { cause: WaitCause.TURN, mailbox: 'planner', ahead });
+  expect(explainTask(info, wait, 0)).toContain(`tasks ahead of it: ${expected}`);
+});
+
+test('a task that is due after its deadline is said to expire', () => {
+  const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner', attempts: 1, deadlineMs: 5000n }));
+  const explain = (untilMs: bigint) =>
+    explainTask(info, create(TaskWaitSchema, { cause: WaitCause.BACKOFF, untilMs }), 0);
+  expect(explain(4000n)).toContain('the next one starts in 4s');
+  expect(explain(6000n)).toContain('it will expire');
+});
+
+const ROOT = { rootMailbox: 'type:plan', rootId: 'trip' };
+
+test.each([
+  ['a task', 'a', {}, /^to try again: agenthub dead replay type:ocr a$/],
+  ['an id like an option', '--all', {}, /agenthub dead replay -- type:ocr --all$/],
+  ['an id with shell syntax', 'a; b', {}, /agenthub dead replay type:ocr 'a; b'$/],
+  ['a detached sub-task', 'a', { parent: { ...ROOT, detached: true } }, /^to try again/],
+  [
+    'a sub-task',
+    'a',
+    { noReplay: true, parent: ROOT },
+    /^a sub-task is never.*task why trip --mailbox type:plan$/,
+  ],
+  ['an A2A task', 'a', { noReplay: true }, /^a task with no_replay is never replayed/],
+  ['a damaged task', 'a', undefined, /^a replay would fail again/],
+])('the advice for the dead letter of %s', (_, id, fields, advice) => {
+  const task = fields && create(TaskSchema, fields);
+  expect(replayAdvice({ mailbox: 'dead:type:ocr~2', id }, task)).toMatch(advice);
+});

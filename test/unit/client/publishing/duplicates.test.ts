@@ -1,0 +1,172 @@
+import { describe, expect, test } from '@jest/globals';
+import type { Hub } from '../../../../src/client/hub.ts';
+import type { RequestOptions } from '../../../../src/client/publishing/request.ts';
+import { ERRORS, HubError } from '../../../../src/std/errors.ts';
+import { TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { FakeBroker } from '../../../support/fake-broker.ts';
+
+/** A client whose publishes the test acknowledges. */
+async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
+  const broker = new FakeBroker();
+  broker.autoReplies.published = false;
+  return { broker, hub: await broker.connected() };
+}
+
+const checksOf = ({ link }: FakeBroker): number[][] => link.publishes.map((batch) => batch.checkDuplicates);
+
+describe('the duplicate check', () => {
+  const tasks = [{ to: 'x' }, { to: 'x', id: 'used' }, { to: 'x', id: 'new' }, { to: 'x', id: 'unknown' }];
+
+  test.each<[string, (hub: Hub) => Promise<readonly { duplicate: boolean | undefined }[]>]>([
+    ['single tasks', (hub) => Promise.all(tasks.map((task) => hub.publish(task)))],
+    ['a batch', async (hub) => (await hub.publishBatch(tasks)).outcomes],
+  ])(
+    'only caller-chosen ids are checked, and the answer is true, false or unknown: %s',
+    async (_what, publish) => {
+      const { broker, hub } = await connected();
+      const published = publish(hub);
+      await broker.settle();
+      expect(broker.link.publishes).toMatchObject([{ checkDuplicates: [1, 2, 3], tasks: [{}, {}, {}, {}] }]);
+      broker.link.send({ publishAck: [{ batch: 1n, duplicates: [1], created: [2] }] });
+      expect((await published).map(({ duplicate }) => duplicate)).toEqual([false, true, false, undefined]);
+    },
+  );
+
+  test('duplicate indexes count only the tasks that were sent, and refused tasks have no answer', async () => {
+    const { broker, hub } = await connected();
+    const large = { to: 'x', id: 'large', payload: Buffer.alloc(broker.limits.taskBytes + 1) };
+    const published = hub.publishBatch([large, { to: 'x', id: 'used' }, { to: 'x' }]);
+    expect(checksOf(broker)).toEqual([]);
+    await broker.settle();
+    expect(checksOf(broker)).toEqual([[0]]);
+    const refused = [{ index: 1, code: ERRORS.permission.grpc }];
+    broker.link.send({ publishAck: [{ batch: 1n, duplicates: [0], refused }] });
+    expect((await published).outcomes.map(({ duplicate }) => duplicate)).toEqual([
+      undefined,
+      true,
+      undefined,
+    ]);
+  });
+
+  test('a resent batch has no duplicate check, but a batch that only waited for a connection has', async () => {
+    const { broker, hub } = await connected();
+    void hub.publish({ to: 'x', id: 'sent' });
+    await broker.settle();
+    broker.link.break(new HubError('unavailable', 'cut'));
+    void hub.publishBatch([{ to: 'x', id: 'waited' }]);
+    await broker.pass(1_000);
+    expect(checksOf(broker)).toEqual([[], [0]]);
+  });
+
+  test.each([
+    ['exhausted', [0]],
+    ['unavailable', []],
+  ] as const)(
+    'the duplicate check is repeated after the refusal %s only if nothing can have been stored',
+    async (code, checks) => {
+      const { broker, hub } = await connected();
+      void hub.publish({ to: 'x', id: 'a' });
+      await broker.settle();
+      const refused = [{ index: 0, code: ERRORS[code].grpc, retryAfterMs: 10 }];
+      broker.link.send({ publishAck: [{ batch: 1n, refused }] });
+      await broker.pass(10);
+      expect(checksOf(broker)).toEqual([[0], checks]);
+    },
+  );
+});
+
+describe('a request for an id that another session may have published', () => {
+  const kept = { to: 'x', id: 'a', keepResult: true };
+  const report = (percent: number) => ({
+    taskId: 'a',
+    to: 'x',
+    requester: 'planner',
+    percent,
+    updatedAtMs: BigInt(1_000 + percent),
+  });
+  const running = (percent: number) => ({ task: { state: TaskState.RUNNING, progress: report(percent) } });
+
+  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }) {
+    const { broker, hub } = await connected();
+    broker.link.answer = running(0);
+    const result = hub.request(kept, options);
+    await broker.settle();
+    broker.link.send({ publishAck: [{ batch: 1n, ...ack }] });
+    await broker.settle();
+    return { broker, result };
+  }
+
+  test('a second requester polls for progress and the result, and stops when it has the result', async () => {
+    const seen: number[] = [];
+    const { broker, result } = await requestWithAck({ onProgress: ({ percent }) => seen.push(percent) });
+    for (const percent of [10, 10, 20]) {
+      broker.link.answer = running(percent);
+      await broker.pass(100);
+    }
+    const ended = { taskId: 'a', to: 'x', outcome: Outcome.SUCCEEDED };
+    broker.link.answer = { ...running(100), result: ended };
+    await broker.pass(100);
+    await expect(result).resolves.toMatchObject({ outcome: 'succeeded' });
+    expect(seen).toEqual([0, 10, 20, 100]);
+    const calls = broker.link.calls.length;
+    await broker.pass(5_000);
+    expect(broker.link.calls).toHaveLength(calls);
+  });
+
+  test('progress that is both pushed and polled is reported once and in order', async () => {
+    const seen: number[] = [];
+    const { broker } = await requestWithAck({ onProgress: ({ percent }) => seen.push(percent) }, {});
+    broker.link.answer = running(20);
+    await broker.pass(100);
+    broker.link.send({ progress: [10, 20, 30].map(report) });
+    await broker.pass(100);
+    broker.link.answer = running(30);
+    await broker.pass(100);
+    expect(seen).toEqual([0, 20, 30]);
+  });
+
+  test.each([
+    ['the progress does not change', running(0)],
+    ['the calls fail', new HubError('unavailable', 'busy')],
+  ])('a second requester polls once a second while %s', async (_what, answer) => {
+    const { broker } = await requestWithAck({});
+    broker.link.answer = answer;
+    // Between 31 s and 63 s, nothing else looks the task up.
+    await broker.pass(40_000);
+    const before = broker.link.calls.length;
+    await broker.pass(10_000);
+    expect(broker.link.calls.length - before).toBe(10);
+  });
+
+  test('the creator of a task prefers the pushed result to the dead letter, which has no payload', async () => {
+    const { broker, result } = await requestWithAck({}, { created: [0] });
+    let hasEnded = false;
+    result.catch(() => (hasEnded = true));
+    const failed = { taskId: 'a', to: 'x', outcome: Outcome.FAILED };
+    broker.link.answer = { task: { state: TaskState.DEAD }, result: failed };
+    await broker.pass(1_500);
+    expect([broker.link.calls.length, hasEnded]).toEqual([1, false]);
+    // If no result is pushed, the next lookup ends the request.
+    await broker.pass(30_000);
+    await expect(result).rejects.toMatchObject({ result: { outcome: 'failed' } });
+  });
+
+  test('a request does not poll if it has created the task, or the id is generated', async () => {
+    const { broker, hub } = await connected();
+    for (const task of [kept, { to: 'x' }]) void hub.request(task, { onProgress: () => {} });
+    await broker.settle();
+    broker.link.send({ publishAck: [{ batch: 1n, created: [0] }] });
+    await broker.pass(900);
+    expect(broker.link.calls).toEqual([]);
+  });
+
+  test('polling requests share 200 calls a second fairly', async () => {
+    const broker = new FakeBroker();
+    const hub = await broker.connected();
+    for (let id = 0; id < 150; id++) void hub.request({ to: 'x', id: `${id}` }, { onProgress: () => {} });
+    await broker.pass(100 + 150 * 5 - 1);
+    const ids = broker.link.calls.map((call) => (call as { taskId: string }).taskId);
+    expect(ids).toEqual(Array.from({ length: 150 }, (_, id) => `${id}`));
+  });
+});

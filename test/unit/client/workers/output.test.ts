@@ -1,0 +1,337 @@
+import { PassThrough, Readable } from 'node:stream';
+import { describe, expect, test } from '@jest/globals';
+import type { Handler, TaskContext } from '../../../../src/client/index.ts';
+import { ERRORS, HubError } from '../../../../src/std/errors.ts';
+import { silent } from '../../../../src/std/logger.ts';
+import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { until } from '../../../support/inbox.ts';
+
+/** Starts a worker, and delivers tasks with the leases 1, 2 … */
+async function working(
+  handler: Handler,
+  { tasks = 1, level = 3, logger = silent, broker = new FakeBroker() } = {},
+): Promise<FakeBroker> {
+  broker.level = level;
+  const worker = (await broker.connected({ logger })).work('w', handler);
+  await broker.settle();
+  await worker;
+  const delivery = Array.from({ length: tasks }, (_, index) => ({
+    attachment: 1,
+    lease: leaseNo(index + 1),
+    attempt: 1,
+    task: { id: `t${index + 1}` },
+  }));
+  broker.link.send({ delivery });
+  await broker.settle();
+  return broker;
+}
+
+/** Starts a task whose handler runs until the test calls `finish`. */
+async function running(): Promise<{ broker: FakeBroker; context: TaskContext; finish: () => Promise<void> }> {
+  const handler = Promise.withResolvers<string>();
+  let context: TaskContext | undefined;
+  const broker = await working((_task, given) => {
+    context = given;
+    return handler.promise;
+  });
+  const finish = (): Promise<void> => {
+    handler.resolve('done');
+    return broker.settle();
+  };
+  return { broker, context: context!, finish };
+}
+
+/** The writes on the current connection, such as `2: a b` for write number 2. */
+function writesOf({ link }: FakeBroker): string[] {
+  return link.writeBatches
+    .flatMap(({ writes }) => writes)
+    .map(
+      ({ number, chunks }) =>
+        `${number}: ${chunks.map(({ value }) => Buffer.from(value.value!).toString()).join(' ')}`,
+    );
+}
+
+const verdictsOf = ({ link }: FakeBroker) => link.settlements.map(({ verdict }) => verdict);
+
+/** Acknowledges the last batch, or refuses its first write. */
+async function ack(
+  broker: FakeBroker,
+  refusal?: { code: number; message: string; retryAfterMs?: number },
+): Promise<void> {
+  const { batch } = broker.link.writeBatches.at(-1)!;
+  broker.link.send({ writeAck: [{ batch, refused: refusal ? [refusal] : [] }] });
+  await broker.settle();
+}
+
+async function reconnect(broker: FakeBroker): Promise<void> {
+  broker.link.break(new HubError('unavailable', 'cut'));
+  await broker.pass(200);
+}
+
+describe('writes', () => {
+  test('chunks that are emitted while a write is in flight form the next write, and the result comes last', async () => {
+    const { broker, context, finish } = await running();
+    void context.emit('a');
+    await broker.settle();
+    for (const chunk of ['b', 'c']) void context.emit(chunk);
+    await finish();
+    expect(writesOf(broker)).toEqual(['1: a']);
+    await ack(broker);
+    expect(writesOf(broker)).toEqual(['1: a', '2: b c']);
+    expect(verdictsOf(broker)).toEqual([]);
+    await ack(broker);
+    expect(verdictsOf(broker)).toMatchObject([{ case: 'completed' }]);
+  });
+
+  test('the writes of many tasks share one batch', async () => {
+    const broker = await working(({ id }, { emit }) => void emit(id), { tasks: 3 });
+    expect(broker.link.writeBatches).toHaveLength(1);
+    expect(writesOf(broker)).toEqual(['1: t1', '1: t2', '1: t3']);
+  });
+
+  test('large output is split into writes and batches well below the frame limit', async () => {
+    const chunk = 'x'.repeat(100_000);
+    const broker = await working((_task, { emit }) => [1, 2, 3].forEach(() => void emit(chunk)), {
+      tasks: 2,
+    });
+    const shapes = broker.link.writeBatches.map(({ writes }) => writes.map(({ chunks }) => chunks.length));
+    expect(shapes).toEqual([[2], [2]]);
+  });
+
+  test('bytes are copied, so that the handler may reuse its buffer', async () => {
+    const broker = await working((_task, { emit }) => {
+      const buffer = Buffer.from('a');
+      void emit(buffer);
+      buffer.write('b');
+    });
+    expect(writesOf(broker)).toEqual(['1: a']);
+  });
+
+  test('emit waits only while too much output is unacknowledged', async () => {
+    let emitted = 0;
+    const broker = await working(async (_task, { emit }) => {
+      for (; emitted < 10; emitted++) await emit('x'.repeat(10_000));
+    });
+    expect(emitted).toBe(6);
+    await ack(broker);
+    expect(emitted).toBeGreaterThan(6);
+  });
+
+  test('save resolves when the broker has acknowledged the state', async () => {
+    const broker = await working((_task, { save }) => save({ page: 2 }).then(() => 'saved'));
+    expect(broker.link.writeBatches[0]!.writes[0]!.state!.value).toEqual({
+      case: 'json',
+      value: '{"page":2}',
+    });
+    expect(verdictsOf(broker)).toEqual([]);
+    await ack(broker);
+    expect(verdictsOf(broker)).toMatchObject([{ case: 'completed' }]);
+  });
+
+  test('an unacknowledged write is sent again unchanged after a reconnect', async () => {
+    const { broker, context } = await running();
+    void context.emit('a');
+    await broker.settle();
+    void context.emit('b');
+    await reconnect(broker);
+    await ack(broker);
+    expect(writesOf(broker)).toEqual(['1: a', '2: b']);
+  });
+
+  test('a temporarily refused write is sent again unchanged after the delay', async () => {
+    const { broker, context } = await running();
+    void context.emit('a');
+    await broker.settle();
+    await ack(broker, { code: ERRORS.exhausted.grpc, message: 'full', retryAfterMs: 500 });
+    void context.emit('b');
+    await broker.pass(499);
+    expect(writesOf(broker)).toEqual(['1: a']);
+    await broker.pass(1);
+    expect(writesOf(broker)).toEqual(['1: a', '1: a']);
+  });
+});
+
+describe('missing output', () => {
+  test('a permanent refusal fails the task with its message, although the handler has returned', async () => {
+    const broker = await working((_task, { emit }) => void emit('a'));
+    await ack(broker, { code: ERRORS.exhausted.grpc, message: 'too much output' });
+    expect(verdictsOf(broker)).toMatchObject([
+      { case: 'failed', value: { error: 'too much output', retryable: false } },
+    ]);
+  });
+
+  test.each<[string, (broker: FakeBroker) => unknown]>([
+    ['an abort', ({ link }) => link.send({ abort: [{ lease: leaseNo(1), reason: 'cancelled' }] })],
+    ['a refusal as aborted', (broker) => ack(broker, { code: ERRORS.aborted.grpc, message: 'cancelled' })],
+  ])('%s stops the writes, and the task is not completed', async (_cause, abort) => {
+    const { broker, context, finish } = await running();
+    void context.emit('a');
+    await broker.settle();
+    const saved = context.save('state');
+    await abort(broker);
+    await expect(saved).rejects.toThrow('cancelled');
+    await expect(context.emit('b')).rejects.toThrow('cancelled');
+    await finish();
+    expect(writesOf(broker)).toEqual(['1: a']);
+    expect(verdictsOf(broker)).toMatchObject([{ case: 'released' }]);
+  });
+
+  test('a task whose first chunk comes after an abort is not completed', async () => {
+    const { broker, context, finish } = await running();
+    broker.link.send({ abort: [{ lease: leaseNo(1), reason: 'redelivered' }] });
+    void context.emit('a');
+    await finish();
+    expect(verdictsOf(broker)).toMatchObject([{ case: 'released' }]);
+  });
+
+  test('emitting after the handler has ended throws', async () => {
+    const { context, finish } = await running();
+    await finish();
+    expect(() => context.emit('late')).toThrow('emit() was called after the handler had ended');
+  });
+
+  test.each<[unknown, string]>([
+    [undefined, 'chunk must be text, bytes or a JSON-serializable value'],
+    [{ score: NaN }, 'chunk.score is NaN'],
+    ['\ud83d', 'chunk must be well-formed Unicode'],
+  ])('the chunk %p is refused at the call', async (chunk, message) => {
+    const { context } = await running();
+    expect(() => context.emit(chunk)).toThrow(message);
+  });
+
+  test('the limit of a chunk applies to its encoded size', async () => {
+    const { broker, context } = await running();
+    const largest = 'é'.repeat((broker.chunkBytes - 4) / 2);
+    expect(() => context.emit(largest)).not.toThrow();
+    expect(() => context.emit(`${largest}x`)).toThrow('limits.chunkBytes');
+  });
+
+  test.each<[string, Handler]>([
+    ['chunk', (_task, { emit }) => emit('x'.repeat(100_000))],
+    ['suspension', (_task, { suspend }) => suspend('x'.repeat(60_000), 'x'.repeat(60_000))],
+  ])('a %s that does not fit into a frame is refused at the call', async (_what, handler) => {
+    const broker = new FakeBroker();
+    broker.limits = { ...broker.limits, taskBytes: 30_000, frameBytes: 100_000 };
+    await working(handler, { broker });
+    expect(verdictsOf(broker)).toMatchObject([
+      { case: 'failed', value: { error: expect.stringContaining('grpc.maxMessageBytes') } },
+    ]);
+  });
+
+  test('on an old broker, emit fails the attempt with the advice to upgrade', async () => {
+    const broker = await working((_task, { emit }) => emit('a'), { level: 2 });
+    expect(verdictsOf(broker)).toMatchObject([
+      { value: { error: expect.stringContaining('upgrade the broker'), retryable: true } },
+    ]);
+  });
+
+  test('a reconnect to an old broker fails the attempt instead of waiting for an acknowledgement', async () => {
+    const broker = await working((_task, { emit }) => emit('a'));
+    broker.level = 2;
+    await reconnect(broker);
+    expect(verdictsOf(broker)).toMatchObject([
+      { value: { error: expect.stringContaining('upgrade the broker'), retryable: true } },
+    ]);
+  });
+});
+
+describe('generator handlers', () => {
+  function* plain(): Generator<string, string> {
+    yield* ['a', 'b'];
+    return 'done';
+  }
+
+  async function* asynchronous(): AsyncGenerator<string, string> {
+    return yield* plain();
+  }
+
+  test.each([plain, asynchronous])(
+    'the generator %p emits what it yields, and returns the result',
+    async (handler) => {
+      const broker = await working(handler);
+      while (verdictsOf(broker).length === 0) await ack(broker);
+      expect(writesOf(broker).join(' ').replace(/\d: /g, '')).toBe('a b');
+      expect(verdictsOf(broker)).toMatchObject([
+        { value: { payload: Uint8Array.from(Buffer.from('done')) } },
+      ]);
+    },
+  );
+
+  test.each<[string, Handler]>([
+    [
+      'a generator',
+      function* () {
+        yield* ['a', undefined, 'b', undefined];
+      },
+    ],
+    ['a Node stream', () => Readable.from(['a', 'b'])],
+    ['a promise of a web stream', () => Promise.resolve(ReadableStream.from(['a', undefined, 'b']))],
+  ])('%s emits its items except undefined', async (_what, handler) => {
+    const broker = await working(handler);
+    await until(async () => {
+      await (writesOf(broker).length > 0 ? ack(broker) : broker.settle());
+      return verdictsOf(broker).length > 0;
+    });
+    expect(writesOf(broker).join(' ').replace(/\d: /g, '')).toBe('a b');
+    expect(verdictsOf(broker)).toEqual([{ case: undefined }]);
+  });
+
+  test('an async iterable with toJSON is a result', async () => {
+    const broker = await working(() => ({ [Symbol.asyncIterator]: asynchronous, toJSON: () => 7 }));
+    expect(verdictsOf(broker)).toMatchObject([{ value: { payload: Uint8Array.from(Buffer.from('7')) } }]);
+  });
+
+  test('an abort destroys a returned stream that has stalled', async () => {
+    const stream = new PassThrough();
+    const broker = await working(() => stream);
+    broker.link.send({ abort: [{ lease: leaseNo(1), reason: 'cancelled' }] });
+    await broker.settle();
+    expect(stream.destroyed).toBe(true);
+  });
+
+  test('an aborted generator is closed, so that its finally block runs', async () => {
+    let isClosed = false;
+    const broker = await working(function* () {
+      try {
+        for (;;) yield 'x'.repeat(50_000);
+      } finally {
+        isClosed = true;
+      }
+    });
+    broker.link.send({ abort: [{ lease: leaseNo(1), reason: 'cancelled' }] });
+    await broker.settle();
+    expect(isClosed).toBe(true);
+  });
+});
+
+describe('suspension', () => {
+  const SUSPENDED = {
+    case: 'released',
+    value: { suspension: { question: { value: { value: 'Sure?' } }, state: { value: { value: '[1]' } } } },
+  };
+
+  test('a task is suspended after its output is acknowledged, and no failure is logged', async () => {
+    const logged: unknown[] = [];
+    const logger = { ...silent, warn: (...args: unknown[]) => logged.push(args) };
+    const handler: Handler = (_task, { emit, suspend }) => {
+      void emit('a');
+      suspend('Sure?', [1]);
+    };
+    const broker = await working(handler, { logger });
+    expect(verdictsOf(broker)).toEqual([]);
+    await ack(broker);
+    expect(verdictsOf(broker)).toMatchObject([SUSPENDED]);
+    expect(logged).toEqual([]);
+  });
+
+  test('a handler that catches the exception of suspend is still suspended', async () => {
+    const broker = await working((_task, { suspend }) => {
+      try {
+        return suspend('Sure?', [1]);
+      } catch {
+        return 'the tool has failed';
+      }
+    });
+    expect(verdictsOf(broker)).toMatchObject([SUSPENDED]);
+  });
+});
