@@ -1,7 +1,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { significant } from '../src/cli/output/format.ts';
-import { churns } from '../test/support/churn.ts';
+import { churns } from '../test/support/fixtures/churn.ts';
 
 const BROKERS = 100;
 const AGENTS = 1_000_000;

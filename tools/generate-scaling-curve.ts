@@ -1,8 +1,8 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readBrokerCluster } from '../operator/api/brokercluster.ts';
-import { officeDay, replay } from '../test/support/scaling-day.ts';
-import type { ScaledSample } from '../test/support/scaling-day.ts';
+import { officeDay, replay } from '../test/support/operator/scaling-day.ts';
+import type { ScaledSample } from '../test/support/operator/scaling-day.ts';
 
 const WIDTH = 760;
 const HEIGHT = 260;

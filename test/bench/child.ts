@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { COMPILED } from '../support/serve.ts';
+import { COMPILED } from '../support/brokers/serve.ts';
 
 /** The functions that a process of the benchmark offers. */
 type Calls<Interface> = { [Name in keyof Interface]: (input: never) => unknown };

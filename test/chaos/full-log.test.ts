@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { brokers } from '../support/broker.ts';
+import { brokers } from '../support/brokers/broker.ts';
 
 const { start } = brokers();
 const PAYLOAD = Buffer.alloc(10_000, 'x');

@@ -5,8 +5,8 @@ import { afterAll, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { Admin, connect } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const MIB = 2 ** 20;
 const BROKERS = 3;

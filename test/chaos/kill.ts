@@ -2,13 +2,13 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { AgentGroup } from '../support/agent-group.ts';
+import { AgentGroup } from '../support/load/agent-group.ts';
 import { until } from '../support/inbox.ts';
-import { Ledger } from '../support/ledger.ts';
-import { freePort } from '../support/nats-server.ts';
+import { Ledger } from '../support/load/ledger.ts';
+import { freePort } from '../support/nats/server.ts';
 import { SeededRandom } from '../support/random.ts';
-import { ServeProcess } from '../support/serve.ts';
-import { SOAK_MS, soak } from '../support/soak.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
+import { SOAK_MS, soak } from '../support/load/soak.ts';
 
 const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';

@@ -3,11 +3,11 @@ import type { JetStreamManager, NatsConnection } from 'nats';
 import { connect as connectNats } from 'nats';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import type { TestBroker } from '../support/broker.ts';
-import { clusters } from '../support/cluster.ts';
+import type { TestBroker } from '../support/brokers/broker.ts';
+import { clusters } from '../support/brokers/cluster.ts';
 import { until } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
-import { consumerCount, storedBytes, streamsOf } from '../support/streams.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { consumerCount, storedBytes, streamsOf } from '../support/nats/streams.ts';
 
 const MIB = 2 ** 20;
 const SHARDS = 4;

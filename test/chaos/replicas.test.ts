@@ -5,17 +5,17 @@ import { afterAll, expect, test } from '@jest/globals';
 import type { JetStreamManager, NatsConnection } from 'nats';
 import { connect as connectNats } from 'nats';
 import { connect } from '../../src/client/index.ts';
-import { AgentGroup } from '../support/agent-group.ts';
+import { AgentGroup } from '../support/load/agent-group.ts';
 import { until } from '../support/inbox.ts';
-import { Ledger } from '../support/ledger.ts';
-import { NatsServer } from '../support/nats-server.ts';
-import type { Proxy } from '../support/proxy.ts';
-import { startProxy } from '../support/proxy.ts';
+import { Ledger } from '../support/load/ledger.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import type { Proxy } from '../support/network/proxy.ts';
+import { startProxy } from '../support/network/proxy.ts';
 import { SeededRandom } from '../support/random.ts';
-import { ServeProcess } from '../support/serve.ts';
-import { SOAK_MS, soak } from '../support/soak.ts';
-import { consumerCount, storedBytes, streamsOf } from '../support/streams.ts';
-import { convergenceProblems } from '../support/convergence.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
+import { SOAK_MS, soak } from '../support/load/soak.ts';
+import { consumerCount, storedBytes, streamsOf } from '../support/nats/streams.ts';
+import { convergenceProblems } from '../support/brokers/convergence.ts';
 
 /** How many faults there are: make chaos CLUSTER_MOMENTS=1000, or DURATION=1h. */
 const FAULTS = Number(process.env['CLUSTER_MOMENTS'] ?? 8);

@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { until } from '../support/inbox.ts';
-import { freePort, NatsServer } from '../support/nats-server.ts';
+import { freePort, NatsServer } from '../support/nats/server.ts';
 import { SeededRandom } from '../support/random.ts';
-import { COMPILED, ServeProcess } from '../support/serve.ts';
-import { SOAK_MS, soak } from '../support/soak.ts';
+import { COMPILED, ServeProcess } from '../support/brokers/serve.ts';
+import { SOAK_MS, soak } from '../support/load/soak.ts';
 import { SseLoad } from './sse-load.ts';
 
 const SEED = Number(process.env['SEED'] ?? 7);

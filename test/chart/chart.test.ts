@@ -11,8 +11,8 @@ import { NAMESPACE_LEASE } from '../../operator/controller/namespace-operators.t
 import type { KubeClient } from '../../operator/kube/client.ts';
 import { pathOf } from '../../operator/kube/kube.ts';
 import { packageVersion } from '../../src/std/system.ts';
-import { KubeApiServer, TOKENS } from '../support/kube-apiserver.ts';
-import { kubeClient } from '../support/kube-client.ts';
+import { KubeApiServer, TOKENS } from '../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../support/operator/kube-client.ts';
 
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');

@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { Agent } from '../support/agent.ts';
-import { eventText, textContent } from '../support/event-text.ts';
+import { Agent } from '../support/clients/agent.ts';
+import { eventText, textContent } from '../support/clients/event-text.ts';
 import { until } from '../support/inbox.ts';
-import { Holder, Reader } from '../support/stream-clients.ts';
+import { Holder, Reader } from '../support/clients/stream-clients.ts';
 import type { Deployment } from './deployment.ts';
 
 /** Room for the fields around a payload or a content, in bytes. */

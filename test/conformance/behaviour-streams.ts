@@ -7,11 +7,11 @@ import { Broker, TaskState, WaitCause } from '../../src/wire/gen/agenthub/v1/bro
 import type { HelloSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { Agent } from '../support/agent.ts';
-import type { TestBroker } from '../support/broker.ts';
-import { contentText, textContent } from '../support/event-text.ts';
+import { Agent } from '../support/clients/agent.ts';
+import type { TestBroker } from '../support/brokers/broker.ts';
+import { contentText, textContent } from '../support/clients/event-text.ts';
 import { until } from '../support/inbox.ts';
-import { Holder, LARGE_CHUNK, Reader } from '../support/stream-clients.ts';
+import { Holder, LARGE_CHUNK, Reader } from '../support/clients/stream-clients.ts';
 import type { Deployment } from './deployment.ts';
 
 /** The limits of all deployments, which are low enough for tests to reach. */

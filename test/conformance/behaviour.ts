@@ -20,12 +20,12 @@ import {
 import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
 import { leaseHashOf } from '../../src/wire/native/lease.ts';
-import { Agent } from '../support/agent.ts';
-import type { Settings, TestBroker } from '../support/broker.ts';
+import { Agent } from '../support/clients/agent.ts';
+import type { Settings, TestBroker } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';
-import type { EventBusTask } from '../support/program.ts';
-import { Program } from '../support/program.ts';
-import { startProxy } from '../support/proxy.ts';
+import type { EventBusTask } from '../support/clients/program.ts';
+import { Program } from '../support/clients/program.ts';
+import { startProxy } from '../support/network/proxy.ts';
 import { describeStreams, STREAM_LIMITS } from './behaviour-streams.ts';
 import type { Deployment } from './deployment.ts';
 

@@ -3,8 +3,8 @@ import { describe, expect, test } from '@jest/globals';
 import type { BlobId } from '../../src/log/blob-store.ts';
 import type { Log } from '../../src/log/log.ts';
 import { succeeded } from '../../src/std/done.ts';
-import { deleteBlob, listBlobs, readBlob, writeBlob } from '../support/blob-calls.ts';
-import { append, tasks } from '../support/log-reader.ts';
+import { deleteBlob, listBlobs, readBlob, writeBlob } from '../support/clients/blob-calls.ts';
+import { append, tasks } from '../support/fixtures/log-reader.ts';
 
 /** An empty log for one test. */
 interface BlobFixture {

@@ -1,9 +1,9 @@
 import { shardOf } from '../../src/core/mailbox-name.ts';
-import type { Settings } from '../support/broker.ts';
-import { TestBroker } from '../support/broker.ts';
-import { TestCluster } from '../support/cluster.ts';
+import type { Settings } from '../support/brokers/broker.ts';
+import { TestBroker } from '../support/brokers/broker.ts';
+import { TestCluster } from '../support/brokers/cluster.ts';
 import { until } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
+import { NatsServer } from '../support/nats/server.ts';
 
 /** A broker, or several that form a cluster. */
 export interface Deployment {

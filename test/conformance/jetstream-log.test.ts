@@ -1,7 +1,7 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import { systemRandom } from '../../src/std/system.ts';
-import { openJetStream } from '../support/jetstream.ts';
-import { NatsServer } from '../support/nats-server.ts';
+import { openJetStream } from '../support/nats/jetstream.ts';
+import { NatsServer } from '../support/nats/server.ts';
 import { describeLog } from './log.ts';
 
 let server: NatsServer;

@@ -8,7 +8,7 @@ import { MemoryLog } from '../../src/log/memory.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 import { SeededRandom } from '../support/random.ts';
-import { SimStorage } from '../support/sim-storage.ts';
+import { SimStorage } from '../support/sim/fakes/sim-storage.ts';
 import { describeLog, type LogFixture, type LogSettings } from './log.ts';
 
 describeLog('MemoryLog', (settings) =>

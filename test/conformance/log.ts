@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { DURABILITY, type Log } from '../../src/log/log.ts';
 import type { HubError } from '../../src/std/errors.ts';
-import { append, type Outcome, owner, readAll, Recorder, tasks } from '../support/log-reader.ts';
+import { append, type Outcome, owner, readAll, Recorder, tasks } from '../support/fixtures/log-reader.ts';
 import { describeBlobStore } from './blob-store.ts';
 
 /** A log for one test. */

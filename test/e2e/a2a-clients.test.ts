@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import type { OfficialClient } from '../support/a2a-clients.ts';
-import { JS_CLIENTS, PYTHON_CLIENTS } from '../support/a2a-clients.ts';
+import type { OfficialClient } from '../support/a2a/clients.ts';
+import { JS_CLIENTS, PYTHON_CLIENTS } from '../support/a2a/clients.ts';
 import {
   agentUrl,
   DemoWorker,
@@ -14,9 +14,9 @@ import {
   TOKEN,
   unary,
   untilDescribed,
-} from '../support/a2a-scenarios.ts';
-import { Balancer } from '../support/balancer.ts';
-import { ProcessCluster } from '../support/process-cluster.ts';
+} from '../support/a2a/scenarios.ts';
+import { Balancer } from '../support/network/balancer.ts';
+import { ProcessCluster } from '../support/brokers/process-cluster.ts';
 
 const KINDS = [...JS_CLIENTS, ...PYTHON_CLIENTS];
 const worker = new DemoWorker();

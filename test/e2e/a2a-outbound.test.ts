@@ -5,11 +5,11 @@ import { ClientFactory } from '@a2a-js/sdk/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import type { ServerOptions } from '../support/a2a-server.ts';
-import { booking, next, ServedMailbox, twoSteps } from '../support/a2a-sidecar.ts';
-import { TestBroker } from '../support/broker.ts';
+import type { ServerOptions } from '../support/a2a/server.ts';
+import { booking, next, ServedMailbox, twoSteps } from '../support/a2a/sidecar.ts';
+import { TestBroker } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';
-import { CliProcess } from '../support/serve.ts';
+import { CliProcess } from '../support/brokers/serve.ts';
 
 const broker = new TestBroker({ session: { graceMs: 100 }, delivery: { backoffInitialMs: 1 } });
 const sidecars: CliProcess[] = [];

@@ -2,10 +2,10 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { TaskState } from '../../src/wire/gen/compat/a2a_pb.ts';
-import { HubAgent, next, stateName, textIn, textPart } from '../support/agenthub.ts';
-import { TestBroker } from '../support/broker.ts';
+import { HubAgent, next, stateName, textIn, textPart } from '../support/clients/agenthub.ts';
+import { TestBroker } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';
-import { ProcessCluster } from '../support/process-cluster.ts';
+import { ProcessCluster } from '../support/brokers/process-cluster.ts';
 
 const cluster = new ProcessCluster(['--session-grace-ms', '2s']);
 const clients: Client[] = [];

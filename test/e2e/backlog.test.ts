@@ -1,7 +1,7 @@
-/** The long form of test/integration/backlog.test.ts. test/kube/memory-cap.test.ts adds a memory limit, which needs root. */
+/** The long form of test/integration/tasks/backlog.test.ts. test/kube/memory-cap.test.ts adds a memory limit, which needs root. */
 import { expect, test } from '@jest/globals';
-import { BacklogBrokers } from '../support/backlog-brokers.ts';
-import { drainBacklog, fillBacklog } from '../support/backlog.ts';
+import { BacklogBrokers } from '../support/brokers/backlog-brokers.ts';
+import { drainBacklog, fillBacklog } from '../support/load/backlog.ts';
 
 const TASKS = 20_000;
 

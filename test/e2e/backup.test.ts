@@ -1,5 +1,5 @@
 import { test } from '@jest/globals';
-import { checkBackupUnderLoad } from '../support/backup-under-load.ts';
+import { checkBackupUnderLoad } from '../support/load/backup-under-load.ts';
 
 test(
   'a backup of three busy brokers continues, and misses nothing, when the broker that serves it is killed',

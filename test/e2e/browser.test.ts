@@ -1,16 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import type { Settings } from '../support/broker.ts';
-import { brokers } from '../support/broker.ts';
-import type { Site } from '../support/browser.ts';
-import { openEventSource, sharedBrowser, startSite } from '../support/browser.ts';
-import { expectResumption } from '../support/event-source-resumption.ts';
-import { publishWithToken } from '../support/http-task.ts';
+import type { Settings } from '../support/brokers/broker.ts';
+import { brokers } from '../support/brokers/broker.ts';
+import type { Site } from '../support/browser/browser.ts';
+import { openEventSource, sharedBrowser, startSite } from '../support/browser/browser.ts';
+import { expectResumption } from '../support/clients/event-source-resumption.ts';
+import { publishWithToken } from '../support/clients/http-task.ts';
 import { until } from '../support/inbox.ts';
-import { freePort } from '../support/nats-server.ts';
-import { startHttpNginx } from '../support/nginx.ts';
-import { startProxy } from '../support/proxy.ts';
+import { freePort } from '../support/nats/server.ts';
+import { startHttpNginx } from '../support/network/nginx.ts';
+import { startProxy } from '../support/network/proxy.ts';
 
 const browser = sharedBrowser();
 const { start } = brokers();

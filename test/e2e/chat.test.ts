@@ -6,8 +6,8 @@ import { createInterface } from 'node:readline';
 import { json } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import type { Site } from '../support/browser.ts';
-import { sharedBrowser, startSite } from '../support/browser.ts';
+import type { Site } from '../support/browser/browser.ts';
+import { sharedBrowser, startSite } from '../support/browser/browser.ts';
 import { Inbox, until } from '../support/inbox.ts';
 
 const ROOT = join(import.meta.dirname, '../..');

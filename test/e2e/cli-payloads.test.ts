@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { ServeProcess } from '../support/serve.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const SIZE = 256 * 1024 * 1024;
 const MAIN = join(import.meta.dirname, '../../src/cli/main.ts');

@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { promised, succeeded } from '../../src/std/done.ts';
-import { openStores } from '../support/cluster-history.ts';
+import { openStores } from '../support/brokers/cluster-history.ts';
 import { until } from '../support/inbox.ts';
-import { eventually, NatsFixtures } from '../support/nats-fixtures.ts';
-import { CliProcess, ServeProcess } from '../support/serve.ts';
+import { eventually, NatsFixtures } from '../support/nats/fixtures.ts';
+import { CliProcess, ServeProcess } from '../support/brokers/serve.ts';
 
 const MIB = 2 ** 20;
 const fixtures = new NatsFixtures();

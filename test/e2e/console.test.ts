@@ -1,10 +1,10 @@
 /** The web console in Chromium, at a cluster of three brokers with an indexer. The short form is in test/console. */
 import { describeScreens } from '../console/screens.ts';
 import { consoleFixture, fixedHttpPorts } from '../console/support/fixture.ts';
-import { TestIndexer } from '../support/cluster-history.ts';
-import { TestCluster } from '../support/cluster.ts';
+import { TestIndexer } from '../support/brokers/cluster-history.ts';
+import { TestCluster } from '../support/brokers/cluster.ts';
 import { until } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
+import { NatsServer } from '../support/nats/server.ts';
 
 const fixture = consoleFixture(async (settings) => {
   const server = await NatsServer.start();

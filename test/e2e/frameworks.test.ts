@@ -8,14 +8,14 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { JS_CLIENTS } from '../support/a2a-clients.ts';
-import { message, Reader } from '../support/a2a-scenarios.ts';
-import { TestBroker } from '../support/broker.ts';
-import type { Site } from '../support/browser.ts';
-import { startSite } from '../support/browser.ts';
+import { JS_CLIENTS } from '../support/a2a/clients.ts';
+import { message, Reader } from '../support/a2a/scenarios.ts';
+import { TestBroker } from '../support/brokers/broker.ts';
+import type { Site } from '../support/browser/browser.ts';
+import { startSite } from '../support/browser/browser.ts';
 import { Inbox, until } from '../support/inbox.ts';
-import { freePort } from '../support/nats-server.ts';
-import { CliProcess } from '../support/serve.ts';
+import { freePort } from '../support/nats/server.ts';
+import { CliProcess } from '../support/brokers/serve.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 

@@ -2,10 +2,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { Authority, MountedSecret } from '../support/authority.ts';
-import { eventsIn, HttpClient, replyOf } from '../support/http-api.ts';
-import { freePort, NatsServer } from '../support/nats-server.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { Authority, MountedSecret } from '../support/access/authority.ts';
+import { eventsIn, HttpClient, replyOf } from '../support/clients/http-api.ts';
+import { freePort, NatsServer } from '../support/nats/server.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const POLICY = `rules: [{ who: ['cert:ann'], be: [ann], publish: [planner], admin: [describeCluster] }]`;
 const TASKS = '/v1/mailboxes/planner/tasks';

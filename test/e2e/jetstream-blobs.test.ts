@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { CHUNK_BYTES } from '../../src/log/jetstream/blobs/layout.ts';
-import { listBlobs, readBlob, writeBlob } from '../support/blob-calls.ts';
-import { eventually, NatsFixtures } from '../support/nats-fixtures.ts';
+import { listBlobs, readBlob, writeBlob } from '../support/clients/blob-calls.ts';
+import { eventually, NatsFixtures } from '../support/nats/fixtures.ts';
 
 const fixtures = new NatsFixtures();
 const BYTES = randomBytes(2 ** 20);

@@ -6,10 +6,10 @@ import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { HttpClient, replyOf } from '../support/http-api.ts';
+import { HttpClient, replyOf } from '../support/clients/http-api.ts';
 import { until } from '../support/inbox.ts';
-import { NatsFixtures } from '../support/nats-fixtures.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { NatsFixtures } from '../support/nats/fixtures.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const MIB = 2 ** 20;
 const TASKS = '/v1/mailboxes/ocr/tasks';

@@ -6,12 +6,12 @@ import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
 import { z } from 'zod';
 import { connect } from '../../src/client/index.ts';
-import { Authority } from '../support/authority.ts';
-import { TestCluster } from '../support/cluster.ts';
+import { Authority } from '../support/access/authority.ts';
+import { TestCluster } from '../support/brokers/cluster.ts';
 import { Inbox } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
-import { ProcessCluster } from '../support/process-cluster.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { ProcessCluster } from '../support/brokers/process-cluster.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const PYTHON = join(import.meta.dirname, '../../.tools/mcp-client/bin/python');
 const SCRIPT = join(import.meta.dirname, 'mcp_client.py');

@@ -7,11 +7,11 @@ import { POOLS } from '../../src/cluster/metadata-cache.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import { streamName } from '../../src/log/jetstream/provision.ts';
 import { writePools } from '../../src/wire/documents/cluster-documents.ts';
-import { brokers } from '../support/broker.ts';
+import { brokers } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';
-import { append, readAll, tasks } from '../support/log-reader.ts';
-import { eventually, NatsFixtures, recordingLogger, streamNames } from '../support/nats-fixtures.ts';
-import type { NatsServer } from '../support/nats-server.ts';
+import { append, readAll, tasks } from '../support/fixtures/log-reader.ts';
+import { eventually, NatsFixtures, recordingLogger, streamNames } from '../support/nats/fixtures.ts';
+import type { NatsServer } from '../support/nats/server.ts';
 
 const { start: startBroker } = brokers();
 const fixtures = new NatsFixtures();

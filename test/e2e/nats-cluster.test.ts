@@ -1,17 +1,17 @@
 /**
  * Cases that wait for NATS elections or for missing servers. Their short forms, on a single server, are in
- * test/integration/jetstream-log.test.ts.
+ * test/integration/nats/jetstream-log.test.ts.
  */
 import { expect, test } from '@jest/globals';
 import type { StreamInfo } from 'nats';
 import type { Append, Log } from '../../src/log/log.ts';
 import { sleep } from '../../src/std/clock.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { brokers } from '../support/broker.ts';
+import { brokers } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';
-import { append, owner, Recorder, tasks } from '../support/log-reader.ts';
-import { eventually, NatsFixtures } from '../support/nats-fixtures.ts';
-import type { NatsServer } from '../support/nats-server.ts';
+import { append, owner, Recorder, tasks } from '../support/fixtures/log-reader.ts';
+import { eventually, NatsFixtures } from '../support/nats/fixtures.ts';
+import type { NatsServer } from '../support/nats/server.ts';
 
 const { start: startBroker } = brokers();
 const fixtures = new NatsFixtures();

@@ -3,8 +3,8 @@ import { configSchema } from '../../src/config/schema.ts';
 import { openBackend } from '../../src/server/backend.ts';
 import { streamName } from '../../src/log/jetstream/provision.ts';
 import { until } from '../support/inbox.ts';
-import { append, readAll, tasks } from '../support/log-reader.ts';
-import { eventually, NatsFixtures, recordingLogger } from '../support/nats-fixtures.ts';
+import { append, readAll, tasks } from '../support/fixtures/log-reader.ts';
+import { eventually, NatsFixtures, recordingLogger } from '../support/nats/fixtures.ts';
 
 const fixtures = new NatsFixtures();
 

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { silent } from '../../src/std/logger.ts';
-import { brokers } from '../support/broker.ts';
-import { HttpClient } from '../support/http-api.ts';
+import { brokers } from '../support/brokers/broker.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
 
 const SCHEMATHESIS = join(import.meta.dirname, '../../.tools/schemathesis/bin/schemathesis');
 const CONFIG = join(import.meta.dirname, 'schemathesis.toml');

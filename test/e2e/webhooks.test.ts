@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { HttpClient } from '../support/http-api.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
 import { until } from '../support/inbox.ts';
-import { ProcessCluster } from '../support/process-cluster.ts';
-import { CliProcess, ServeProcess } from '../support/serve.ts';
-import { verified, WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
+import { ProcessCluster } from '../support/brokers/process-cluster.ts';
+import { CliProcess, ServeProcess } from '../support/brokers/serve.ts';
+import { verified, WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
 
 const SECRET = webhookSecret();
 const receiver = new WebhookReceiver();

@@ -13,9 +13,9 @@ import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { EventBus } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { identityMethod, pathOf } from '../../src/wire/native/service.ts';
-import { callHeaders, frame, grpcMessage, headerBlock, PREFACE } from '../support/http2.ts';
+import { callHeaders, frame, grpcMessage, headerBlock, PREFACE } from '../support/network/http2.ts';
 import { SeededRandom } from '../support/random.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 import { messageOf, mutated, pick } from './mutate.ts';
 
 const METHODS: readonly DescMethod[] = [Broker, Admin, EventBus]

@@ -7,9 +7,9 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { connect, upload } from '../../src/client/index.ts';
 import type { Hub } from '../../src/client/index.ts';
-import { Authority } from '../support/authority.ts';
-import { KubeCluster } from '../support/kube.ts';
-import { HUB, install, KubeHub, WAIT_TIMEOUT } from '../support/kube-hub.ts';
+import { Authority } from '../support/access/authority.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
+import { HUB, install, KubeHub, WAIT_TIMEOUT } from '../support/kube/hub.ts';
 import { ASSIGN_IDS } from '../support/kube/assigned-ids.ts';
 
 const SPEC = {

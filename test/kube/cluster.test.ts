@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
-import { KubeCluster } from '../support/kube.ts';
-import { CRASH, HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT, SMALL } from '../support/kube-hub.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
+import { CRASH, HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT, SMALL } from '../support/kube/hub.ts';
 import { AGENTHUB_IMAGE, NEXT_IMAGE } from '../support/kube/images.ts';
 
 let cluster: KubeCluster;

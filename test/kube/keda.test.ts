@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
-import { eventsIn, HttpClient } from '../support/http-api.ts';
+import { eventsIn, HttpClient } from '../support/clients/http-api.ts';
 import { until } from '../support/inbox.ts';
-import { KubeCluster } from '../support/kube.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
 import { AutoscaledAgent } from '../support/kube/autoscaled-agent.ts';
 import { AGENTHUB_IMAGE } from '../support/kube/images.ts';
 

@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import { BacklogBrokers } from '../support/backlog-brokers.ts';
-import { drainBacklog, fillBacklog } from '../support/backlog.ts';
-import { compiledCli } from '../support/compiled-cli.ts';
-import { MemoryCap } from '../support/memory-cap.ts';
+import { BacklogBrokers } from '../support/brokers/backlog-brokers.ts';
+import { drainBacklog, fillBacklog } from '../support/load/backlog.ts';
+import { compiledCli } from '../support/brokers/compiled-cli.ts';
+import { MemoryCap } from '../support/brokers/memory-cap.ts';
 
 const TASKS = 50_000;
 const CAP_BYTES = 512 * 2 ** 20;

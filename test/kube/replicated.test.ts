@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { connect } from '../../src/client/index.ts';
-import { Authority } from '../support/authority.ts';
+import { Authority } from '../support/access/authority.ts';
 import { until } from '../support/inbox.ts';
-import { KubeCluster } from '../support/kube.ts';
-import { install, KubeHub, SMALL } from '../support/kube-hub.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
+import { install, KubeHub, SMALL } from '../support/kube/hub.ts';
 
 /** A production configuration with smaller resources. */
 const HUB = `

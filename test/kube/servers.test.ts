@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
-import { KubeCluster } from '../support/kube.ts';
-import { HUB, install, KubeHub } from '../support/kube-hub.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
+import { HUB, install, KubeHub } from '../support/kube/hub.ts';
 
 const TASKS = 1000;
 /** The section of the manual whose commands this test runs. */

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { KubeCluster } from '../support/kube.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
 import { AGENTHUB_IMAGE } from '../support/kube/images.ts';
 
 let cluster: KubeCluster;

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { RELEASES } from '../release/versions.ts';
-import { HttpClient } from '../support/http-api.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
 import { until } from '../support/inbox.ts';
-import { HUB, install, KubeHub } from '../support/kube-hub.ts';
-import { KubeCluster } from '../support/kube.ts';
+import { HUB, install, KubeHub } from '../support/kube/hub.ts';
+import { KubeCluster } from '../support/kube/cluster.ts';
 import { AGENTHUB_IMAGE } from '../support/kube/images.ts';
 import { releaseImage } from '../support/kube/optional-images.ts';
 

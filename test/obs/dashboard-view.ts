@@ -1,7 +1,7 @@
 import type { Panel } from '@grafana/grafana-foundation-sdk/dashboard';
 import type { Line } from '../../tools/dashboards/picture.ts';
-import { dashboardNamed, queriesOf } from '../support/dashboards.ts';
-import type { Prometheus } from '../support/prometheus.ts';
+import { dashboardNamed, queriesOf } from '../support/obs/dashboards.ts';
+import type { Prometheus } from '../support/obs/prometheus.ts';
 
 /** The interval of rates, for scrapes once a second. */
 export const RATE = '10s';

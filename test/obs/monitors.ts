@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import type { Job } from '../support/prometheus.ts';
+import type { Job } from '../support/obs/prometheus.ts';
 
 const POD_MONITOR = `${import.meta.dirname}/../../charts/agenthub/templates/monitoring.yaml`;
 

@@ -5,9 +5,9 @@ import type { AlertRule } from '../../operator/plan/resources/alerts.ts';
 import { ALERTS, alertRules } from '../../operator/plan/resources/alerts.ts';
 import { colorOf } from '../../tools/dashboards/colors.ts';
 import { drawDashboard } from '../../tools/dashboards/picture.ts';
-import { DASHBOARDS, panelNamed, panelsOf, queriesOf } from '../support/dashboards.ts';
+import { DASHBOARDS, panelNamed, panelsOf, queriesOf } from '../support/obs/dashboards.ts';
 import { until } from '../support/inbox.ts';
-import { Prometheus } from '../support/prometheus.ts';
+import { Prometheus } from '../support/obs/prometheus.ts';
 import { DashboardView, RATE } from './dashboard-view.ts';
 import { ScrapeTargets } from './scrape-targets.ts';
 

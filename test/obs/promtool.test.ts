@@ -11,8 +11,8 @@ import { METRICS } from '../../src/obs/metric-definitions.ts';
 import type { MetricSpec } from '../../src/obs/definitions/spec.ts';
 import { VirtualClock } from '../support/clock.ts';
 import { until } from '../support/inbox.ts';
-import { NatsServer } from '../support/nats-server.ts';
-import { ServeProcess } from '../support/serve.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { ServeProcess } from '../support/brokers/serve.ts';
 
 const PROMTOOL = `${import.meta.dirname}/../../.tools/bin/promtool`;
 const CLEAN = { status: 0, output: '' };

@@ -13,11 +13,11 @@ import { systemClock } from '../../src/std/system.ts';
 import { Broker as BrokerDescriptor } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { serviceDefinition } from '../../src/wire/native/service.ts';
-import { CERTIFICATE, KEY } from '../support/certificate.ts';
-import { freePort, NatsServer } from '../support/nats-server.ts';
-import type { Job } from '../support/prometheus.ts';
-import { CliProcess, ServeProcess } from '../support/serve.ts';
-import { WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
+import { CERTIFICATE, KEY } from '../support/access/certificate.ts';
+import { freePort, NatsServer } from '../support/nats/server.ts';
+import type { Job } from '../support/obs/prometheus.ts';
+import { CliProcess, ServeProcess } from '../support/brokers/serve.ts';
+import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
 import { plainJob, podMonitorJob, serviceMonitorJob } from './monitors.ts';
 
 const BROKERS = 3;

@@ -8,9 +8,9 @@ import type { KubeClient } from '../../operator/kube/client.ts';
 import { KubeError } from '../../operator/kube/errors.ts';
 import { plan } from '../../operator/plan/plan.ts';
 import { until } from '../support/inbox.ts';
-import { KubeApiServer } from '../support/kube-apiserver.ts';
-import { kubeClient } from '../support/kube-client.ts';
-import { CUSTOM_RESOURCE_DEFINITION } from '../support/kube-objects.ts';
+import { KubeApiServer } from '../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../support/operator/kube-client.ts';
+import { CUSTOM_RESOURCE_DEFINITION } from '../support/operator/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
 import { existingSecrets, NATS_KEYS, START } from './plan/support.ts';
 

@@ -24,13 +24,13 @@ import { Operator } from '../../operator/operator.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
-import { CERTIFICATE as CERTIFICATE_PEM, KEY as KEY_PEM } from '../support/certificate.ts';
-import { BROKEN, FakeWorkloads } from '../support/fake-workloads.ts';
-import { KubeApiServer, TOKENS } from '../support/kube-apiserver.ts';
-import { kubeClient } from '../support/kube-client.ts';
-import type { Seen } from '../support/kube-faults.ts';
-import { KubeFaults } from '../support/kube-faults.ts';
-import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/kube-objects.ts';
+import { CERTIFICATE as CERTIFICATE_PEM, KEY as KEY_PEM } from '../support/access/certificate.ts';
+import { BROKEN, FakeWorkloads } from '../support/operator/fake-workloads.ts';
+import { KubeApiServer, TOKENS } from '../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../support/operator/kube-client.ts';
+import type { Seen } from '../support/operator/kube-faults.ts';
+import { KubeFaults } from '../support/operator/kube-faults.ts';
+import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/operator/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
 
 /** A small cluster with the shortest reconciliation interval. */

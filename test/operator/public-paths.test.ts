@@ -6,7 +6,7 @@ import { loadConfig } from '../../src/config/load.ts';
 import { startServer } from '../../src/server/server.ts';
 import type { RunningServer } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
-import { HttpClient } from '../support/http-api.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
 
 const ADMIN_TOKEN = 'admin-0123456789abcdef';
 

@@ -1,7 +1,7 @@
 import { expect } from '@jest/globals';
 import { Admin } from '../../src/client/index.ts';
-import { HttpClient } from '../support/http-api.ts';
-import { WebhookReceiver, webhookSecret } from '../support/webhook-receiver.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
+import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
 import type { Clients, Feature, Stored } from './features.ts';
 import { CACHE_BYTES } from './features.ts';
 import { poll, whenAvailable } from './polling.ts';

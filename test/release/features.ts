@@ -5,10 +5,10 @@ import { expect } from '@jest/globals';
 import type * as Sdk from '../../src/client/index.ts';
 import type { Hub, TaskContext, TaskInput, TaskRef } from '../../src/client/index.ts';
 import { Broker } from '../../src/client/index.ts';
-import type { HttpClient } from '../support/http-api.ts';
+import type { HttpClient } from '../support/clients/http-api.ts';
 import { Inbox } from '../support/inbox.ts';
-import type { WebhookReceiver } from '../support/webhook-receiver.ts';
-import { verified } from '../support/webhook-receiver.ts';
+import type { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
+import { verified } from '../support/clients/webhook-receiver.ts';
 import { poll } from './polling.ts';
 
 /** The clients of one broker. */

@@ -1,8 +1,8 @@
 import { expect, jest, test } from '@jest/globals';
-import { Agent } from '../support/agent.ts';
-import { brokers } from '../support/broker.ts';
-import { HttpClient } from '../support/http-api.ts';
-import { upload } from '../support/uploads.ts';
+import { Agent } from '../support/clients/agent.ts';
+import { brokers } from '../support/brokers/broker.ts';
+import { HttpClient } from '../support/clients/http-api.ts';
+import { upload } from '../support/clients/uploads.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { RELEASES } from './versions.ts';
 

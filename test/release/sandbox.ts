@@ -7,8 +7,8 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { afterAll } from '@jest/globals';
-import { NatsServer } from '../support/nats-server.ts';
-import { COMPILED } from '../support/serve.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { COMPILED } from '../support/brokers/serve.ts';
 
 /** The time limit for a test that starts several processes, in milliseconds. It only ends a test that hangs. */
 export const TIMEOUT_MS = 300_000;

@@ -1,9 +1,9 @@
 /** Mutation tests: the cluster simulation must detect every planted bug within a limited number of seeds. */
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterBug } from '../support/sim/cluster-bugs.ts';
-import { CLUSTER_BUGS } from '../support/sim/cluster-bugs.ts';
-import { ClusterWorld } from '../support/sim/cluster-world.ts';
-import { InvariantViolation } from '../support/sim/ledger.ts';
+import type { ClusterBug } from '../support/sim/bugs/cluster-bugs.ts';
+import { CLUSTER_BUGS } from '../support/sim/bugs/cluster-bugs.ts';
+import { ClusterWorld } from '../support/sim/worlds/cluster-world.ts';
+import { InvariantViolation } from '../support/sim/checkers/ledger.ts';
 
 /** Seeds within which every bug must be found. */
 const SEEDS = 100;

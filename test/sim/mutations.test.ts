@@ -40,14 +40,14 @@ import { Entry } from '../../src/wire/records/entry.ts';
 import { TaskScan } from '../../src/wire/native/task-scan.ts';
 import type { CopiedTask } from '../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../src/wire/records/owner-record.ts';
-import { BroadcastWorld } from '../support/sim/broadcast-world.ts';
-import { InvariantViolation } from '../support/sim/ledger.ts';
-import { replace } from '../support/sim/planted.ts';
-import { PoisonWorld } from '../support/sim/poison-world.ts';
-import { ScheduleWorld } from '../support/sim/schedule-world.ts';
-import { TappedLog } from '../support/sim/shadows.ts';
-import { ThrottleWorld } from '../support/sim/throttle-world.ts';
-import { World } from '../support/sim/world.ts';
+import { BroadcastWorld } from '../support/sim/worlds/broadcast-world.ts';
+import { InvariantViolation } from '../support/sim/checkers/ledger.ts';
+import { replace } from '../support/sim/bugs/planted.ts';
+import { PoisonWorld } from '../support/sim/worlds/poison-world.ts';
+import { ScheduleWorld } from '../support/sim/worlds/schedule-world.ts';
+import { TappedLog } from '../support/sim/checkers/shadows.ts';
+import { ThrottleWorld } from '../support/sim/worlds/throttle-world.ts';
+import { World } from '../support/sim/worlds/world.ts';
 
 /** Seeds within which every bug must be found. */
 const SEEDS = 300;

@@ -6,8 +6,8 @@ import { rangesOf } from '../../src/core/shard/packs.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { textContent } from '../support/event-text.ts';
-import { SimBrokers } from '../support/sim-brokers.ts';
+import { textContent } from '../support/clients/event-text.ts';
+import { SimBrokers } from '../support/sim/fakes/sim-brokers.ts';
 
 const MAILBOX = 'type:chat';
 const LARGE = 'x'.repeat(2000);

@@ -8,9 +8,9 @@ import { NO_HISTORY } from '../../src/history/history.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { eventText, textContent } from '../support/event-text.ts';
-import type { SimBroker } from '../support/sim-brokers.ts';
-import { SimBrokers } from '../support/sim-brokers.ts';
+import { eventText, textContent } from '../support/clients/event-text.ts';
+import type { SimBroker } from '../support/sim/fakes/sim-brokers.ts';
+import { SimBrokers } from '../support/sim/fakes/sim-brokers.ts';
 
 const MAILBOX = 'type:chat';
 const ID = 'a';

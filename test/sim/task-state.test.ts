@@ -14,10 +14,10 @@ import { Kind } from '../../src/core/shard/task-table.ts';
 import { NO_HISTORY } from '../../src/history/history.ts';
 import { idKey } from '../../src/std/hash/id-hash.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
-import { EAGER } from '../support/maintenance-fixture.ts';
-import { RandomTasks } from '../support/sim/random-tasks.ts';
-import type { TaskView } from '../support/sim/task-view.ts';
-import { viewOf, withoutLease, withoutWriterLease } from '../support/sim/task-view.ts';
+import { EAGER } from '../support/fixtures/maintenance-fixture.ts';
+import { RandomTasks } from '../support/sim/traffic/random-tasks.ts';
+import type { TaskView } from '../support/sim/checkers/task-view.ts';
+import { viewOf, withoutLease, withoutWriterLease } from '../support/sim/checkers/task-view.ts';
 
 const SEEDS = Array.from({ length: 6 }, (_, index) => index + 1);
 const OFFLOADED = SEEDS.slice(0, 4).map((seed) => ({ seed, isLarge: true, cacheBytes: 1024 }));

@@ -4,7 +4,7 @@ import { alertRules } from '../../operator/plan/resources/alerts.ts';
 import type { MetricSpec } from '../../src/obs/definitions/spec.ts';
 import { METRICS } from '../../src/obs/metric-definitions.ts';
 import { colorOf } from '../../tools/dashboards/colors.ts';
-import { DASHBOARDS, panelNamed, panelsOf, queriesOf } from '../support/dashboards.ts';
+import { DASHBOARDS, panelNamed, panelsOf, queriesOf } from '../support/obs/dashboards.ts';
 
 const ALL_METRICS: MetricSpec[] = [...Object.values(METRICS), ...Object.values(OPERATOR_METRICS)];
 const PANELS = DASHBOARDS.flatMap(panelsOf);

@@ -1,4 +1,4 @@
-"""Fixtures for the tests that need a broker. test/integration/python-sdk.test.ts starts one and runs them."""
+"""Fixtures for the tests that need a broker. test/integration/sdks/python-sdk.test.ts starts one and runs them."""
 
 import os
 import uuid

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseSseStream, SendMessageRequest } from '@a2a-js/sdk';
 import { ClientFactory } from '@a2a-js/sdk/client';
 import { connect } from '../../../src/client/index.ts';
-import { TestA2aServer } from '../../support/a2a-server.ts';
+import { TestA2aServer } from '../../support/a2a/server.ts';
 import { serveCalls } from '../child.ts';
 import { quantile } from '../figures.ts';
 import { chunkOf, MAILBOX, nowUs } from '../streams/chunks.ts';

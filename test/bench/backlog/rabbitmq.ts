@@ -1,6 +1,6 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { BACKLOG_WINDOW, numberedPayload, numberOf, sendAll } from '../../support/backlog.ts';
+import { BACKLOG_WINDOW, numberedPayload, numberOf, sendAll } from '../../support/load/backlog.ts';
 import type { Amqp } from '../compare/load/packages.ts';
 import { packageOf } from '../compare/load/packages.ts';
 import { rabbitMq } from '../compare/servers.ts';

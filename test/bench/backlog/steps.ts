@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { BacklogBrokers } from '../../support/backlog-brokers.ts';
-import { drainBacklog, fillBacklog, numberedPayload } from '../../support/backlog.ts';
-import { compiledCli } from '../../support/compiled-cli.ts';
+import { BacklogBrokers } from '../../support/brokers/backlog-brokers.ts';
+import { drainBacklog, fillBacklog, numberedPayload } from '../../support/load/backlog.ts';
+import { compiledCli } from '../../support/brokers/compiled-cli.ts';
 import type { Rig } from '../rig.ts';
 import { evict, readSequentially } from './files.ts';
 

@@ -3,8 +3,8 @@ import { setImmediate } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
-import { floods, sendPartialMessages } from '../../support/floods.ts';
-import { frame, Frame, grpcMessage, PREFACE, RawConnection } from '../../support/http2.ts';
+import { floods, sendPartialMessages } from '../../support/load/floods.ts';
+import { frame, Frame, grpcMessage, PREFACE, RawConnection } from '../../support/network/http2.ts';
 
 /** Number of connections that attack at the same time. */
 const CONCURRENCY = 8;

@@ -6,8 +6,8 @@ import { silent } from '../../../src/std/logger.ts';
 import type { SearchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { SummaryFields } from '../../support/summaries.ts';
-import { batchOf, summary } from '../../support/summaries.ts';
+import type { SummaryFields } from '../../support/fixtures/summaries.ts';
+import { batchOf, summary } from '../../support/fixtures/summaries.ts';
 import { median } from '../figures.ts';
 
 /** How many tasks have the rare value of every field. */

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CliProcess } from '../../support/serve.ts';
+import { CliProcess } from '../../support/brokers/serve.ts';
 import type { A2aServerCalls, Readers } from '../a2a-servers/main.ts';
 import { Child } from '../child.ts';
 import { median, short } from '../figures.ts';

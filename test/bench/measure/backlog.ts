@@ -1,4 +1,4 @@
-import { BACKLOG_WINDOW } from '../../support/backlog.ts';
+import { BACKLOG_WINDOW } from '../../support/load/backlog.ts';
 import { drainRabbitMq } from '../backlog/rabbitmq.ts';
 import { drain, fill, recover, rest, startBrokers, TASK_BYTES } from '../backlog/steps.ts';
 import { short } from '../figures.ts';

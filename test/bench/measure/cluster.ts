@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { NatsServer } from '../../support/nats-server.ts';
+import type { NatsServer } from '../../support/nats/server.ts';
 import { median, short } from '../figures.ts';
 import type { LoadResult } from '../load/meter.ts';
 import { agents, standardShape } from '../load/shapes.ts';

@@ -1,6 +1,6 @@
 import type { Browser } from 'playwright-core';
 import { chromium } from 'playwright-core';
-import { findChromium } from '../../support/chromium.ts';
+import { findChromium } from '../../support/browser/chromium.ts';
 import type { ReadyTime, Transfer } from '../console/browser.ts';
 import { firstLoad, newWindow, recordPolls, timeScreen } from '../console/browser.ts';
 import type { Site, Size } from '../console/data.ts';

@@ -6,7 +6,7 @@ import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
-import type { NatsServer } from '../../support/nats-server.ts';
+import type { NatsServer } from '../../support/nats/server.ts';
 
 const TASK_BYTES = 150;
 const MAILBOX = 'planner';

@@ -3,7 +3,7 @@ import type { JetStreamManager } from 'nats';
 import { connect } from 'nats';
 import { Broker } from '../../../src/client/index.ts';
 import { streamName } from '../../../src/log/jetstream/provision.ts';
-import type { NatsServer } from '../../support/nats-server.ts';
+import type { NatsServer } from '../../support/nats/server.ts';
 import { median } from '../figures.ts';
 import { EVERY_MS, MAILBOX, Trickle } from '../load/trickle.ts';
 import { onReplicas, withThreeNats } from '../nats.ts';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Admin, Broker } from '../../../src/client/index.ts';
-import { NatsServer } from '../../support/nats-server.ts';
+import { NatsServer } from '../../support/nats/server.ts';
 import { quantile, short } from '../figures.ts';
 import { EVERY_MS, MAILBOX, Trickle } from '../load/trickle.ts';
 import type { Report } from '../report.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Authority } from '../../support/authority.ts';
+import { Authority } from '../../support/access/authority.ts';
 import { median, short } from '../figures.ts';
 import { agents, standardShape } from '../load/shapes.ts';
 import type { Access } from '../load/stream.ts';

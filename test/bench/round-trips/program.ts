@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import { COMPILED } from '../../support/serve.ts';
+import { COMPILED } from '../../support/brokers/serve.ts';
 import { killGroup, spawnGroup, usageOf } from '../compare/process-group.ts';
 import type { Language } from './rows.ts';
 import type { LoadOptions } from './typescript/system.ts';

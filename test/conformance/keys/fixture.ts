@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import type { TestBroker } from '../../support/broker.ts';
+import type { TestBroker } from '../../support/brokers/broker.ts';
 import type { Deployment } from '../deployment.ts';
 import { TestMailbox } from './test-mailbox.ts';
 

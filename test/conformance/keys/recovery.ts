@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { RetryLater } from '../../../src/client/index.ts';
-import { brokers } from '../../support/broker.ts';
+import { brokers } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
-import { TestTerminal } from '../../support/terminal.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import type { KeysFixture } from './fixture.ts';
 import { addressOf, HOUR } from './fixture.ts';
 import type { Run } from './test-mailbox.ts';

@@ -12,7 +12,7 @@ import type {
 import { Broker } from '../../../src/client/index.ts';
 import type { TaskWait } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { TestBroker } from '../../support/broker.ts';
+import type { TestBroker } from '../../support/brokers/broker.ts';
 import { Inbox, until } from '../../support/inbox.ts';
 
 /** A call of a handler, which runs until the test ends it. */

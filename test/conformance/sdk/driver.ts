@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { Inbox } from '../../support/inbox.ts';
-import { preparePython } from '../../support/python.ts';
+import { preparePython } from '../../support/clients/python.ts';
 import type { Operations, Output } from './protocol.ts';
 import { lineOf } from './protocol.ts';
 

@@ -1,9 +1,9 @@
 /** Streams, suspension and history, as all SDKs share them. Each scenario runs once for the driver of each SDK. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { TestBroker } from '../../support/broker.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
-import { freePort } from '../../support/nats-server.ts';
-import { startProxy } from '../../support/proxy.ts';
+import { freePort } from '../../support/nats/server.ts';
+import { startProxy } from '../../support/network/proxy.ts';
 import type { Agent } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
 import type { ContentSpec, EventSummary, Step, StreamSummary } from './protocol.ts';

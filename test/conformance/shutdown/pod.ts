@@ -8,13 +8,13 @@ import { expect } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { next } from '../../support/a2a-sidecar.ts';
-import { TestBroker } from '../../support/broker.ts';
+import { next } from '../../support/a2a/sidecar.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
-import type { Proxy } from '../../support/proxy.ts';
-import { startProxy } from '../../support/proxy.ts';
+import type { Proxy } from '../../support/network/proxy.ts';
+import { startProxy } from '../../support/network/proxy.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
-import { ISSUER, keySet, Signer } from '../../support/signer.ts';
+import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
 import type { WorkerProgram } from './workers.ts';
 
 const ADMIN_TOKEN = 'the-token-of-the-test';

@@ -8,9 +8,9 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { TestA2aServer } from '../../support/a2a-server.ts';
+import { TestA2aServer } from '../../support/a2a/server.ts';
 import { until } from '../../support/inbox.ts';
-import { preparePython } from '../../support/python.ts';
+import { preparePython } from '../../support/clients/python.ts';
 import type { Command } from '../sdk/driver.ts';
 
 const HERE = import.meta.dirname;

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Handler, TaskInput, TaskRef } from '../../../src/client/index.ts';
 import { PermanentError } from '../../../src/client/index.ts';
-import { startProxy } from '../../support/proxy.ts';
+import { startProxy } from '../../support/network/proxy.ts';
 import type { HeldRun, Scene, SubtasksFixture } from './fixture.ts';
 import { heldHandler, untilState, untilTree } from './fixture.ts';
 

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { Hub, TaskInput, TaskRef } from '../../../src/client/index.ts';
 import { PermanentError, TaskFailedError } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { HttpClient } from '../../support/http-api.ts';
+import { HttpClient } from '../../support/clients/http-api.ts';
 import { Inbox, until } from '../../support/inbox.ts';
 import type { Scene, SubtasksFixture } from './fixture.ts';
 import { untilState, untilTree } from './fixture.ts';

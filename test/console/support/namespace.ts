@@ -2,8 +2,8 @@ import { expect } from '@jest/globals';
 import type { Hub, TaskInput } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import type { Deployment } from '../../conformance/deployment.ts';
-import type { Reply } from '../../support/http-api.ts';
-import { HttpClient } from '../../support/http-api.ts';
+import type { Reply } from '../../support/clients/http-api.ts';
+import { HttpClient } from '../../support/clients/http-api.ts';
 import { retry } from './page.ts';
 import { tokenOf } from './users.ts';
 

@@ -1,4 +1,4 @@
-"""The protocol between test/support/a2a-clients.ts and the clients in this folder: one JSON object per line."""
+"""The protocol between test/support/a2a/clients.ts and the clients in this folder: one JSON object per line."""
 
 import asyncio
 import json

@@ -3,8 +3,8 @@ import type { Hub } from '../../../src/client/index.ts';
 import { Broker, connect } from '../../../src/client/index.ts';
 import { shardOf } from '../../../src/core/mailbox-name.ts';
 import { until } from '../../support/inbox.ts';
-import { KubeCluster } from '../../support/kube.ts';
-import { HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT } from '../../support/kube-hub.ts';
+import { KubeCluster } from '../../support/kube/cluster.ts';
+import { HUB, install, KubeHub, OPERATOR, WAIT_TIMEOUT } from '../../support/kube/hub.ts';
 import { quantile } from '../../bench/figures.ts';
 
 const SHARDS = 16;

@@ -10,11 +10,11 @@ import { BROKER_CLUSTER } from '../../../operator/controller/kinds.ts';
 import type { KubeClient } from '../../../operator/kube/client.ts';
 import { PORTS } from '../../../operator/plan/context.ts';
 import { writeCapacity } from '../../../src/wire/documents/capacity.ts';
-import { FakeWorkloads } from '../../support/fake-workloads.ts';
-import { KubeApiServer } from '../../support/kube-apiserver.ts';
-import { kubeClient } from '../../support/kube-client.ts';
-import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
-import { freePort } from '../../support/nats-server.ts';
+import { FakeWorkloads } from '../../support/operator/fake-workloads.ts';
+import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../../support/operator/kube-client.ts';
+import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
+import { freePort } from '../../support/nats/server.ts';
 
 const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', namespaced: false };
 const MAIN = join(import.meta.dirname, '../../../operator/main.ts');

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { quantile } from '../../bench/figures.ts';
-import { KubeCluster } from '../../support/kube.ts';
+import { KubeCluster } from '../../support/kube/cluster.ts';
 import { AutoscaledAgent } from '../../support/kube/autoscaled-agent.ts';
 
 const ROUNDS = 8;

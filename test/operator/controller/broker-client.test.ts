@@ -4,7 +4,7 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { HttpBrokerClient } from '../../../operator/controller/broker-client.ts';
-import { Authority } from '../../support/authority.ts';
+import { Authority } from '../../support/access/authority.ts';
 
 const DRAINED = { state: 'drained', sessions: 0, activeTasks: 0 };
 

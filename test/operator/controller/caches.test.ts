@@ -6,8 +6,8 @@ import { Controller } from '../../../operator/controller/controller.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { flushPromises } from '../../support/scripted-kube.ts';
-import { StaticKube } from '../../support/static-kube.ts';
+import { flushPromises } from '../../support/operator/scripted-kube.ts';
+import { StaticKube } from '../../support/operator/static-kube.ts';
 
 let clock: VirtualClock;
 let kube: StaticKube;

@@ -3,7 +3,7 @@ import { Controller } from '../../../operator/controller/controller.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { flushPromises } from '../../support/scripted-kube.ts';
+import { flushPromises } from '../../support/operator/scripted-kube.ts';
 
 /** Starts a controller whose reconciliations all fail. `triesWithin` counts those that start in the next `ms`. */
 function failing() {

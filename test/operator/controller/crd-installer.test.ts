@@ -8,10 +8,10 @@ import { CrdInstaller, updateCrd } from '../../../operator/controller/crd-instal
 import type { KubeClient } from '../../../operator/kube/client.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { KubeApiServer } from '../../support/kube-apiserver.ts';
-import { kubeClient } from '../../support/kube-client.ts';
-import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
-import { ScriptedKube } from '../../support/scripted-kube.ts';
+import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../../support/operator/kube-client.ts';
+import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
+import { ScriptedKube } from '../../support/operator/scripted-kube.ts';
 
 let server: KubeApiServer;
 let kube: KubeClient;

@@ -4,7 +4,7 @@ import type { ReconcilerOptions } from '../../../operator/controller/reconciler.
 import { NAMESPACE_LEASE, NamespaceOperators } from '../../../operator/controller/namespace-operators.ts';
 import { microTime } from '../../../operator/kube/lease.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { StaticKube } from '../../support/static-kube.ts';
+import { StaticKube } from '../../support/operator/static-kube.ts';
 
 const metadata = { name: 'hub', namespace: 'agents', uid: 'u' };
 const HUB = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec: {} };

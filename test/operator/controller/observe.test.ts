@@ -8,9 +8,9 @@ import type { PodAddress } from '../../../operator/controller/broker-client.ts';
 import { newNatsSeed } from '../../../src/std/nkeys.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { FakeWorkloads } from '../../support/fake-workloads.ts';
+import { FakeWorkloads } from '../../support/operator/fake-workloads.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { StaticKube } from '../../support/static-kube.ts';
+import { StaticKube } from '../../support/operator/static-kube.ts';
 import { plan } from '../../../operator/plan/plan.ts';
 import { cluster, pod } from '../plan/support.ts';
 

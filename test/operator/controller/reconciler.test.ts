@@ -8,9 +8,9 @@ import type { KubeType } from '../../../operator/kube/kube.ts';
 import { pathOf } from '../../../operator/kube/kube.ts';
 import { plan } from '../../../operator/plan/plan.ts';
 import { until } from '../../support/inbox.ts';
-import { KubeApiServer } from '../../support/kube-apiserver.ts';
-import { kubeClient } from '../../support/kube-client.ts';
-import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
+import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../../support/operator/kube-client.ts';
+import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
 import { existingSecrets, NATS_KEYS, START } from '../plan/support.ts';
 
 const BROKER_CLUSTER: KubeType = {

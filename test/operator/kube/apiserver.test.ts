@@ -13,10 +13,10 @@ import { LEASE } from '../../../operator/kube/lease.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 import { until } from '../../support/inbox.ts';
-import { KubeApiServer, TOKENS } from '../../support/kube-apiserver.ts';
-import { kubeClient } from '../../support/kube-client.ts';
-import { KubeFaults } from '../../support/kube-faults.ts';
-import type { ConfigMap } from '../../support/kube-objects.ts';
+import { KubeApiServer, TOKENS } from '../../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../../support/operator/kube-client.ts';
+import { KubeFaults } from '../../support/operator/kube-faults.ts';
+import type { ConfigMap } from '../../support/operator/kube-objects.ts';
 import {
   CONFIG_MAP,
   configMap,
@@ -27,7 +27,7 @@ import {
   PROBE_DEFINITION,
   samples,
   STATEFUL_SET,
-} from '../../support/kube-objects.ts';
+} from '../../support/operator/kube-objects.ts';
 
 let server: KubeApiServer;
 let proxy: KubeFaults;

@@ -8,7 +8,7 @@ import { KubeConfig } from '@kubernetes/client-node';
 import type { ApiRequest } from '../../../operator/kube/connection.ts';
 import { ApiConnection } from '../../../operator/kube/connection.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { CERTIFICATE, KEY } from '../../support/certificate.ts';
+import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { until } from '../../support/inbox.ts';
 

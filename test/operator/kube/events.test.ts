@@ -3,7 +3,7 @@ import { EventRecorder } from '../../../operator/kube/events.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { configMap, ScriptedKube } from '../../support/scripted-kube.ts';
+import { configMap, ScriptedKube } from '../../support/operator/scripted-kube.ts';
 
 test('an event is written at once, whenever it is recorded', async () => {
   for (let microtasks = 0; microtasks < 20; microtasks++) {

@@ -10,11 +10,11 @@ import { WorkQueue } from '../../../operator/kube/workqueue.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 import { until } from '../../support/inbox.ts';
-import { KubeApiServer, TOKENS } from '../../support/kube-apiserver.ts';
-import { kubeClient } from '../../support/kube-client.ts';
-import { KubeFaults, seededPlan } from '../../support/kube-faults.ts';
-import type { ConfigMap } from '../../support/kube-objects.ts';
-import { CONFIG_MAP, configMap } from '../../support/kube-objects.ts';
+import { KubeApiServer, TOKENS } from '../../support/operator/kube-apiserver.ts';
+import { kubeClient } from '../../support/operator/kube-client.ts';
+import { KubeFaults, seededPlan } from '../../support/operator/kube-faults.ts';
+import type { ConfigMap } from '../../support/operator/kube-objects.ts';
+import { CONFIG_MAP, configMap } from '../../support/operator/kube-objects.ts';
 import { SeededRandom } from '../../support/random.ts';
 
 const SEEDS = [1, 2, 3];

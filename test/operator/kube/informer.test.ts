@@ -4,7 +4,7 @@ import { Informer } from '../../../operator/kube/informer.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { CONFIG_MAP, configMap, ScriptedKube, flushPromises } from '../../support/scripted-kube.ts';
+import { CONFIG_MAP, configMap, ScriptedKube, flushPromises } from '../../support/operator/scripted-kube.ts';
 
 const expired = (): KubeError => new KubeError('aborted', 'too old', { status: 410, reason: 'Expired' });
 const refused = (retryAfterMs?: number): KubeError =>

@@ -6,7 +6,7 @@ import { microTime } from '../../../operator/kube/lease.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { ScriptedKube, flushPromises } from '../../support/scripted-kube.ts';
+import { ScriptedKube, flushPromises } from '../../support/operator/scripted-kube.ts';
 
 const conflict = (): KubeError => new KubeError('conflict', 'changed', { status: 409 });
 const missing = (): KubeError => new KubeError('not_found', 'none', { status: 404 });

@@ -3,7 +3,7 @@ import type { KubeObject } from '../../../operator/api/object.ts';
 import { isExpired } from '../../../operator/kube/errors.ts';
 import { WatchStream } from '../../../operator/kube/watch-stream.ts';
 import { until } from '../../support/inbox.ts';
-import { configMap } from '../../support/scripted-kube.ts';
+import { configMap } from '../../support/operator/scripted-kube.ts';
 
 interface RecordedWatch {
   readonly stream: WatchStream<KubeObject>;

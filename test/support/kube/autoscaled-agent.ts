@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { install, KubeHub } from '../kube-hub.ts';
-import type { KubeCluster } from '../kube.ts';
+import { install, KubeHub } from './hub.ts';
+import type { KubeCluster } from './cluster.ts';
 import { installKeda } from './keda.ts';
 import { summarizerImage } from './optional-images.ts';
 

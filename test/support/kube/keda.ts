@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { KubeCluster } from '../kube.ts';
+import type { KubeCluster } from './cluster.ts';
 import { kedaImage } from './optional-images.ts';
 
 /** Where tools/keda/build.sh puts the programs and the manifests. */

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { KubeCluster } from '../kube.ts';
+import type { KubeCluster } from './cluster.ts';
 
 const TOOLS = join(import.meta.dirname, '../../../.tools');
 /** The port of Traefik's only entry point, on the loopback address of the cluster's network. */

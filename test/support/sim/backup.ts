@@ -3,8 +3,8 @@ import type { Owner } from '../../../src/broker/owner/owner.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind } from '../../../src/core/shard/task-table.ts';
 import type { ImportedTask } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import type { NamedView, StoredTasks } from './arrival-checker.ts';
-import { namedViewOf } from './arrival-checker.ts';
+import type { NamedView, StoredTasks } from './checkers/arrival-checker.ts';
+import { namedViewOf } from './checkers/arrival-checker.ts';
 
 /** An exported task or result. */
 export interface BackupEntry {

@@ -8,18 +8,18 @@ import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from '../api.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../brokers/api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import type { VirtualClock } from '../clock.ts';
 import type { SeededRandom } from '../random.ts';
-import type { SimBus, SimBusEnd } from '../sim-bus.ts';
-import type { SimStore, SimStoreEnd } from '../sim-store.ts';
-import type { SimConnection } from './connection.ts';
-import { ProcessClock } from './process-clock.ts';
+import type { SimBus, SimBusEnd } from './fakes/sim-bus.ts';
+import type { SimStore, SimStoreEnd } from './fakes/sim-store.ts';
+import type { SimConnection } from './fakes/connection.ts';
+import { ProcessClock } from './fakes/process-clock.ts';
 import type { ProcessOptions } from './process.ts';
-import type { ReplicatedLog, ReplicatedLogEnd } from './replicated-log.ts';
+import type { ReplicatedLog, ReplicatedLogEnd } from './fakes/replicated-log.ts';
 
 const STOP_CHECK_MS = 20;
 

@@ -12,12 +12,12 @@ import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { readTaskRecord } from '../../../src/wire/native/task-record.ts';
 import { entryBody } from '../../../src/wire/records/entry.ts';
-import { NO_BLOB_FAULTS, SimBlobStore } from './blob-store.ts';
-import type { TaskHistory } from './ledger.ts';
-import { InvariantViolation } from './ledger.ts';
-import type { ObserveShard } from './shadows.ts';
-import { referencesOf } from './snapshot.ts';
-import type { StreamEnvironment } from './stream-traffic.ts';
+import { NO_BLOB_FAULTS, SimBlobStore } from './fakes/blob-store.ts';
+import type { TaskHistory } from './checkers/ledger.ts';
+import { InvariantViolation } from './checkers/ledger.ts';
+import type { ObserveShard } from './checkers/shadows.ts';
+import { referencesOf } from './checkers/snapshot.ts';
+import type { StreamEnvironment } from './traffic/stream-traffic.ts';
 
 /** Enough for the next listing of the packs, and for a rewrite, in milliseconds. */
 const CLEANUP_MS = 100_000;

@@ -7,16 +7,16 @@ import { Session } from '../../../src/api/sessions/session.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import type { History } from '../../../src/history/history.ts';
 import type { Log } from '../../../src/log/log.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from '../api.ts';
+import { UNRESTRICTED_CALLER, createAcceptor } from '../brokers/api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Clock, Random } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
-import type { SimBlobStore } from './blob-store.ts';
-import type { SimConnection } from './connection.ts';
-import { ProcessClock } from './process-clock.ts';
-import type { Tap } from './shadows.ts';
-import { TappedLog } from './shadows.ts';
+import type { SimBlobStore } from './fakes/blob-store.ts';
+import type { SimConnection } from './fakes/connection.ts';
+import { ProcessClock } from './fakes/process-clock.ts';
+import type { Tap } from './checkers/shadows.ts';
+import { TappedLog } from './checkers/shadows.ts';
 
 const STOP_CHECK_MS = 5;
 

@@ -1,6 +1,6 @@
-import type { Fault } from './cluster-plan.ts';
-import { FAULTS } from './cluster-plan.ts';
-import type { ClusterWorldOptions } from './cluster-world.ts';
+import type { Fault } from './worlds/cluster-plan.ts';
+import { FAULTS } from './worlds/cluster-plan.ts';
+import type { ClusterWorldOptions } from './worlds/cluster-world.ts';
 
 /** Runs one seed. `trace` gets a line for every event. @throws InvariantViolation */
 export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
@@ -23,7 +23,7 @@ export const SIMULATIONS = {
     defaultSeeds: 2000,
     chunk: 2000,
     load: async () => {
-      const { World } = await import('./world.ts');
+      const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, trace && { trace }).run();
     },
   },
@@ -56,7 +56,7 @@ export const SIMULATIONS = {
     defaultSeeds: 30,
     chunk: 100,
     load: async () => {
-      const { World } = await import('./world.ts');
+      const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { streams: true, ...(trace && { trace }) }).run();
     },
   },
@@ -71,7 +71,7 @@ export const SIMULATIONS = {
     defaultSeeds: 50,
     chunk: 1000,
     load: async () => {
-      const { BroadcastWorld } = await import('./broadcast-world.ts');
+      const { BroadcastWorld } = await import('./worlds/broadcast-world.ts');
       return (seed, trace) => new BroadcastWorld(seed, trace).run();
     },
   },
@@ -80,7 +80,7 @@ export const SIMULATIONS = {
     defaultSeeds: 12,
     chunk: 100,
     load: async () => {
-      const { World } = await import('./world.ts');
+      const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { slices: true, ...(trace && { trace }) }).run();
     },
   },
@@ -95,7 +95,7 @@ export const SIMULATIONS = {
     defaultSeeds: 100,
     chunk: 100,
     load: async () => {
-      const { ThrottleWorld } = await import('./throttle-world.ts');
+      const { ThrottleWorld } = await import('./worlds/throttle-world.ts');
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
     },
   },
@@ -103,68 +103,68 @@ export const SIMULATIONS = {
     title: 'a cluster with faults, whose mailboxes share limits',
     defaultSeeds: 20,
     chunk: 200,
-    load: async () => (await import('./shared-limit-worlds.ts')).runSharedLimits,
+    load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedLimits,
   },
   'shared-overload': {
     title: 'an overloaded cluster without faults, whose mailboxes share limits',
     defaultSeeds: 4,
     chunk: 200,
-    load: async () => (await import('./shared-limit-worlds.ts')).runSharedOverload,
+    load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedOverload,
   },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
     defaultSeeds: 60,
     chunk: 500,
-    load: async () => (await import('./key-worlds.ts')).runKeys,
+    load: async () => (await import('./worlds/key-worlds.ts')).runKeys,
   },
   'cluster-keys': {
     title: 'a cluster with faults, whose tasks have serial and fairness keys',
     defaultSeeds: 24,
     chunk: 200,
-    load: async () => (await import('./key-worlds.ts')).runClusterKeys,
+    load: async () => (await import('./worlds/key-worlds.ts')).runClusterKeys,
   },
   trees: {
     title: 'one broker with faults, whose tasks have sub-tasks',
     defaultSeeds: 40,
     chunk: 500,
-    load: async () => (await import('./tree-worlds.ts')).runTrees,
+    load: async () => (await import('./worlds/tree-worlds.ts')).runTrees,
   },
   'cluster-trees': {
     title: 'a cluster with faults, whose tasks have sub-tasks',
     defaultSeeds: 20,
     chunk: 200,
-    load: async () => (await import('./tree-worlds.ts')).runClusterTrees,
+    load: async () => (await import('./worlds/tree-worlds.ts')).runClusterTrees,
   },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
     defaultSeeds: 20,
     chunk: 500,
-    load: async () => (await import('./offload-worlds.ts')).runOffloading,
+    load: async () => (await import('./worlds/offload-worlds.ts')).runOffloading,
   },
   'cluster-offloading': {
     title: 'a cluster with faults, which offloads to a blob store with faults',
     defaultSeeds: 10,
     chunk: 200,
-    load: async () => (await import('./offload-worlds.ts')).runClusterOffloading,
+    load: async () => (await import('./worlds/offload-worlds.ts')).runClusterOffloading,
   },
   mixed: {
     title: 'one broker with faults, whose tasks mix all features',
     defaultSeeds: 20,
     chunk: 200,
-    load: async () => (await import('./mixed-worlds.ts')).runMixed,
+    load: async () => (await import('./worlds/mixed-worlds.ts')).runMixed,
   },
   'cluster-mixed': {
     title: 'a cluster with faults, whose tasks mix all features',
     defaultSeeds: 10,
     chunk: 100,
-    load: async () => (await import('./mixed-worlds.ts')).runClusterMixed,
+    load: async () => (await import('./worlds/mixed-worlds.ts')).runClusterMixed,
   },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
     defaultSeeds: 100,
     chunk: 100,
     load: async () => {
-      const { PoisonWorld } = await import('./poison-world.ts');
+      const { PoisonWorld } = await import('./worlds/poison-world.ts');
       return (seed, trace) => new PoisonWorld(seed, trace).run();
     },
   },
@@ -172,14 +172,14 @@ export const SIMULATIONS = {
     title: 'a broker with faults that must behave the same when its mailboxes are watched',
     defaultSeeds: 50,
     chunk: 50,
-    load: async () => (await import('./watched-world.ts')).runWatched,
+    load: async () => (await import('./worlds/watched-world.ts')).runWatched,
   },
   schedules: {
     title: 'a broker with schedules that crashes repeatedly',
     defaultSeeds: 50,
     chunk: 50,
     load: async () => {
-      const { ScheduleWorld } = await import('./schedule-world.ts');
+      const { ScheduleWorld } = await import('./worlds/schedule-world.ts');
       return (seed, trace) => new ScheduleWorld(seed, trace).run();
     },
   },
@@ -191,6 +191,6 @@ const LOSSES = Object.fromEntries(FAULTS.map((fault) => [fault, fault === 'lost 
 >;
 
 async function clusters(options: ClusterWorldOptions): Promise<RunSeed> {
-  const { ClusterWorld } = await import('./cluster-world.ts');
+  const { ClusterWorld } = await import('./worlds/cluster-world.ts');
   return (seed, trace) => new ClusterWorld(seed, { ...options, ...(trace && { trace }) }).run();
 }

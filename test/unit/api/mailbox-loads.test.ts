@@ -17,8 +17,8 @@ import {
 } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { ListTasksResponse } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksRequestSchema, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { UNRESTRICTED_CALLER } from '../../support/api.ts';
-import { SimBrokers } from '../../support/sim-brokers.ts';
+import { UNRESTRICTED_CALLER } from '../../support/brokers/api.ts';
+import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 const MAILBOX = 'type:ocr';
 

@@ -11,7 +11,7 @@ import { HubError } from '../../../src/std/errors.ts';
 import { systemRandom } from '../../../src/std/system.ts';
 import { GetTaskResponseSchema, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { get, put, remove } from '../../support/store.ts';
+import { get, put, remove } from '../../support/fixtures/store.ts';
 
 const DOCUMENT = 'task-token-key';
 const NOW = 1_000_000_000_000;

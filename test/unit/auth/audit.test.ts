@@ -4,7 +4,7 @@ import { Metrics } from '../../../src/obs/metrics.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { accessControlOf } from '../../support/access-control.ts';
+import { accessControlOf } from '../../support/access/access-control.ts';
 
 const ACTOR = { who: 'token:ops', peer: '192.0.2.7:1' };
 

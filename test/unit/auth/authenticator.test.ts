@@ -5,8 +5,8 @@ import type { Caller } from '../../../src/auth/access-control.ts';
 import { addressOfPeer, isLocalPeer } from '../../../src/transport/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { hashedToken, principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
-import type { AuthenticatorSettings } from '../../support/access-control.ts';
-import { accessControlOf, authenticatorOf } from '../../support/access-control.ts';
+import type { AuthenticatorSettings } from '../../support/access/access-control.ts';
+import { accessControlOf, authenticatorOf } from '../../support/access/access-control.ts';
 
 const AGENT = 'agent-token-0123456';
 const ADMIN = 'admin-token-0123456';

@@ -7,7 +7,7 @@ import { JwtIssuer } from '../../../src/auth/jwt.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { ISSUER, keySet, Signer } from '../../support/signer.ts';
+import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
 
 const HOUR = 3_600_000;
 

@@ -10,7 +10,7 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { ImportedTaskSchema } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { BusyPolicy } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { encodeExtensions } from '../../../src/wire/records/task-snapshot.ts';
-import { SimBrokers } from '../../support/sim-brokers.ts';
+import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 import { taskBytes } from '../../support/tasks.ts';
 
 const MAILBOX = 'type:chat';

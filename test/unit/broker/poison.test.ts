@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { findTaskIn, stateOf } from '../../../src/broker/tasks/views.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { SimBroker, SimClient } from '../../support/sim-brokers.ts';
-import { SimBrokers } from '../../support/sim-brokers.ts';
+import type { SimBroker, SimClient } from '../../support/sim/fakes/sim-brokers.ts';
+import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 const STEP_MS = 100;
 /** How long an innocent task takes, in milliseconds: long enough to be running whenever the poison crashes a worker. */

@@ -2,8 +2,8 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { TaskState, WatchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { leaseHash, Lease } from '../../../src/wire/native/lease.ts';
-import type { SimClient } from '../../support/sim-brokers.ts';
-import { GRACE_MS, SimBrokers } from '../../support/sim-brokers.ts';
+import type { SimClient } from '../../support/sim/fakes/sim-brokers.ts';
+import { GRACE_MS, SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 /** Three brokers; a session at one of them holds a task of a mailbox that another one serves. */
 function setUp({ shards = 6 } = {}) {

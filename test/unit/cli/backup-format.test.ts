@@ -2,7 +2,7 @@ import { crc32, gzipSync } from 'node:zlib';
 import { expect, test } from '@jest/globals';
 import { itemOf } from '../../../src/api/backup/page.ts';
 import { encodeBackup } from '../../../src/cli/backup/format.ts';
-import { itemsOf } from '../../support/backup.ts';
+import { itemsOf } from '../../support/clients/backup.ts';
 
 const ITEMS = ['a', 'b', 'c'].map((value) => itemOf({ case: 'card', value }));
 const FORMAT_1 = Buffer.from(

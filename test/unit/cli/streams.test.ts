@@ -3,8 +3,8 @@ import { answerCommand } from '../../../src/cli/output/answer-command.ts';
 import { Cli } from '../../../src/cli/cli.ts';
 import { run } from '../../../src/cli/run.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { FakeBroker } from '../../support/fake-broker.ts';
-import { TestTerminal } from '../../support/terminal.ts';
+import { FakeBroker } from '../../support/brokers/fake-broker.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 
 /** A command line that is connected to a broker with this feature level. */
 async function connected(level: number): Promise<{ broker: FakeBroker; terminal: TestTerminal; cli: Cli }> {

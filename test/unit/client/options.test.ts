@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { connect } from '../../../src/client/connect.ts';
 import type { Hub } from '../../../src/client/hub.ts';
-import { FakeBroker } from '../../support/fake-broker.ts';
+import { FakeBroker } from '../../support/brokers/fake-broker.ts';
 
 /** The API as JavaScript callers see it, without type checks. */
 type Untyped = Record<keyof Hub, (...given: unknown[]) => unknown>;

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { RandomProgram } from '../../support/random-program.ts';
+import { RandomProgram } from '../../support/load/random-program.ts';
 
 const SEEDS = 50;
 

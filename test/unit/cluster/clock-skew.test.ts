@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { readHeartbeat, writeHeartbeat } from '../../../src/wire/documents/cluster-documents.ts';
-import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimCluster } from '../../support/sim/fakes/sim-cluster.ts';
 
 /** Three brokers whose clocks agree. */
 function threeBrokers(seed = 1) {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { readHeartbeat } from '../../../src/wire/documents/cluster-documents.ts';
-import { SimCluster, type SimMember } from '../../support/sim-cluster.ts';
+import { SimCluster, type SimMember } from '../../support/sim/fakes/sim-cluster.ts';
 
 /** Acts like a broker: acquires and serves its assigned shards, and releases them on request. */
 class Owner {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { LocalStore } from '../../../src/cluster/local-store.ts';
 import { MetadataFile } from '../../../src/cluster/metadata-file.ts';
-import { get, put, remove } from '../../support/store.ts';
+import { get, put, remove } from '../../support/fixtures/store.ts';
 
 let dir: string;
 let file: string;

@@ -8,7 +8,7 @@ import {
   writeAssignment,
   writePools,
 } from '../../../src/wire/documents/cluster-documents.ts';
-import { SimCluster } from '../../support/sim-cluster.ts';
+import { SimCluster } from '../../support/sim/fakes/sim-cluster.ts';
 
 /** The longest time to detect a crash: the timeout, plus up to two heartbeat intervals. */
 const NOTICED_MS = 1750 + 500;

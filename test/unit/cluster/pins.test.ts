@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { ErrorCode } from '../../../src/std/errors.ts';
-import type { SimMember } from '../../support/sim-cluster.ts';
-import { SimCluster } from '../../support/sim-cluster.ts';
+import type { SimMember } from '../../support/sim/fakes/sim-cluster.ts';
+import { SimCluster } from '../../support/sim/fakes/sim-cluster.ts';
 
 /** Moves a shard, and returns the outcome. */
 function move(

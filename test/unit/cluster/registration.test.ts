@@ -3,7 +3,7 @@ import { Registration } from '../../../src/cluster/registration.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
-import { SimStore } from '../../support/sim-store.ts';
+import { SimStore } from '../../support/sim/fakes/sim-store.ts';
 
 /** A registration without a watch. */
 function register(): { clock: VirtualClock; store: SimStore; registration: Registration } {

@@ -11,7 +11,7 @@ import {
   SearchTasksResponseSchema,
 } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { summary } from '../../support/summaries.ts';
+import { summary } from '../../support/fixtures/summaries.ts';
 
 const batch = (number: number) => Uint8Array.of(number);
 

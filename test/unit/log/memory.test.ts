@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { MemoryLog } from '../../../src/log/memory.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { owner, Recorder, tasks } from '../../support/log-reader.ts';
+import { owner, Recorder, tasks } from '../../support/fixtures/log-reader.ts';
 
 describe('MemoryLog', () => {
   test('a memory log acts only when the clock runs', () => {

@@ -5,7 +5,7 @@ import type { OtlpSpans } from '../../../src/obs/otlp.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { openSpans } from '../../../src/server/tracing.ts';
 import type { TraceContext } from '../../../src/wire/native/trace-context.ts';
-import { OtlpReceiver } from '../../support/otlp.ts';
+import { OtlpReceiver } from '../../support/obs/otlp.ts';
 
 type Variables = Readonly<Record<string, string>>;
 

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { failureOfCall } from '../../../src/sidecar/failures.ts';
 import { serverFetch } from '../../../src/sidecar/server-fetch.ts';
-import { closedPort } from '../../support/closed-port.ts';
+import { closedPort } from '../../support/network/closed-port.ts';
 
 /** Responds with the status in the path and the headers in the query, and echoes the method and the key. */
 const server = createServer(({ url, method, headers }, response) => {

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { KubeFaults } from '../../support/kube-faults.ts';
+import { KubeFaults } from '../../support/operator/kube-faults.ts';
 
 test('each planned fault happens once, whichever request comes first', async () => {
   const proxy = await KubeFaults.start('https://127.0.0.1:1');

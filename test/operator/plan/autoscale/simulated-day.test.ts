@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { officeDay, replay } from '../../../support/scaling-day.ts';
+import { officeDay, replay } from '../../../support/operator/scaling-day.ts';
 import { cluster } from '../support.ts';
 
 const { spec } = cluster();

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { StatusOptions } from '../../../../src/api/admin/status.ts';
 import { BrokerStatus } from '../../../../src/api/admin/status.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test('repeated drain requests notify each client only once', () => {
   const world = new SimBrokers(1);

@@ -7,7 +7,7 @@ import { sourceMailbox } from '../../../../src/core/mailbox-name.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { Sliced } from '../../../../src/std/slices.ts';
-import { StateFeeder } from '../../../support/shard.ts';
+import { StateFeeder } from '../../../support/fixtures/shard.ts';
 
 const ALL = { namespace: '', request: '' };
 

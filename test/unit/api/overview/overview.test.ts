@@ -3,7 +3,7 @@ import type { Overview } from '../../../../src/api/overview/overview.ts';
 import { ClusterOverview } from '../../../../src/api/overview/overview.ts';
 import { NamespaceQuotas } from '../../../../src/api/quotas/namespace-quotas.ts';
 import { RecentLatencies } from '../../../../src/obs/sliding-histogram.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 /** Three brokers on a virtual clock. Those after the first `reporting` lack the RPCs, like release 0.1.0. */
 function setUp(reporting = 3) {

@@ -6,7 +6,7 @@ import { Ranges } from '../../../../src/wire/native/client-frame.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { retainedBufferBytes } from '../../../support/retained-buffers.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test('a broker does not retain a buffer for the largest batch of each namespace', () => {
   const world = new SimBrokers(1);

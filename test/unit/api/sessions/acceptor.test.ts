@@ -5,10 +5,10 @@ import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import { principal } from '../../../../src/auth/policy/principal.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
 import { part } from '../../../support/proto.ts';
 import { retainedBufferBytes } from '../../../support/retained-buffers.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test('at the session limit, the hosts with the most sessions are logged once a minute', () => {
   const world = new SimBrokers(1);

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { SessionAuth } from '../../../../src/api/sessions/session-auth.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
 
 /**
  * A session whose token the test revokes and restores. `look` returns the messages to the client since the last call.

@@ -4,8 +4,8 @@ import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { Subscription } from '../../../../src/api/sessions/subscription.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
-import { TestCall } from '../../../support/call.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
+import { TestCall } from '../../../support/clients/call.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { statusOf } from '../../../../src/obs/internal-errors.ts';
 

@@ -3,8 +3,8 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskList } from '../../../../src/api/tasks/list.ts';
 import { ListTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test('any broker lists all tasks, however large their progress is', async () => {
   const world = new SimBrokers(1);

@@ -11,8 +11,8 @@ import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.t
 import { Policy } from '../../../../src/auth/policy/policy.ts';
 import { ANONYMOUS } from '../../../../src/auth/policy/principal.ts';
 import { Permissions } from '../../../../src/auth/policy/permissions.ts';
-import { UNRESTRICTED_CALLER } from '../../../support/api.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test.each([
   ['split', [1, 4]],

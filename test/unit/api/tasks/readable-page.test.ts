@@ -10,7 +10,7 @@ import {
   SearchTasksResponseSchema,
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import { summary } from '../../../support/summaries.ts';
+import { summary } from '../../../support/fixtures/summaries.ts';
 
 const NOW = 1_800_000_000_000;
 

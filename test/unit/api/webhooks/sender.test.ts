@@ -7,8 +7,8 @@ import { AllowList } from '../../../../src/api/webhooks/allow-list.ts';
 import type { Network } from '../../../../src/api/webhooks/network.ts';
 import { Sender } from '../../../../src/api/webhooks/sender.ts';
 import { systemClock } from '../../../../src/std/system.ts';
-import { CERTIFICATE, KEY } from '../../../support/certificate.ts';
-import { verified, WebhookReceiver, webhookSecret } from '../../../support/webhook-receiver.ts';
+import { CERTIFICATE, KEY } from '../../../support/access/certificate.ts';
+import { verified, WebhookReceiver, webhookSecret } from '../../../support/clients/webhook-receiver.ts';
 
 const plain = new WebhookReceiver();
 const secure = new WebhookReceiver({ key: KEY, cert: CERTIFICATE });

@@ -13,7 +13,7 @@ import { readTasks } from '../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { HeldLog } from '../../../support/held-log.ts';
+import { HeldLog } from '../../../support/fixtures/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';
 import { batchOf, taskBytes } from '../../../support/tasks.ts';
 

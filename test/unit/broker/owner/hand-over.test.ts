@@ -5,7 +5,7 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 test('an owner does not spin when a task becomes due during a slow hand-over', () => {

@@ -6,7 +6,7 @@ import { DEFAULT_NAMESPACE } from '../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { resultRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 function worker(session: string): ConsumerSpec {

@@ -7,7 +7,7 @@ import { MemoryLog } from '../../../../src/log/memory.ts';
 import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const HOUR = 3_600_000;

@@ -3,7 +3,7 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { scanMailboxes } from '../../../../src/broker/queries/mailbox-scan.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
 
 test('a scan visits each mailbox once, in slices', () => {
   const clock = new VirtualClock();

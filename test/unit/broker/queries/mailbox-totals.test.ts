@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { attached, mailboxTotals, oldestHeld } from '../../../../src/broker/queries/mailbox-totals.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 const SHARDS = 4;
 

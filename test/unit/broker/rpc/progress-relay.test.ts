@@ -3,7 +3,7 @@ import type { RelayedProgress } from '../../../../src/broker/rpc/progress-relay.
 import { ProgressRelay } from '../../../../src/broker/rpc/progress-relay.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { FakeCluster } from '../../../support/peers.ts';
+import { FakeCluster } from '../../../support/fixtures/peers.ts';
 
 class FakeRecipient {
   readonly received: string[] = [];

@@ -5,7 +5,7 @@ import type { PartialResponses, ShardRpcHandler, ShardRpc } from '../../../../sr
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { FakeCluster } from '../../../support/peers.ts';
+import { FakeCluster } from '../../../support/fixtures/peers.ts';
 
 const SHARDS = 6;
 

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { purge } from '../../../../src/broker/tasks/bulk.ts';
 import type { Clock } from '../../../../src/std/clock.ts';
-import { MaintenanceFixture, NEVER } from '../../../support/maintenance-fixture.ts';
+import { MaintenanceFixture, NEVER } from '../../../support/fixtures/maintenance-fixture.ts';
 
 test('a purge spares the kept result and the dead letter of tasks that end between its steps', () => {
   const shard = new MaintenanceFixture(NEVER);

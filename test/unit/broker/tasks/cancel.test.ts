@@ -5,9 +5,9 @@ import { Router } from '../../../../src/broker/rpc/router.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
-import { FakeCluster } from '../../../support/peers.ts';
-import { SuspendableLog } from '../../../support/suspendable-log.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
+import { FakeCluster } from '../../../support/fixtures/peers.ts';
+import { SuspendableLog } from '../../../support/fixtures/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 test('a task that is in the log can be cancelled before its owner has read it', () => {

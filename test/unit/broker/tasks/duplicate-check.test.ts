@@ -6,9 +6,9 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { taskHash } from '../../../../src/wire/native/task-scan.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
-import { FakeCluster } from '../../../support/peers.ts';
-import { SuspendableLog } from '../../../support/suspendable-log.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
+import { FakeCluster } from '../../../support/fixtures/peers.ts';
+import { SuspendableLog } from '../../../support/fixtures/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 function twoBrokers() {

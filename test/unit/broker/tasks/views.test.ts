@@ -3,7 +3,7 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { searchTasks, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { ownerOptions } from '../../../support/owner.ts';
+import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 /** More tasks than a search scans in one slice. */

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { principalOfToken, readTokens } from '../../../../src/auth/tokens.ts';
-import { TestTerminal } from '../../../support/terminal.ts';
+import { TestTerminal } from '../../../support/brokers/terminal.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-auth-'));
 const policy = join(dir, 'policy.yaml');

@@ -4,7 +4,7 @@ import { expect, test } from '@jest/globals';
 import { Transfer } from '../../../../src/cli/transfer/transfer.ts';
 import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { SimBrokers } from '../../../support/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test('a schedule is imported after its running run', async () => {
   const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });

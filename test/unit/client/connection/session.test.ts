@@ -10,7 +10,7 @@ import { silent } from '../../../../src/std/logger.ts';
 import { ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { leaseHashOf } from '../../../../src/wire/native/lease.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const broken = (): HubError => new HubError('unavailable', 'the wire was cut');
 const never = (): Promise<void> => new Promise(() => {});

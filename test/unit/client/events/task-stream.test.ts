@@ -4,7 +4,7 @@ import { HubError, limitReached } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 const TASK = { mailbox: 'w', id: 't' };
 const content = (value: string) => ({ value: { case: 'text', value } }) as const;

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from '@jest/globals';
 import { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 let broker: FakeBroker;
 const warnings: string[] = [];

@@ -4,7 +4,7 @@ import { failureOf } from '../../../../src/client/workers/handler-error.ts';
 import type { BatchHandler, Handler, WorkOptions } from '../../../../src/client/index.ts';
 import { RetryLater } from '../../../../src/client/index.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const HOLD = { holdMailbox: true };
 

@@ -4,7 +4,7 @@ import type { RequestOptions } from '../../../../src/client/publishing/request.t
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 /** A client whose publishes the test acknowledges. */
 async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {

@@ -6,7 +6,7 @@ import type { PublishOptions } from '../../../../src/client/publishing/request.t
 import type { TaskInput } from '../../../../src/client/messages.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const task = (id?: string): TaskInput => ({ to: 'x', type: 't', ...(id === undefined ? {} : { id }) });
 

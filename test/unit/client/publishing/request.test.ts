@@ -7,7 +7,7 @@ import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broke
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const of = (
   taskId: string,

@@ -3,7 +3,7 @@ import type { Hub, ReceivedTask, TaskInput } from '../../../../src/client/index.
 import { BUSY_POLICIES } from '../../../../src/client/publishing/task-keys.ts';
 import { ERRORS } from '../../../../src/std/errors.ts';
 import { BusyPolicy, Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const KEYS = { serialKey: 'thread-ü', fairnessKey: 'acme', fairnessWeight: 1000, affinityKey: 'cache' };
 

@@ -6,7 +6,7 @@ import { withValidation } from '../../../../src/client/workers/typed-handler.ts'
 import type { ErrorCode } from '../../../../src/std/errors.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 async function connected() {
   const broker = new FakeBroker();

@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Handler, TaskContext } from '../../../../src/client/index.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 import { until } from '../../../support/inbox.ts';
 
 /** Starts a worker, and delivers tasks with the leases 1, 2 … */

@@ -3,7 +3,7 @@ import { expect, jest, test } from '@jest/globals';
 import type { Hub } from '../../../../src/client/hub.ts';
 import { PROBE_MS } from '../../../../src/client/workers/start-gate.ts';
 import { sleep } from '../../../../src/std/clock.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 type Attach = (hub: Hub, handler: () => unknown) => Promise<unknown>;
 

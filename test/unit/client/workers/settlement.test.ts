@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Delivery } from '../../../../src/client/connection/delivery.ts';
 import { PermanentError, RetryLater } from '../../../../src/client/failures.ts';
 import type { Hub } from '../../../../src/client/hub.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 async function attached(attach: (hub: Hub) => Promise<unknown>): Promise<FakeBroker> {
   const broker = new FakeBroker();

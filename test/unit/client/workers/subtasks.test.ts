@@ -7,7 +7,7 @@ import { SlotChange } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { PROBE_MS } from '../../../../src/client/workers/start-gate.ts';
-import { FakeBroker, leaseNo } from '../../../support/fake-broker.ts';
+import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const CHILD = { to: 'child' };
 const NO_SLOT = { code: ERRORS.exhausted.grpc, message: 'no free slot', retryAfterMs: 50 };

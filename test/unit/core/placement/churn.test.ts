@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { churns } from '../../../support/churn.ts';
+import { churns } from '../../../support/fixtures/churn.ts';
 
 const BROKERS = 100;
 const SHARDS = 256;

@@ -3,7 +3,7 @@ import { equal, ok } from 'node:assert/strict';
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
-import { KeyedQueues } from '../../../support/keyed-queues.ts';
+import { KeyedQueues } from '../../../support/fixtures/keyed-queues.ts';
 
 /** Adds a task for each letter, which is its fairness key. `-` is a task without one. */
 function arrive(

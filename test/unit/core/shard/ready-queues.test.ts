@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { isDue, isOverdue } from '../../../../src/core/shard/ready-queues.ts';
 import { Outcome } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE } from '../../../../src/core/shard/task-table.ts';
-import { KeyedQueues } from '../../../support/keyed-queues.ts';
+import { KeyedQueues } from '../../../support/fixtures/keyed-queues.ts';
 
 /** Sorts slots into delivery order. */
 function order(waiting: readonly number[], { state: { tasks } }: KeyedQueues): number[] {

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
-import { KeyedQueues } from '../../../support/keyed-queues.ts';
+import { KeyedQueues } from '../../../support/fixtures/keyed-queues.ts';
 
 function withKey(count: number) {
   const shard = new KeyedQueues();

@@ -4,7 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { type DeadLetterInfo, Outcome, outranks, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE, orderOf, State } from '../../../../src/core/shard/task-table.ts';
-import { StateFeeder } from '../../../support/shard.ts';
+import { StateFeeder } from '../../../support/fixtures/shard.ts';
 
 const DEAD_LETTER: DeadLetterInfo = { reason: 'attempts', error: 'it failed', at: 1234 };
 

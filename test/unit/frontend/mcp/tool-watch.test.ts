@@ -5,7 +5,7 @@ import { toolOf } from '../../../../src/frontend/mcp/card-tool.ts';
 import { McpTasks } from '../../../../src/frontend/mcp/tasks.ts';
 import { ToolWatch } from '../../../../src/frontend/mcp/tool-watch.ts';
 import { mcpServer } from '../../../../src/frontend/mcp/tools.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 const tool = (name: string, description = '') =>
   toolOf(`type:${name}`, { description, examples: [], inputSchema: '{"type":"object"}' });

@@ -3,7 +3,7 @@ import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import { mcpServer } from '../../../../src/frontend/mcp/tools.ts';
 import { McpTasks } from '../../../../src/frontend/mcp/tasks.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { FakeBroker } from '../../../support/fake-broker.ts';
+import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 test('ask_agent refers to get_result within its wait time, even while the broker is unreachable', async () => {
   const broker = new FakeBroker();

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { grpcHealth } from '../../../../src/frontend/ops/grpc-health.ts';
 import type { Handler } from '../../../../src/transport/grpc/call.ts';
-import { TestCall } from '../../../support/call.ts';
+import { TestCall } from '../../../support/clients/call.ts';
 
 test('watching an unknown service retains no listener', () => {
   const [service] = grpcHealth({ watchReadiness: (listener) => listener(true) }, ['agenthub.v1.Broker']);

@@ -13,8 +13,8 @@ import { systemClock } from '../../../../src/std/system.ts';
 import { SearchTasksRequestSchema, TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskRecordSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { SummaryFields } from '../../../support/summaries.ts';
-import { batchOf, summary } from '../../../support/summaries.ts';
+import type { SummaryFields } from '../../../support/fixtures/summaries.ts';
+import { batchOf, summary } from '../../../support/fixtures/summaries.ts';
 
 type Request = MessageInitShape<typeof SearchTasksRequestSchema>;
 

@@ -9,7 +9,7 @@ import { lookupQuery, searchQuery } from '../../../../src/history/sqlite/request
 import { HISTORY_FILE, StoreService } from '../../../../src/history/sqlite/service.ts';
 import { SearchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { batchOf, summary } from '../../../support/summaries.ts';
+import { batchOf, summary } from '../../../support/fixtures/summaries.ts';
 
 const MIB = 2 ** 20;
 const HOUR = 3_600_000;

@@ -4,7 +4,7 @@ import { lookupQuery } from '../../../../src/history/sqlite/request.ts';
 import { Store } from '../../../../src/history/sqlite/store.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { systemClock as clock } from '../../../../src/std/system.ts';
-import { batchOf, summary } from '../../../support/summaries.ts';
+import { batchOf, summary } from '../../../support/fixtures/summaries.ts';
 
 test('a write to a full disk stores nothing, not even its position, and succeeds when there is space', () => {
   const limits = { maxAgeMs: 3_600_000, maxBytes: 2 ** 24 };

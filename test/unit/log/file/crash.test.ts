@@ -3,9 +3,9 @@ import { FileLog, type FileLogOptions } from '../../../../src/log/file/file-log.
 import type { Subject } from '../../../../src/log/log.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { Recorder, type Seen } from '../../../support/log-reader.ts';
+import { Recorder, type Seen } from '../../../support/fixtures/log-reader.ts';
 import { SeededRandom } from '../../../support/random.ts';
-import { SimStorage } from '../../../support/sim-storage.ts';
+import { SimStorage } from '../../../support/sim/fakes/sim-storage.ts';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 600);
 const SHARDS = 3;

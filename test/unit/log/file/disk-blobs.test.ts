@@ -20,8 +20,8 @@ import { repair } from '../../../../src/log/file/repair.ts';
 import { succeeded } from '../../../../src/std/done.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { systemClock as clock } from '../../../../src/std/system.ts';
-import { deleteBlob, listBlobs, readBlob, writeBlob } from '../../../support/blob-calls.ts';
-import { append, tasks } from '../../../support/log-reader.ts';
+import { deleteBlob, listBlobs, readBlob, writeBlob } from '../../../support/clients/blob-calls.ts';
+import { append, tasks } from '../../../support/fixtures/log-reader.ts';
 
 const A = { group: 0, name: 'a' };
 const B = { group: 'uploads', name: 'b' } as const;

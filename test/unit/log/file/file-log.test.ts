@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { append as appendTo, owner, Recorder, tasks } from '../../../support/log-reader.ts';
-import { SimLogs } from '../../../support/sim-log.ts';
+import { append as appendTo, owner, Recorder, tasks } from '../../../support/fixtures/log-reader.ts';
+import { SimLogs } from '../../../support/sim/fakes/sim-log.ts';
 
 describe('group commit', () => {
   test('appends that arrive during a commit are written together in the next one', () => {

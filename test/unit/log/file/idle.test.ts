@@ -7,8 +7,8 @@ import { FileLog } from '../../../../src/log/file/file-log.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { systemClock } from '../../../../src/std/system.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { append, tasks } from '../../../support/log-reader.ts';
-import { SimLogs } from '../../../support/sim-log.ts';
+import { append, tasks } from '../../../support/fixtures/log-reader.ts';
+import { SimLogs } from '../../../support/sim/fakes/sim-log.ts';
 
 const IDLE_MS = 1000;
 const KEPT = Array.from({ length: 20 }, (_, number) => `kept ${number}`);

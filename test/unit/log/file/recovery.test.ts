@@ -4,8 +4,8 @@ import { END_FILE, HEADER_BYTES, OVERHEAD, segmentName } from '../../../../src/l
 import type { HubError } from '../../../../src/std/errors.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { owner, tasks } from '../../../support/log-reader.ts';
-import { SimLogs } from '../../../support/sim-log.ts';
+import { owner, tasks } from '../../../support/fixtures/log-reader.ts';
+import { SimLogs } from '../../../support/sim/fakes/sim-log.ts';
 
 const FIRST = segmentName(1);
 /** Where the first record of a segment is: after the header and the mark of two shards. */

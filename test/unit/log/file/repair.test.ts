@@ -8,8 +8,8 @@ import { repair } from '../../../../src/log/file/repair.ts';
 import { encodeEnd, END_FILE, segmentName } from '../../../../src/log/file/segment.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { systemClock } from '../../../../src/std/system.ts';
-import { owner, Recorder, type Seen, tasks } from '../../../support/log-reader.ts';
-import { SimLogs } from '../../../support/sim-log.ts';
+import { owner, Recorder, type Seen, tasks } from '../../../support/fixtures/log-reader.ts';
+import { SimLogs } from '../../../support/sim/fakes/sim-log.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-repair-'));
 afterAll(() => rmSync(dir, { recursive: true }));

@@ -5,8 +5,8 @@ import type { StreamView } from '../../../../src/log/jetstream/stream-state.ts';
 import type { Append } from '../../../../src/log/log.ts';
 import { API, fromNatsError } from '../../../../src/nats/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import type { Outcome } from '../../../support/log-reader.ts';
-import { tasks } from '../../../support/log-reader.ts';
+import type { Outcome } from '../../../support/fixtures/log-reader.ts';
+import { tasks } from '../../../support/fixtures/log-reader.ts';
 
 /** An appender with a scripted NATS connection. */
 class AppenderFixture {

@@ -6,8 +6,8 @@ import { deflateSync, gzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
 import { describe, expect, test } from '@jest/globals';
 import { VirtualClock } from '../../../support/clock.ts';
-import { EchoService, outcomeOf } from '../../../support/echo-service.ts';
-import { grpcMessage } from '../../../support/http2.ts';
+import { EchoService, outcomeOf } from '../../../support/network/echo-service.ts';
+import { grpcMessage } from '../../../support/network/http2.ts';
 import { until } from '../../../support/inbox.ts';
 
 const MIB = 2 ** 20;

@@ -3,8 +3,8 @@ import { constants } from 'node:http2';
 import { status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
-import { EchoService, outcomeOf } from '../../../support/echo-service.ts';
-import { grpcMessage } from '../../../support/http2.ts';
+import { EchoService, outcomeOf } from '../../../support/network/echo-service.ts';
+import { grpcMessage } from '../../../support/network/http2.ts';
 import { until } from '../../../support/inbox.ts';
 
 const MESSAGE = Buffer.from('a');

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { reflection } from '../../../../src/transport/grpc/reflection.ts';
 import type { Handler } from '../../../../src/transport/grpc/call.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { TestCall } from '../../../support/call.ts';
+import { TestCall } from '../../../support/clients/call.ts';
 
 test('reflection reads no further request until the client has read the last response', () => {
   for (const { implementation } of reflection([Broker])) {

@@ -5,11 +5,11 @@ import { status } from '@grpc/grpc-js';
 import { expect, test } from '@jest/globals';
 import { silent } from '../../../../src/std/logger.ts';
 import { checkTls, readTlsFiles } from '../../../../src/transport/tls/certificates.ts';
-import { Authority, MountedSecret } from '../../../support/authority.ts';
+import { Authority, MountedSecret } from '../../../support/access/authority.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { EchoService, outcomeOf } from '../../../support/echo-service.ts';
-import { grpcPort } from '../../../support/grpc-port.ts';
-import { Frame, grpcMessage, RawConnection } from '../../../support/http2.ts';
+import { EchoService, outcomeOf } from '../../../support/network/echo-service.ts';
+import { grpcPort } from '../../../support/network/grpc-port.ts';
+import { Frame, grpcMessage, RawConnection } from '../../../support/network/http2.ts';
 import { until } from '../../../support/inbox.ts';
 
 const MESSAGE = grpcMessage(Buffer.from('a'));

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { WINDOW_BYTES } from '../../../../src/transport/grpc/windows.ts';
-import { EchoService } from '../../../support/echo-service.ts';
+import { EchoService } from '../../../support/network/echo-service.ts';
 
 test('the private fields of grpc-js still enlarge the flow-control windows of streams and connections', async () => {
   await using echo = await EchoService.start({ maxConcurrentStreams: 7 });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from '@jest/globals';
 import { checkTls, readTlsFiles } from '../../../../src/transport/tls/certificates.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { Authority } from '../../../support/authority.ts';
+import { Authority } from '../../../support/access/authority.ts';
 import { ENCODINGS } from '../../../support/encodings.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-certificates-'));

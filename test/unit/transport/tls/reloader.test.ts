@@ -4,7 +4,7 @@ import type { TlsMaterial } from '../../../../src/transport/tls/certificates.ts'
 import { CertificateReloader } from '../../../../src/transport/tls/reloader.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { Authority, MountedSecret } from '../../../support/authority.ts';
+import { Authority, MountedSecret } from '../../../support/access/authority.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 const RELOAD_MS = 1000;

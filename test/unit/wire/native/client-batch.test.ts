@@ -10,7 +10,7 @@ import {
   SettlementSchema,
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { ClientFrame, Settlement } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { leaseNo } from '../../../support/fake-broker.ts';
+import { leaseNo } from '../../../support/brokers/fake-broker.ts';
 import { bytes, headers, lease, longText, task, text } from '../arbitrary.ts';
 
 const batch = fc.maxSafeNat();

@@ -8,7 +8,7 @@ import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import type { TaskFields } from '../../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const SLICE = 10;

@@ -4,7 +4,7 @@ import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { qualified } from '../../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const GRACE = 1000;

@@ -2,7 +2,7 @@ import { expect, jest, test } from '@jest/globals';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 
 test('a stopped owner leaves no timer for the grace period of an aborted lease', () => {
   const clock = new VirtualClock();

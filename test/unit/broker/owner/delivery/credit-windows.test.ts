@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
-import { WorkersFixture } from '../../../../support/workers-fixture.ts';
+import { WorkersFixture } from '../../../../support/fixtures/workers-fixture.ts';
 
 describe('leases of a removed attachment', () => {
   test('a lease of a removed attachment counts in another window of its session, and keeps its executor', () => {

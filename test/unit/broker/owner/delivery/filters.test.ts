@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
 import { acceptsType } from '../../../../../src/core/shard/subscription.ts';
-import { WorkersFixture } from '../../../../support/workers-fixture.ts';
+import { WorkersFixture } from '../../../../support/fixtures/workers-fixture.ts';
 
 describe('workers with type filters', () => {
   test('no task waits while a worker could accept it, and tasks of one type keep their order', () => {

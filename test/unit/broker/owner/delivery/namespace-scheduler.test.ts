@@ -5,7 +5,7 @@ import { NamespaceScheduler } from '../../../../../src/broker/owner/delivery/nam
 import { qualified } from '../../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const PAYLOAD = Buffer.alloc(1024);

@@ -8,7 +8,7 @@ import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts'
 import type { Delivery } from '../../../../../src/wire/native/delivery.ts';
 import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const GRACE_MS = 1000;

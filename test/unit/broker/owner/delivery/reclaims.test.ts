@@ -10,7 +10,7 @@ import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
 import type { TaskFields } from '../../../../../src/wire/native/task.ts';
 import { WriteScan } from '../../../../../src/wire/native/write-scan.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const KEY = { serialKey: 'ada' };

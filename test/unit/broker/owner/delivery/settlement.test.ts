@@ -11,7 +11,7 @@ import type { Delivery } from '../../../../../src/wire/native/delivery.ts';
 import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
 import { Lease } from '../../../../../src/wire/native/lease.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const RUN_MS = 10_000;

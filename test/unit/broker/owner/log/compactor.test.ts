@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { checkpointBytes } from '../../../../../src/broker/owner/log/checkpoint.ts';
 import type { CompactionPolicy } from '../../../../../src/broker/owner/log/compactor.ts';
-import { EAGER, MaintenanceFixture, NEVER } from '../../../../support/maintenance-fixture.ts';
+import { EAGER, MaintenanceFixture, NEVER } from '../../../../support/fixtures/maintenance-fixture.ts';
 
 describe('compaction', () => {
   test('the log is not truncated before a checkpoint is written', () => {

@@ -5,7 +5,7 @@ import type { HubError } from '../../../../../src/std/errors.ts';
 import { silent } from '../../../../../src/std/logger.ts';
 import { readOwnerHead } from '../../../../../src/wire/records/owner-record.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { HeldLog, operations } from '../../../../support/held-log.ts';
+import { HeldLog, operations } from '../../../../support/fixtures/held-log.ts';
 import { SeededRandom } from '../../../../support/random.ts';
 
 const SESSION = '00000000000000a1';

@@ -4,9 +4,9 @@ import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { SeededRandom } from '../../../../support/random.ts';
-import { SuspendableLog } from '../../../../support/suspendable-log.ts';
+import { SuspendableLog } from '../../../../support/fixtures/suspendable-log.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 /** Longer than the failure detector's timeout. */

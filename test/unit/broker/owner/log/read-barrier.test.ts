@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { ReadBarrier } from '../../../../../src/broker/owner/log/read-barrier.ts';
 import { HubError } from '../../../../../src/std/errors.ts';
-import { HeldLog } from '../../../../support/held-log.ts';
+import { HeldLog } from '../../../../support/fixtures/held-log.ts';
 
 /** A barrier on a log whose last sequence number the test reports. */
 function store() {

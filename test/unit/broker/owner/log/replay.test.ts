@@ -10,8 +10,8 @@ import { taskHash } from '../../../../../src/wire/native/task-scan.ts';
 import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
-import { History } from '../../../../support/history.ts';
-import { difference, snapshot } from '../../../../support/sim/snapshot.ts';
+import { History } from '../../../../support/fixtures/history.ts';
+import { difference, snapshot } from '../../../../support/sim/checkers/snapshot.ts';
 
 const TAG = 7;
 const KEY = idKey('');

@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import type { PlacementRule } from '../../../../../src/core/placement/rules.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
-import type { Found } from '../../../../support/pools-fixture.ts';
-import { POOLS, SHARDS, PoolsFixture } from '../../../../support/pools-fixture.ts';
+import type { Found } from '../../../../support/fixtures/pools-fixture.ts';
+import { POOLS, SHARDS, PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 const RULES: readonly (readonly PlacementRule[])[] = [
   [],

@@ -5,7 +5,7 @@ import type { History } from '../../../../../src/history/history.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { HubError } from '../../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 /** An owner whose retained tasks end by cancellation, and a record store that responds when the test says so. */

@@ -4,7 +4,7 @@ import type { WatchBuffer } from '../../../../../src/broker/owner/streams/watch-
 import { qualified } from '../../../../../src/core/namespace.ts';
 import type { WatchTasksResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WatchTasksRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { PoolsFixture } from '../../../../support/pools-fixture.ts';
+import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 let pools: PoolsFixture;
 const watchBuffer = (): WatchBuffer => pools.owners[pools.gatewayMap.shardOf('planner')]!.watchBuffer;

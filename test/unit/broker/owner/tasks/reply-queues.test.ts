@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import type { SimClient } from '../../../../support/sim-brokers.ts';
-import { SimBrokers } from '../../../../support/sim-brokers.ts';
+import type { SimClient } from '../../../../support/sim/fakes/sim-brokers.ts';
+import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
 const RESULTS = [{ attachment: 1, mailbox: 'reply:ann', window: 1 }];
 

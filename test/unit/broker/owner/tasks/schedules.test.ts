@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
-import { PoolsFixture } from '../../../../support/pools-fixture.ts';
+import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 const HOUR = 3_600_000;
 /** Virtual time begins at 01:46:40. */

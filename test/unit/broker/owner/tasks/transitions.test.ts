@@ -13,7 +13,7 @@ import { WatchBuffer } from '../../../../../src/broker/owner/streams/watch-buffe
 import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
 import { PoisonDetector } from '../../../../../src/broker/owner/delivery/poison-detector.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
-import { KeyedQueues } from '../../../../support/keyed-queues.ts';
+import { KeyedQueues } from '../../../../support/fixtures/keyed-queues.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Subscriptions } from '../../../../../src/core/shard/subscription.ts';
 import { Flag, State } from '../../../../../src/core/shard/task-table.ts';
@@ -25,7 +25,7 @@ import type { OutboxMessageFields } from '../../../../../src/wire/records/owner-
 import type { TaskFields } from '../../../../../src/wire/native/task.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { HeldLog, operations, outboxMessages } from '../../../../support/held-log.ts';
+import { HeldLog, operations, outboxMessages } from '../../../../support/fixtures/held-log.ts';
 import { SeededRandom } from '../../../../support/random.ts';
 import {
   partitionRecord,

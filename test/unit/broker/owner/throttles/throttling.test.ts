@@ -16,7 +16,7 @@ import type { Delivery } from '../../../../../src/wire/native/delivery.ts';
 import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
 import type { TaskFields } from '../../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/owner.ts';
+import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 
 const SESSION = '000000000000000a';

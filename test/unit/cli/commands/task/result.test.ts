@@ -3,8 +3,8 @@ import { Cli } from '../../../../../src/cli/cli.ts';
 import { run } from '../../../../../src/cli/run.ts';
 import { HubError } from '../../../../../src/std/errors.ts';
 import { Outcome } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { FakeBroker, leaseNo } from '../../../../support/fake-broker.ts';
-import { TestTerminal } from '../../../../support/terminal.ts';
+import { FakeBroker, leaseNo } from '../../../../support/brokers/fake-broker.ts';
+import { TestTerminal } from '../../../../support/brokers/terminal.ts';
 
 /** A command line that is connected to a broker. */
 async function connected(): Promise<{ broker: FakeBroker; terminal: TestTerminal; cli: Cli }> {

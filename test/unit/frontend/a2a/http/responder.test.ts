@@ -11,7 +11,7 @@ import { BufferBudget } from '../../../../../src/transport/http/api/buffer-budge
 import { ExchangeSignals } from '../../../../../src/transport/http/api/exchange.ts';
 import { peerOf } from '../../../../../src/transport/http/peer.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { replyOf } from '../../../../support/http-api.ts';
+import { replyOf } from '../../../../support/clients/http-api.ts';
 import { until } from '../../../../support/inbox.ts';
 
 const MIB = 2 ** 20;

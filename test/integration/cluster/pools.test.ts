@@ -1,0 +1,384 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect, PermanentError } from '../../../src/client/index.ts';
+import type { PlacementRule } from '../../../src/core/placement/rules.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { EventBus, TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
+import { writeRules } from '../../../src/wire/native/placement.ts';
+import type { TestBroker } from '../../support/brokers/broker.ts';
+import type { TestCluster } from '../../support/brokers/cluster.ts';
+import { clusters } from '../../support/brokers/cluster.ts';
+import { until } from '../../support/inbox.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
+
+const { start } = clusters();
+const hubs: Hub[] = [];
+let server: NatsServer;
+
+beforeAll(async () => {
+  server = await NatsServer.start();
+});
+
+afterEach(async () => {
+  await Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 })));
+});
+
+afterAll(() => server.remove());
+
+async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
+  const address = `127.0.0.1:${embedded.grpcPort}`;
+  const hub = await connect({ address, logger: silent, ...(agent && { agent }) });
+  hubs.push(hub);
+  return hub;
+}
+
+/** Two brokers of the default pool with four shards, and one of the pool `eu-west` with two. */
+async function twoPools(): Promise<TestCluster> {
+  const cluster = await start(server, 2, { shards: 4 });
+  await cluster.add({ pool: 'eu-west', poolShards: '2' });
+  await until(() => cluster.served.join() === '2,2,2');
+  await until(() => cluster.brokers.every(({ broker }) => broker.log.shards === 6));
+  return cluster;
+}
+
+/** Sets the placement rules, and waits until every broker applies them. */
+async function applyRules({ brokers }: TestCluster, ...rules: PlacementRule[]): Promise<void> {
+  const { version } = (await brokers[0]!.call(Admin.method.getPlacement, {})).placement!;
+  const request = writeRules({ version: Number(version), defaultPool: 'default', rules });
+  await brokers[0]!.call(Admin.method.setPlacement, request);
+  await until(() =>
+    brokers.every(({ broker }) => broker.shardMap.layout.rules.version === Number(version) + 1),
+  );
+}
+
+/** The pool of each mailbox, as `Locate` reports it. A mailbox served by a broker of another pool is marked as such. */
+async function poolsOf({ brokers }: TestCluster, mailboxes: readonly string[]): Promise<string[]> {
+  const located = mailboxes.map((mailbox, at) =>
+    brokers[at % brokers.length]!.call(Broker.method.locate, { mailbox }),
+  );
+  return (await Promise.all(located)).map(({ pool, broker }) => {
+    const of = brokers[0]!.broker.cluster.members().find(({ id }) => id === broker)?.pool;
+    return of === pool ? pool : `${pool} at a broker of ${of}`;
+  });
+}
+
+describe('two pools', () => {
+  test('each pool has its own shards on its own brokers, and every broker reports that', async () => {
+    const cluster = await twoPools();
+    for (const broker of cluster.brokers) {
+      const { pools, version } = (await broker.call(Admin.method.getPlacement, {})).placement!;
+      expect(pools).toMatchObject([
+        { name: 'default', firstShard: 0, shards: 4, brokers: 2 },
+        { name: 'eu-west', firstShard: 4, shards: 2, brokers: 1 },
+      ]);
+      expect(version).toBe(0n);
+      const { shards } = await broker.call(Admin.method.listShards, {});
+      expect(shards.map(({ pool }) => pool)).toEqual([
+        ...['default', 'default', 'default', 'default'],
+        ...['eu-west', 'eu-west'],
+      ]);
+      const id = cluster.brokers[2]!.broker.id;
+      expect(shards.map(({ owner }) => owner === id)).toEqual([false, false, false, false, true, true]);
+    }
+  });
+
+  test('range, glob, task type and region rules place mailboxes, which clients reach from any broker', async () => {
+    const cluster = await twoPools();
+    await applyRules(
+      cluster,
+      { pool: 'default', agents: 'agent_7' },
+      { pool: 'eu-west', range: { prefix: 'agent_', first: 1, last: 1000 } },
+      { pool: 'eu-west', agents: 'crawler-*' },
+      { pool: 'eu-west', taskTypes: 'ocr' },
+      { pool: 'eu-west', region: 'eu-west' },
+    );
+    const there = ['agent_1', 'agent_1000', 'crawler-x', 'type:ocr', 'planner@eu-west'];
+    const here = ['agent_0', 'agent_7', 'agent_1001', 'planner', 'type:ocr2', 'planner@us-east'];
+    expect(await poolsOf(cluster, there)).toEqual(there.map(() => 'eu-west'));
+    expect(await poolsOf(cluster, here)).toEqual(here.map(() => 'default'));
+
+    const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
+    const worker = await hubOf(two);
+    const other = await hubOf(three);
+    const all = [...there, ...here];
+    for (const [at, name] of all.entries())
+      await (at % 2 ? worker : other).work(name, (task) => `${name} did ${task.text()}`);
+    const requesters = await Promise.all([hubOf(one, 'asker'), hubOf(three, 'asker@eu-west')]);
+    for (const requester of requesters) {
+      const results = await Promise.all(all.map((to) => requester.request({ to, payload: 'it' })));
+      expect(results.map((result) => result.text())).toEqual(all.map((name) => `${name} did it`));
+    }
+  });
+
+  test('a rule change migrates queued tasks in order, and running tasks complete exactly once', async () => {
+    const cluster = await twoPools();
+    const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
+    const requester = await hubOf(one, 'asker');
+    const names = ['queue', 'mover', 'busy'];
+    const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
+    await requester.publishBatch(ids.map((id) => ({ to: 'queue', id })));
+
+    let release = (): void => {};
+    const held = new Promise<void>((resolve) => (release = resolve));
+    const started: string[] = [];
+    const worker = await hubOf(two, 'hand');
+    await worker.work(
+      'busy',
+      async ({ id }) => {
+        started.push(id);
+        await held;
+        return `done ${id}`;
+      },
+      { concurrency: 4 },
+    );
+    const working = ids.slice(0, 4).map((id) => requester.request({ to: 'busy', id }));
+    await until(() => started.length === 4);
+
+    await applyRules(cluster, ...names.map((agents) => ({ pool: 'eu-west', agents })));
+    expect(await poolsOf(cluster, names)).toEqual(names.map(() => 'eu-west'));
+    const queued = async (broker: TestBroker): Promise<number> => {
+      const { mailboxes } = await broker.call(Admin.method.listMailboxes, { prefix: 'queue' });
+      return Number(mailboxes.find(({ shard }) => shard >= 4)?.queued ?? 0);
+    };
+    while ((await queued(one)) < 300) await new Promise((resolve) => setImmediate(resolve));
+
+    const seen: string[] = [];
+    await (await hubOf(three)).work('queue', ({ id }) => void seen.push(id), { concurrency: 1 });
+    // The new shard recognizes republished ids as duplicates.
+    await requester.publishBatch(ids.slice(0, 100).map((id) => ({ to: 'queue', id })));
+    await until(() => seen.length >= 300);
+    expect(seen).toEqual(ids);
+
+    // The worker keeps its leases, and receives new tasks from the mailbox's new shard.
+    const more = requester.request({ to: 'busy', id: 'more' });
+    const known = await one.call(Broker.method.getTask, { mailbox: 'busy', taskId: '0' });
+    expect(known.task).toMatchObject({ mailbox: 'busy', executor: 'hand' });
+    release();
+    const results = await Promise.all([...working, more]);
+    expect(results.map((result) => result.text())).toEqual(
+      [...ids.slice(0, 4), 'more'].map((id) => `done ${id}`),
+    );
+    expect([...started].sort()).toEqual([...ids.slice(0, 4), 'more'].sort());
+
+    await applyRules(cluster);
+    expect(await poolsOf(cluster, names)).toEqual(names.map(() => 'default'));
+    expect((await requester.request({ to: 'busy', id: 'back' })).text()).toBe('done back');
+  });
+
+  test('every task runs exactly once while the rules change repeatedly under load', async () => {
+    const cluster = await twoPools();
+    const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
+    const names = Array.from({ length: 6 }, (_, index) => `worker-${index}`);
+    const seen: string[] = [];
+    for (const [at, name] of names.entries()) {
+      const hub = await hubOf([one, two, three][at % 3]!);
+      await hub.work(name, ({ id }) => void seen.push(id), { concurrency: 10 });
+    }
+    const requester = await hubOf(two, 'asker');
+    const sent: string[] = [];
+    let changing = true;
+    const publishing = (async () => {
+      for (let round = 0; changing; round++) {
+        const tasks = names.map((to) => ({ to, id: `${to}/${round}` }));
+        await requester.publishBatch(tasks);
+        sent.push(...tasks.map(({ id }) => id));
+      }
+    })();
+    for (let change = 0; change < 4; change++) {
+      await applyRules(cluster, ...(change % 2 ? [] : [{ pool: 'eu-west', agents: 'worker-*' }]));
+      const before = seen.length;
+      await until(() => seen.length > before + 200);
+    }
+    changing = false;
+    await publishing;
+    await until(() => seen.length >= sent.length);
+    expect([...seen].sort()).toEqual([...sent].sort());
+  });
+
+  test('the last broker of a pool finishes draining, and other pools take over its sessions', async () => {
+    const cluster = await twoPools();
+    const last = cluster.brokers[2]!;
+    const hub = await hubOf(last, 'traveller');
+    await last.call(Admin.method.drain, {});
+    await until(async () => (await last.call(Admin.method.drain, { status: true })).finished);
+    expect(last.broker.sessions.connected).toBe(0);
+    expect(cluster.served.join()).toBe('2,2,2');
+    await until(() => cluster.brokers.slice(0, 2).some(({ broker }) => broker.sessions.connected > 0));
+    await until(() => hub.state === 'connected');
+  });
+
+  test('rules with an outdated version, an unknown pool or an invalid region are refused', async () => {
+    const cluster = await twoPools();
+    const [one, two] = cluster.brokers as [TestBroker, TestBroker];
+    await applyRules(cluster, { pool: 'eu-west', region: 'eu-west' });
+    const late = writeRules({ version: 0, defaultPool: 'default', rules: [] });
+    await expect(two.call(Admin.method.setPlacement, late)).rejects.toThrow(/changed meanwhile/);
+    const unknownPool = writeRules({
+      version: 1,
+      defaultPool: 'default',
+      rules: [{ pool: 'mars', agents: '*' }],
+    });
+    await expect(one.call(Admin.method.setPlacement, unknownPool)).rejects.toThrow(
+      /no pool mars.*default, eu-west/,
+    );
+    const broken = writeRules({
+      version: 1,
+      defaultPool: 'default',
+      rules: [{ pool: 'default', region: 'a@b' }],
+    });
+    await expect(one.call(Admin.method.setPlacement, broken)).rejects.toThrow(/rules\[0\]\.region/);
+    expect(await poolsOf(cluster, ['planner@eu-west'])).toEqual(['eu-west']);
+  });
+
+  test('the command line shows, sets and checks placement rules', async () => {
+    const cluster = await twoPools();
+    const [one] = cluster.brokers as [TestBroker];
+    const run = (...args: string[]) =>
+      new TestTerminal().run('placement', ...args, '--broker', `127.0.0.1:${one.embedded.grpcPort}`);
+    const file = join(one.dir, 'rules.yaml');
+    writeFileSync(
+      file,
+      'rules: [{pool: eu-west, region: eu-west}, {pool: default, taskTypes: ocr, spread: 2}]',
+    );
+    expect(await run('set', file)).toMatchObject({ code: 0 });
+    const { stdout } = await run('get', '-o', 'json');
+    expect(JSON.parse(stdout)).toMatchObject({
+      version: 1,
+      defaultPool: 'default',
+      rules: [
+        { pool: 'eu-west', region: 'eu-west' },
+        { pool: 'default', taskTypes: 'ocr', spread: 2 },
+      ],
+      pools: [{ name: 'default' }, { name: 'eu-west' }],
+    });
+    expect((await run('get')).stdout).toMatch(/agents \*@eu-west +eu-west\n/);
+    await until(async () => (await run('check', 'planner@eu-west')).stdout.includes('eu-west\n'));
+    // The output of `get` can be set again, but only once, because it includes the version.
+    writeFileSync(file, stdout);
+    expect(await run('set', file)).toMatchObject({ code: 0 });
+    expect((await run('set', file)).stderr).toMatch(/changed meanwhile/);
+    writeFileSync(file, 'rules: [{pool: mars, agents: "*"}]');
+    expect((await run('set', file)).stderr).toMatch(/no pool mars/);
+  });
+
+  test('workers, watchers and GetTask cover all partitions of a partitioned capability', async () => {
+    const cluster = await twoPools();
+    const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
+    const requester = await hubOf(one, 'asker');
+    const ids = Array.from({ length: 60 }, (_, index) => `${index}`);
+    await requester.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
+    await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+    await requester.publishBatch(ids.slice(0, 30).map((id) => ({ to: 'type:ocr', id })));
+    await until(async () => {
+      const { mailboxes } = await two.call(Admin.method.listMailboxes, { prefix: 'type:ocr' });
+      return new Set(mailboxes.map(({ shard }) => shard)).size > 1;
+    });
+    const found = await three.call(Broker.method.getTask, { mailbox: 'type:ocr', taskId: '59' });
+    expect(found.task?.mailbox).toMatch(/^type:ocr(~[0-3])?$/);
+
+    const seen: string[] = [];
+    const worker = await hubOf(two);
+    await worker.work('type:ocr', ({ id }) => void seen.push(id), { concurrency: 8 });
+    await until(() => seen.length >= 60);
+    await applyRules(cluster, { pool: 'eu-west', taskTypes: 'ocr', spread: 2 });
+    const ended = new Set<string>();
+    await (
+      await hubOf(three)
+    ).watch('type:ocr', ({ id, state }) => void (state === 'succeeded' && ended.add(id)));
+    const results = ids.map((id) => requester.request({ to: 'type:ocr', id: `again ${id}` }));
+    await Promise.all(results);
+    await until(() => ended.size === ids.length);
+    const received: string[] = [];
+    await (
+      await hubOf(three)
+    ).work('type:slow', async (_task, context) => {
+      context.progress(50, 'thinking');
+      await until(() => received.length > 0);
+    });
+    await applyRules(cluster, { pool: 'eu-west', taskTypes: '*', spread: 2 });
+    const slow = { to: 'type:slow', id: 'slow' };
+    await requester.request(slow, { onProgress: ({ message }) => void received.push(message) });
+    expect(received).toEqual(['thinking']);
+    expect([...seen].sort()).toEqual([...ids, ...ids.map((id) => `again ${id}`)].sort());
+  });
+
+  test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {
+    const cluster = await twoPools();
+    const [one, two] = cluster.brokers as [TestBroker, TestBroker];
+    const run = async (...args: string[]): Promise<unknown> => {
+      const { code, stdout, stderr } = await new TestTerminal().run(
+        ...args,
+        '-o',
+        'json',
+        '--broker',
+        `127.0.0.1:${two.embedded.grpcPort}`,
+      );
+      return code === 0 ? JSON.parse(stdout) : stderr;
+    };
+    await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+    const requester = await hubOf(one, 'asker');
+    const ids = Array.from({ length: 20 }, (_, index) => `${index}`);
+    const send = () => requester.publishBatch(ids.map((id) => ({ to: 'type:ocr', id })));
+    await send();
+    const { parts } = (await run('placement', 'check', 'type:ocr')) as { parts: { shard: number }[] };
+    expect(new Set(parts.map(({ shard }) => shard)).size).toBe(4);
+    const { why } = (await run('task', 'why', '7')) as { why: string };
+    expect(why).toMatch(/^type:ocr has no workers: /);
+    expect(await run('task', 'purge', 'type:ocr', '7')).toMatchObject({ purged: 1 });
+    const worker = await hubOf(one);
+    const working = await worker.work('type:ocr', () => {
+      throw new PermanentError('illegible');
+    });
+    await until(async () => ((await run('dead', 'ls', 'type:ocr')) as unknown[]).length === 19);
+    await working.close();
+
+    expect(await run('dead', 'show', 'type:ocr', '3')).toMatchObject({ id: '3', deadError: 'illegible' });
+    expect(await run('dead', 'purge', 'type:ocr', '3')).toMatchObject({ purged: 1 });
+    expect(await run('dead', 'replay', 'type:ocr', '4', '5')).toMatchObject({ replayed: 2 });
+    expect(await run('dead', 'purge', 'type:ocr', '4')).toMatch(/not among/);
+    expect(await run('dead', 'replay', 'type:ocr', '--all')).toMatchObject({ replayed: 16 });
+    expect(await run('task', 'purge', 'type:ocr', '--all')).toMatchObject({ purged: 18 });
+  });
+
+  test('the result of an event bus agent reaches its requester after its mailbox has moved', async () => {
+    const cluster = await twoPools();
+    const [one] = cluster.brokers as [TestBroker];
+    const tasks = one.subscribe(EventBus.method.subscribeToTasks, { agentId: 'clerk' });
+    const reply = (await hubOf(one, 'planner')).request({ to: 'clerk', id: 'a' });
+    await tasks.next();
+    await applyRules(cluster, { pool: 'eu-west', agents: 'clerk' });
+    const result = { taskId: 'a', executorAgentId: 'clerk', status: TaskStatus.COMPLETED };
+    expect((await one.call(EventBus.method.publishTaskResult, { result })).success).toBe(true);
+    expect(await reply).toMatchObject({ executor: 'clerk' });
+    tasks.cancel();
+  });
+
+  test('listings omit a pool without brokers, and warn about it', async () => {
+    const cluster = await twoPools();
+    await applyRules(cluster, { pool: 'eu-west', region: 'eu-west' });
+    const [one] = cluster.brokers as [TestBroker];
+    const requester = await hubOf(one);
+    await requester.publish({ to: 'planner', id: 'here' });
+    await requester.publish({ to: 'planner@eu-west', id: 'there' });
+    await cluster.brokers.pop()!.remove();
+    await until(() => one.broker.cluster.members().length === 2);
+    const run = (...args: string[]) =>
+      new TestTerminal().run(...args, '--broker', `127.0.0.1:${one.embedded.grpcPort}`);
+    for (const command of [['top', '--once'], ['mailboxes'], ['task', 'list']]) {
+      let outcome = await run(...command);
+      // Exit code 7 means unavailable: the other brokers may have timed out.
+      while (outcome.code === 7) outcome = await run(...command);
+      const { code, stdout, stderr } = outcome;
+      expect({ command, code }).toEqual({ command, code: 3 });
+      expect(stdout).toMatch(/planner/);
+      expect(stderr).toMatch(/^warning: the pool eu-west has no broker; .* Its contents are not shown\n$/);
+    }
+    expect((await run('task', 'get', 'here')).code).toBe(0);
+    expect((await run('task', 'get', 'there')).stderr).toMatch(/the pool eu-west has no broker; start one/);
+  });
+});

@@ -1,0 +1,151 @@
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Handler, Hub } from '../../../src/client/index.ts';
+import { connect, upload } from '../../../src/client/index.ts';
+import { BytesResult } from '../../../src/client/values/payload.ts';
+import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
+import { HttpMcpCaller, StdioMcpCaller, suggestedArguments } from '../../support/clients/mcp-caller.ts';
+
+const ID = 1234567890123456789n;
+const LONG_NAME = 'a-capability-with-a-name-of-more-than-forty-characters';
+const PNG = Buffer.from('89504e470d0a1a0a', 'hex');
+const BMP = Buffer.from('424dff00', 'hex');
+
+const broker = new TestBroker({});
+let hub: Hub;
+let mailboxes = 0;
+
+beforeAll(async () => {
+  await broker.start();
+  hub = await connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, env: {}, logger: false });
+  const card = { inputSchema: `{"type":"object","properties":{"id":{"enum":[${ID}],"maximum":1e999}}}` };
+  for (const mailbox of ['type:echo', `type:${LONG_NAME}`]) {
+    await broker.call(Registry.method.putCard, { mailbox, card });
+    await hub.work(mailbox, (task) => task.text());
+  }
+});
+
+afterAll(async () => {
+  await hub.close({ graceMs: 0 });
+  await broker.remove();
+});
+
+/** Starts a worker, and returns the arguments of `ask_agent` for it. */
+async function taskFor(handler: Handler) {
+  const agent = `agent-${++mailboxes}`;
+  await hub.work(agent, handler);
+  return { agent, task: 'go' };
+}
+
+const typed = (content: string | Buffer, contentType: string) =>
+  new BytesResult(Buffer.from(content), contentType);
+
+describe.each([
+  ['agenthub mcp', new StdioMcpCaller(broker)],
+  ['/mcp', new HttpMcpCaller(broker)],
+])('%s', (_name, model) => {
+  afterAll(() => model[Symbol.asyncDispose]());
+
+  test('the answer of an agent that only streams is the output of its last attempt', async () => {
+    const task = await taskFor(async (_task, { emit, attempt }) => {
+      await emit(`attempt ${attempt}`);
+      if (attempt === 1) throw new Error('try again');
+      for (const chunk of [' counts', { id: ID }, PNG]) await emit(chunk);
+    });
+    expect(await model.blocks('ask_agent', task)).toEqual([
+      { type: 'text', text: `attempt 2 counts\n{"id":${ID}}` },
+      { type: 'image', data: PNG.toString('base64'), mimeType: 'image/png' },
+    ]);
+  });
+
+  test('long output is read in pages, and a task without output or result has an empty answer', async () => {
+    const first = await model.call(
+      'ask_agent',
+      await taskFor((_task, { emit }) => emit(`${'a'.repeat(40_000)}end`)),
+    );
+    expect(await model.call('get_result', suggestedArguments(first))).toBe('end');
+    expect(await model.call('ask_agent', await taskFor(() => {}))).toBe('');
+  });
+
+  test('each question is returned with the output before it, and gets only its own answer', async () => {
+    const task = await taskFor(async (_task, { emit, inputs, suspend }) => {
+      await emit(`Step ${inputs.length + 1}. `);
+      if (inputs.length < 2) suspend(['Which city?', 'Which guest?'][inputs.length]);
+      await emit(inputs.map((input) => input.text()).join());
+    });
+    const first = await model.call('ask_agent', task);
+    expect(first).toMatch(/question:\nWhich city\?\n.*\nStep 1. \n.*answer_question/);
+    expect(await model.call('get_result', suggestedArguments(first))).toBe(first);
+    const rome = { ...suggestedArguments(first), answer: 'Rome' };
+    const second = await model.call('answer_question', rome);
+    expect(second).toMatch(/question:\nWhich guest\?\n.*\nStep 2. \n/);
+    expect(await model.call('answer_question', rome)).toBe(second);
+    await expect(model.call('answer_question', { ...rome, answer: 'Oslo' })).rejects.toThrow(
+      'waits for the answer to',
+    );
+    expect(await model.call('answer_question', { ...suggestedArguments(second), answer: { id: ID } })).toBe(
+      `Step 1. Step 2. Step 3. Rome,{"id":${ID}}`,
+    );
+  });
+
+  test('a question of a task that another client has published is listed, read and answered', async () => {
+    const { agent } = await taskFor(
+      (_task, { inputs, suspend }) => inputs[0]?.json() ?? suspend('How many?'),
+    );
+    const task = { task_id: `${agent}-task` };
+    await hub.publish({ to: agent, id: task.task_id, requester: 'other' });
+    expect(await model.call('get_result', task)).toContain('How many?');
+    expect(await model.call('list_tasks', { state: 'suspended' })).toContain(task.task_id);
+    expect(await model.call('answer_question', { ...task, answer: ID })).toBe(`${ID}`);
+    await expect(model.call('answer_question', { ...task, answer: 4 })).rejects.toThrow('no open task');
+  });
+
+  test.each([
+    ['JSON', typed('"M\\u00fcller \\u001b"', 'application/json'), [{ text: '"Müller \\u001b"' }]],
+    ['text', typed('M\\u00fcller', 'text/plain'), [{ text: 'M\\u00fcller' }]],
+    ['an image of the wrong type', typed(PNG, 'image/jpg'), [{ type: 'image', mimeType: 'image/png' }]],
+    ['a rare image', typed(BMP, 'image/bmp'), [{ text: expect.stringContaining('4 bytes of image/bmp') }]],
+    ['a sound', typed(BMP, 'audio/wav'), [{ type: 'audio', mimeType: 'audio/wav' }]],
+    [
+      'the parts of an A2A server',
+      { parts: [{ raw: PNG.toString('base64') }, { text: 'A chart.' }, { data: ID }] },
+      [{ text: `A chart.\n{"data":${ID}}` }, { type: 'image' }],
+    ],
+    [
+      'other parts',
+      { parts: [{ raw: '1 egg' }, { raw: 'iron', qty: 2 }] },
+      [{ text: '{"parts":[{"raw":"1 egg"},{"raw":"iron","qty":2}]}' }],
+    ],
+    ['an uploaded image', upload(PNG), [{ type: 'image' }]],
+    ['a large upload', upload(Buffer.alloc(5e6, 0xff)), [{ text: expect.stringContaining('5000000 bytes') }]],
+  ])('a result with %s arrives in a form that models accept', async (_kind, result, blocks) => {
+    expect(await model.blocks('ask_agent', await taskFor(() => result))).toMatchObject(blocks);
+  });
+
+  test('a large uploaded text is read in pages that cut no escape', async () => {
+    const json = Buffer.from(`"${'\\u00fc'.repeat(1e6)}"`);
+    const first = await model.call(
+      'ask_agent',
+      await taskFor(() => upload(json, { contentType: 'application/json' })),
+    );
+    expect(first).toMatch(/^"ü{6666}\n\[Truncated/);
+    expect(await model.call('get_result', suggestedArguments(first))).toMatch(/^ü{6666}\n\[Truncated/);
+  });
+
+  test('a 64-bit integer keeps its digits in a schema, in arguments and in a result', async () => {
+    expect(await model.request('tools/list')).toContain(`"id":{"enum":[${ID}]}`);
+    expect(await model.call('type_echo', { id: ID })).toBe(`{"id":${ID}}`);
+    expect(await model.call('ask_agent', { agent: 'type:echo', task: [-ID] })).toBe(`[-${ID}]`);
+    await expect(model.call('ask_agent', { agent: 'type:echo', task: ID })).rejects.toThrow('task');
+  });
+
+  test('a long name is listed shortened, and can still be called', async () => {
+    expect(await model.request('tools/list')).not.toContain(`type_${LONG_NAME}`);
+    expect(await model.call(`type_${LONG_NAME}`, { id: 1 })).toBe('{"id":1}');
+  });
+
+  test('a request that is nested too deeply gets an error', async () => {
+    const task = JSON.parse('['.repeat(200) + ']'.repeat(200));
+    await expect(model.call('ask_agent', { agent: 'type:echo', task })).rejects.toThrow('128 levels');
+  });
+});

@@ -1,0 +1,162 @@
+import { randomBytes } from 'node:crypto';
+import { describe, expect, test } from '@jest/globals';
+import { natsPermissions, natsPermissionsText } from '../../../operator/plan/nats/permissions.ts';
+import type { NatsConnection } from 'nats';
+import type { BlobId } from '../../../src/log/blob-store.ts';
+import { succeeded } from '../../../src/std/done.ts';
+import { deleteBlob, listBlobs, readBlob, writeBlob } from '../../support/clients/blob-calls.ts';
+import { append, tasks } from '../../support/fixtures/log-reader.ts';
+import { eventually, NatsFixtures, recordingLogger, streamNames } from '../../support/nats/fixtures.ts';
+
+const fixtures = new NatsFixtures();
+const MIB = 2 ** 20;
+const PACK: BlobId = { group: 0, name: 'a' };
+const UPLOAD: BlobId = { group: 'uploads', name: 'a' };
+const BYTES = randomBytes(MIB);
+const FULL = { code: 'exhausted', limit: 'nats.maxBytesPerShard' };
+
+/** Starts a server with these account limits, whose user has the documented permissions except for `missing`. */
+function restrictedServer(limits: string, missing = /^$/) {
+  const { publish, subscribe } = natsPermissions('t', 2);
+  const permissions = natsPermissionsText({
+    publish: publish.filter((one) => !missing.test(one)),
+    subscribe,
+  });
+  return fixtures.server({
+    more: `no_auth_user: u, accounts { A { users: [{ user: u, password: p, permissions: ${permissions} }], jetstream { ${limits} } } }`,
+  });
+}
+
+describe('provisioning', () => {
+  test('the first blob creates the stream, with the storage of the log and no reservation', async () => {
+    const { url } = await fixtures.server();
+    const log = await fixtures.log(url, { storage: 'memory', maxBytesPerShard: 8 * MIB });
+    const nats = await fixtures.client(url);
+    expect(await listBlobs(log, 0)).toEqual([]);
+    expect(await streamNames(nats)).toEqual(['t-0', 't-1']);
+    await writeBlob(log, PACK, BYTES);
+    const { config } = await (await nats.jetstreamManager()).streams.info('t-blobs');
+    expect(config).toMatchObject({ storage: 'memory', max_bytes: -1 });
+  });
+
+  test.each(['', 'max_file: 64MiB, max_bytes_required: true'])(
+    'the documented permissions are enough for blobs in an account with the limits "%s"',
+    async (limits) => {
+      const log = await fixtures.log((await restrictedServer(limits)).url, { maxBytesPerShard: 8 * MIB });
+      await writeBlob(log, PACK, BYTES);
+      expect((await readBlob(log, PACK, 0, MIB)).equals(BYTES)).toBe(true);
+      await deleteBlob(log, PACK);
+      expect(await listBlobs(log, 0)).toEqual([]);
+    },
+  );
+
+  test.each([
+    ['publish to $JS.API.STREAM.INFO.t-blobs, $JS.API.STREAM.CREATE.t-blobs', '', /t-blobs/],
+    ['publish to $JS.API.STREAM.MSG.GET.t-blobs, and', '', /GET.t-blobs/],
+    ['publish to t.b.blobs.>', '', /^t\.b\./],
+    ['one more stream', 'max_streams: 2', undefined],
+    [`another stream of ${24 * MIB} bytes`, 'max_file: 32MiB, max_bytes_required: true', undefined],
+  ])('a log works without blobs, and warns "%s"', async (remedy, limits, missing) => {
+    const { logger, lines } = recordingLogger();
+    const { url } = await restrictedServer(limits, missing);
+    const log = await fixtures.log(url, { logger, maxBytesPerShard: 8 * MIB });
+    expect(log.blobs).toBeUndefined();
+    expect(lines).toEqual([expect.stringContaining(remedy)]);
+    expect(await append(log, 0, tasks('a'))).toBe(1);
+  });
+});
+
+test('a log warns if other streams have taken the storage that its blobs must reserve', async () => {
+  const { logger, lines } = recordingLogger();
+  const { url } = await fixtures.server({
+    more: 'no_auth_user: u, accounts { A { users: [{ user: u, password: p }], jetstream { max_file: 64MiB, max_bytes_required: true } } }',
+  });
+  const log = await fixtures.log(url, { logger, maxBytesPerShard: 8 * MIB });
+  await (
+    await (await fixtures.client(url)).jetstreamManager()
+  ).streams.add({ name: 't-records', max_bytes: 32 * MIB });
+  await log.reserveBlobs();
+  expect(lines).toEqual([expect.stringContaining(`stream of ${24 * MIB} bytes, or lower history.maxBytes`)]);
+});
+
+describe('limits', () => {
+  test('packs count for their shard on each broker that has listed them, until any broker deletes them', async () => {
+    const { url } = await fixtures.server();
+    const former = await fixtures.log(url, { maxBytesPerShard: 8 * MIB });
+    const next = await fixtures.log(url, { maxBytesPerShard: 8 * MIB });
+    await writeBlob(former, PACK, BYTES);
+    await listBlobs(next, 0);
+    expect([former.usage(0).taken, next.usage(0).taken, next.usage(1).taken]).toEqual([MIB, MIB, 0]);
+    await deleteBlob(next, PACK);
+    expect(next.usage(0).taken).toBe(0);
+    await eventually(() => Promise.resolve(expect(former.usage(0).taken).toBe(0)));
+  });
+
+  test('the uploads of all brokers share the limit of one shard', async () => {
+    const { url } = await fixtures.server();
+    const open = () => fixtures.log(url, { maxBytesPerShard: 1.5 * MIB });
+    await writeBlob(await open(), UPLOAD, BYTES);
+    const log = await open();
+    const writer = log.blobs!.create({ ...UPLOAD, name: 'b' });
+    await expect(succeeded((done) => writer.write([BYTES], done))).rejects.toMatchObject(FULL);
+    await expect(succeeded((done) => writer.commit(done))).rejects.toMatchObject(FULL);
+    await deleteBlob(log, UPLOAD);
+    await writeBlob(log, { ...UPLOAD, name: 'c' }, BYTES);
+  });
+
+  test('concurrent uploads leave room in the account for settlements', async () => {
+    const log = await fixtures.log((await restrictedServer('max_file: 10MiB')).url);
+    const outcomes = await Promise.allSettled(
+      Array.from({ length: 12 }, (_, at) => writeBlob(log, { ...UPLOAD, name: `u${at}` }, BYTES)),
+    );
+    expect(outcomes.slice(7, 9)).toMatchObject([{ status: 'fulfilled' }, { reason: FULL }]);
+    expect(await append(log, 0, { ...tasks('result'), bytes: BYTES, settles: true })).toBe(1);
+  });
+
+  test('sixteen large reads at once stay below what a server buffers for a connection', async () => {
+    const server = await fixtures.server({ more: 'max_pending: 8MiB' });
+    const log = await fixtures.log(server.url);
+    const bytes = randomBytes(4 * MIB);
+    await writeBlob(log, PACK, bytes);
+    const reads = await Promise.all(Array.from({ length: 16 }, () => readBlob(log, PACK, 0, bytes.length)));
+    expect(reads.every((read) => read.equals(bytes))).toBe(true);
+    expect(server.log).not.toContain('Slow Consumer');
+  });
+});
+
+test('small reads of the same chunk fetch it once', async () => {
+  const connections = new Map<string, NatsConnection>();
+  const { url } = await fixtures.server();
+  const log = await fixtures.log(url, { metrics: { add: (role, nats) => void connections.set(role, nats) } });
+  await writeBlob(log, PACK, BYTES);
+  const parts = await Promise.all(
+    Array.from({ length: 50 }, (_, at) => readBlob(log, PACK, at * 2000, 2000)),
+  );
+  expect(Buffer.concat(parts).equals(BYTES.subarray(0, 100_000))).toBe(true);
+  expect(connections.get('replaying')!.stats().inBytes).toBeLessThan(MIB / 2);
+});
+
+describe('failures', () => {
+  test('a lost chunk makes only its own range corrupt', async () => {
+    const { url } = await fixtures.server();
+    const log = await fixtures.log(url);
+    await writeBlob(log, PACK, BYTES);
+    await (await (await fixtures.client(url)).jetstreamManager()).streams.deleteMessage('t-blobs', 4);
+    await expect(readBlob(log, PACK, 0, MIB)).rejects.toMatchObject({
+      code: 'corrupt',
+      message: 'the blob 0/a has a missing or unreadable chunk',
+    });
+    expect(await readBlob(log, PACK, 0, 100)).toEqual(BYTES.subarray(0, 100));
+  });
+
+  test('a blob that another broker has deleted in mid-write is not committed', async () => {
+    const { url } = await fixtures.server();
+    const log = await fixtures.log(url);
+    const writer = log.blobs!.create(UPLOAD);
+    await succeeded((done) => writer.write([BYTES], done));
+    await deleteBlob(await fixtures.log(url), UPLOAD);
+    await succeeded((done) => writer.write([BYTES], done));
+    await expect(succeeded((done) => writer.commit(done))).rejects.toMatchObject({ code: 'unavailable' });
+    expect(await listBlobs(log, 'uploads')).toEqual([]);
+  });
+});

@@ -1,0 +1,127 @@
+import { execFile } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from '@jest/globals';
+import { brokers } from '../../support/brokers/broker.ts';
+import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
+import type { Python } from '../../support/clients/python.ts';
+import { preparePython } from '../../support/clients/python.ts';
+
+const SUITE_MS = 600_000;
+
+const python = await preparePython();
+const oldest = await preparePython('oldest');
+const { start } = brokers();
+
+/** Runs parts of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
+async function pytestFailures({ path, env }: Python, ...parts: string[]): Promise<string> {
+  const broker = await start();
+  const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${broker.embedded.grpcPort}` } };
+  // A test that hangs ends the run with the stacks of all threads.
+  const watchdog = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_timeout=true'];
+  const args = [
+    '-m',
+    'pytest',
+    '--quiet',
+    ...watchdog,
+    ...parts.map((part) => `packages/python/tests/${part}`),
+  ];
+  return new Promise((resolve) => {
+    execFile(path, args, options, (error, stdout) => resolve(error ? `${error.message}\n${stdout}` : ''));
+  });
+}
+
+describe('the Python SDK', () => {
+  test.each(['unit', 'broker'])(
+    'passes the tests in packages/python/tests/%s',
+    async (part) => {
+      expect(await pytestFailures(python, part)).toBe('');
+    },
+    SUITE_MS,
+  );
+
+  test('works with the oldest protobuf and gRPC that it allows', async () => {
+    const { stdout } = await oldest.evaluate(`
+import google.protobuf, grpc
+print(google.protobuf.__version__, grpc.__version__)
+`);
+    const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
+    const project = readFileSync('packages/python/pyproject.toml', 'utf8');
+    expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
+    const parts = ['broker/test_browse.py', 'broker/test_cards.py', 'broker/test_handlers.py'];
+    expect(await pytestFailures(oldest, ...parts)).toBe('');
+  });
+
+  test('has the license of the project', () => {
+    expect(readFileSync('packages/python/LICENSE', 'utf8')).toBe(readFileSync('LICENSE', 'utf8'));
+  });
+
+  test('takes address, token file, CA and server name from the environment', async () => {
+    const { dir } = await start();
+    const [certFile, keyFile, tokenFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem'), join(dir, 'token')];
+    writeFileSync(certFile, CERTIFICATE);
+    writeFileSync(keyFile, KEY);
+    writeFileSync(tokenFile, '\ufeffa-token-that-is-known\r\n');
+    const { embedded } = await start({
+      tls: { certFile, keyFile },
+      auth: { tokens: ['a-token-that-is-known'] },
+    });
+    const { stdout } = await python.evaluate(`
+import os
+from agenthub import Hub, HubError
+
+os.environ.update(
+    AGENTHUB_BROKER_ADDR="grpc://127.0.0.1:${embedded.grpcPort}",
+    AGENTHUB_CLIENT_TOKEN="a-token-that-is-not-known",
+    AGENTHUB_CLIENT_CA_FILE="${certFile}",
+    AGENTHUB_CLIENT_SERVER_NAME="localhost",
+)
+
+def connect(timeout_s):
+    try:
+        Hub(connect_timeout_s=timeout_s).close()
+        print("connected")
+    except HubError as error:
+        print(error.code.name)
+
+connect(40)
+os.environ["AGENTHUB_CLIENT_TOKEN_FILE"] = "${tokenFile}"
+connect(40)
+os.environ["AGENTHUB_CLIENT_SERVER_NAME"] = "not-in-the-certificate"
+connect(1)
+`);
+    expect(stdout).toBe('UNAUTHENTICATED\nconnected\nUNAVAILABLE\n');
+  });
+
+  test('describes a worker without Pydantic, and keeps working after a card is denied', async () => {
+    const policyFile = join((await start()).dir, 'policy.yaml');
+    writeFileSync(policyFile, `rules: [{ who: [loopback], be: ['*'], publish: ['*'], work: [type:echo] }]`);
+    const { grpcPort } = (await start({ auth: { policyFile } })).embedded;
+    const { stdout } = await python.evaluate(`
+import sys
+sys.modules["pydantic"] = None
+from agenthub import Hub, HubError
+
+with Hub("127.0.0.1:${grpcPort}") as hub:
+    hub.work("type:echo", lambda task, job: task.text(), input={"type": "string"})
+    try:
+        hub.work("type:other", print, description="Not allowed.")
+    except HubError as error:
+        print(error.code.name)
+    print(hub.request("type:echo", "hello").result(40).text(), [card.mailbox for card in hub.cards()])
+`);
+    expect(stdout).toBe("PERMISSION_DENIED\nhello ['type:echo']\n");
+  });
+
+  test('works and looks up tasks in the namespace that it is given', async () => {
+    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
+    const { stdout } = await python.evaluate(`
+from agenthub import Hub
+
+with Hub("${address}", namespace="team-a") as inside, Hub("${address}") as outside:
+    inside.publish("notebook", id="note").result(timeout=40)
+    print([hub.get_task("notebook", "note").result(timeout=40) is not None for hub in (inside, outside)])
+`);
+    expect(stdout).toBe('[True, False]\n');
+  });
+});

@@ -1,0 +1,273 @@
+import { create } from '@bufbuild/protobuf';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { qualified } from '../../../src/core/namespace.ts';
+import { natsPermissions, natsPermissionsText } from '../../../operator/plan/nats/permissions.ts';
+import { configSchema } from '../../../src/config/schema.ts';
+import { DEFAULT_NAMESPACE } from '../../../src/core/namespace.ts';
+import type { SearchIndex } from '../../../src/history/history.ts';
+import { NatsSearchIndex } from '../../../src/history/nats/search-index.ts';
+import { HistoryStreams } from '../../../src/history/nats/streams.ts';
+import { startIndexer } from '../../../src/server/indexer.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { systemClock as clock, systemRandom } from '../../../src/std/system.ts';
+import type { SearchTasksResponse } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { SearchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { openStores, TestIndexer } from '../../support/brokers/cluster-history.ts';
+import { until } from '../../support/inbox.ts';
+import { eventually, NatsFixtures } from '../../support/nats/fixtures.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+import type { SummaryFields } from '../../support/fixtures/summaries.ts';
+import { batchOf, summary } from '../../support/fixtures/summaries.ts';
+
+const MIB = 2 ** 20;
+const fixtures = new NatsFixtures();
+let shared: NatsServer;
+
+beforeAll(async () => void (shared = await NatsServer.start({ maxPayload: MIB })));
+afterAll(() => shared.remove());
+
+/** A cluster's history with one broker's index, and an indexer that is not started yet. */
+async function cluster({ server = shared, maxBytes = '16MiB', prefix = `i${systemRandom.token(4)}` } = {}) {
+  const settings = { nats: { servers: server.url, streamPrefix: prefix }, history: { maxBytes } };
+  const addBroker = async () => {
+    const stores = await openStores(settings);
+    fixtures.defer(() => stores.close());
+    return { index: stores.index!, close: stores.close };
+  };
+  const indexer = new TestIndexer(settings);
+  fixtures.defer(() => indexer.remove());
+  return { ...(await addBroker()), addBroker, indexer, prefix, settings };
+}
+
+const add = (index: SearchIndex, ...tasks: SummaryFields[]) =>
+  index.add(batchOf(tasks.map(summary)), tasks.length);
+const search = (index: SearchIndex, request = {}) =>
+  index.search(DEFAULT_NAMESPACE, create(SearchTasksRequestSchema, request));
+const idsOf = ({ records }: SearchTasksResponse) => records.map(({ task }) => task!.id).sort();
+const isInGap = ({ gaps }: SearchTasksResponse, ms: number) =>
+  gaps.some(({ sinceMs, untilMs }) => sinceMs <= ms && ms <= untilMs);
+const streamsOf = async (server: NatsServer) =>
+  (await (await fixtures.client(server.url)).jetstreamManager()).streams;
+
+describe('queries to the indexer', () => {
+  test('with the documented permissions, get and search find a summary that was just added', async () => {
+    const permissions = natsPermissionsText(natsPermissions('cell', 1));
+    const server = await fixtures.server({
+      more: `no_auth_user: u, accounts { A { users: [{ user: u, password: p, permissions: ${permissions} }], jetstream: enabled } }`,
+    });
+    const { index, indexer } = await cluster({ server, prefix: 'cell' });
+    await indexer.start();
+    for (const result of ['first', 'second', 'third']) {
+      add(index, { id: 'a', result });
+      expect(Buffer.from((await index.get('type:ocr', 'a'))!.result!.payload).toString()).toBe(result);
+    }
+    add(index, { id: 'b', executor: 'w1' });
+    const found = await search(index, { executor: 'w1' });
+    expect([idsOf(found), found.gaps]).toEqual([['b'], []]);
+    expect(await index.get('type:ocr', 'unknown')).toBeUndefined();
+    expect(server.log).not.toMatch(/violation/i);
+  });
+
+  test('an invalid search is rejected as invalid, with its field', async () => {
+    const { index, indexer } = await cluster();
+    await indexer.start();
+    await expect(search(index, { pageToken: 'wrong' })).rejects.toMatchObject({
+      code: 'invalid',
+      field: expect.stringMatching(/page_?token/i),
+    });
+  });
+
+  test('a batch and a response above max_payload arrive whole', async () => {
+    const { index, indexer } = await cluster();
+    await indexer.start();
+    const endedMs = Date.now();
+    const sizes = [0.9, 0.4, 0.4];
+    const tasks = sizes.map((size, id) => ({
+      id: `${id}`,
+      endedMs: endedMs + id,
+      headers: { large: 'x'.repeat(size * MIB) },
+    }));
+    add(index, tasks[0], tasks[1], { ...tasks[2], type: 'other' });
+    const older = await search(index, { untilMs: BigInt(endedMs + 2) });
+    expect(older.records.map(({ task }) => task!.headers['large'].length)).toEqual([
+      Math.floor(0.4 * MIB),
+      Math.floor(0.9 * MIB),
+    ]);
+    expect(idsOf(await search(index, { type: 'other' }))).toEqual(['2']);
+  });
+});
+
+describe('a stopped indexer', () => {
+  test('without an indexer queries say so, and a restarted indexer adds the tasks that ended meanwhile', async () => {
+    const { index, indexer } = await cluster();
+    await indexer.start();
+    add(index, { id: 'before' });
+    expect(idsOf(await search(index))).toEqual(['before']);
+    await indexer.stop();
+    add(index, { id: 'meanwhile' });
+    const error = { code: 'unavailable', message: expect.stringContaining('start `agenthub indexer`') };
+    await expect(search(index)).rejects.toMatchObject(error);
+    await expect(index.get('type:ocr', 'before')).rejects.toMatchObject(error);
+    expect(index.admit('type:ocr', 0)).toBe(true);
+    await indexer.start();
+    const found = await search(index);
+    expect([idsOf(found), found.gaps]).toEqual([['before', 'meanwhile'], []]);
+  });
+
+  test('an indexer with an empty folder rebuilds the tasks and the gaps of all brokers, also of stopped ones', async () => {
+    const { index, indexer, addBroker } = await cluster();
+    await indexer.start();
+    const other = await addBroker();
+    const skippedMs = Date.now() - 60_000;
+    add(other.index, { id: 'a' });
+    other.index.skip(3, skippedMs, skippedMs + 10);
+    await other.close();
+    add(index, { id: 'b' });
+    const before = await search(index);
+    expect(idsOf(before)).toEqual(['a', 'b']);
+    expect(before.gaps).toMatchObject([{ sinceMs: BigInt(skippedMs), untilMs: BigInt(skippedMs + 10) }]);
+    await indexer.remove();
+    await indexer.start();
+    expect(await search(index)).toEqual(before);
+  });
+
+  test('summaries that a full stream dropped before the indexer read them are a gap', async () => {
+    const { index, indexer } = await cluster({ maxBytes: '1MiB' });
+    await indexer.start();
+    expect((await search(index)).gaps).toEqual([]);
+    await indexer.stop();
+    const endedMs = Date.now();
+    for (let id = 0; id < 60; id++) add(index, { id: `${id}`, endedMs, payload: 'x'.repeat(16_000) });
+    await expect(search(index)).rejects.toMatchObject({ code: 'unavailable' });
+    await indexer.start();
+    expect(await index.get('type:ocr', '59')).toBeDefined();
+    expect(await index.get('type:ocr', '0')).toBeUndefined();
+    expect(isInGap(await search(index), endedMs)).toBe(true);
+  });
+});
+
+describe('summaries that do not reach the stream', () => {
+  test('the unsent summaries of a killed broker are a gap', async () => {
+    const { indexer, prefix } = await cluster();
+    await indexer.start();
+    const [killed, survivor] = ['killed', 'survivor'].map((writer) => {
+      const streams = new HistoryStreams({
+        ...{ servers: [shared.url], prefix, name: writer, logger: silent },
+        ...{ replicas: 1, storage: 'file', maxAgeMs: 3_600_000, maxBytes: 16 * MIB },
+      });
+      const index = new NatsSearchIndex({ streams, writer, clock, logger: silent, heartbeatMs: 50 });
+      fixtures.defer(() => index.close().then(() => streams.close()));
+      return { streams, index };
+    });
+    add(killed.index, { id: 'sent' });
+    await killed.index.get('type:ocr', 'sent');
+    await killed.streams.close();
+    const endedMs = Date.now();
+    add(killed.index, { id: 'unsent', endedMs });
+    await until(async () => isInGap(await search(survivor.index), endedMs));
+    expect(idsOf(await search(survivor.index))).toEqual(['sent']);
+  });
+
+  test('a summary above max_payload is a gap, and does not hold up the others', async () => {
+    const { index, indexer } = await cluster();
+    await indexer.start();
+    const endedMs = Date.now();
+    add(index, { id: 'a' }, { id: 'huge', endedMs, headers: { large: 'x'.repeat(MIB) } }, { id: 'b' });
+    const found = await search(index);
+    expect([idsOf(found), isInGap(found, endedMs)]).toEqual([['a', 'b'], true]);
+  });
+
+  test('summaries wait in a bounded queue while NATS is down, and are indexed afterwards', async () => {
+    const server = await fixtures.server();
+    const { index, indexer } = await cluster({ server, maxBytes: '64MiB' });
+    await indexer.start();
+    await server.kill();
+    let count = 0;
+    while (index.admit('type:ocr', MIB))
+      add(index, { id: `${count++}`, headers: { large: 'x'.repeat(MIB) } });
+    expect(count).toBeLessThanOrEqual(18);
+    expect(index.admit(qualified('quiet', 'type:ocr'), 100)).toBe(true);
+    await until(async () => (await indexer.probe('/readyz')).status === 503);
+    expect(await indexer.probe('/healthz')).toMatchObject({ status: 200 });
+    await server.start();
+    await until(() => index.get('type:ocr', `${count - 1}`).then(Boolean, () => false));
+    expect(await index.get('type:ocr', '0')).toBeDefined();
+    expect([index.admit('type:ocr', 0), (await search(index, { pageSize: 1 })).gaps]).toEqual([true, []]);
+  }, 30_000);
+
+  test('after the stream was deleted, the indexer keeps its tasks, marks a gap, and reads the new stream', async () => {
+    const { index, indexer, prefix } = await cluster();
+    await indexer.start();
+    for (const id of ['a', 'b', 'c']) {
+      add(index, { id });
+      await index.get('type:ocr', id);
+    }
+    await indexer.stop();
+    const deletedMs = Date.now();
+    await (await streamsOf(shared)).delete(`${prefix}-summaries`);
+    add(index, { id: 'd' });
+    await indexer.start();
+    await until(() => index.get('type:ocr', 'd').then(Boolean, () => false));
+    const found = await search(index);
+    expect([idsOf(found), isInGap(found, deletedMs)]).toEqual([['a', 'b', 'c', 'd'], true]);
+  });
+});
+
+describe('starting an indexer', () => {
+  test('an indexer that starts before the brokers is live, and is ready once they have created the stream', async () => {
+    const settings = { nats: { servers: shared.url, streamPrefix: 'early' }, history: { maxBytes: '2MiB' } };
+    const indexer = new TestIndexer(settings);
+    fixtures.defer(() => indexer.remove());
+    await indexer.start();
+    await until(async () =>
+      /early-summaries does not exist/.test((await indexer.probe('/readyz')).message ?? ''),
+    );
+    expect([(await indexer.probe('/healthz')).status, (await indexer.probe('/readyz')).status]).toEqual([
+      200, 503,
+    ]);
+    const stores = await openStores(settings);
+    fixtures.defer(() => stores.close());
+    await until(async () => (await indexer.probe('/readyz')).status === 200);
+  });
+
+  test('an indexer that may not read the stream names the permission, and reports all time as a gap', async () => {
+    const server = await fixtures.server({
+      more: 'no_auth_user: u, accounts { A { users: [{ user: u, password: p, permissions: { publish: { deny: ["$JS.API.CONSUMER.>"] } } }], jetstream: enabled } }',
+    });
+    const { index, indexer } = await cluster({ server });
+    await indexer.start();
+    const endedMs = Date.now();
+    add(index, { id: 'a', endedMs });
+    const [found] = await Promise.all([
+      eventually(() => search(index)),
+      expect(index.get('type:ocr', 'a')).rejects.toThrow('has not read the latest tasks'),
+    ]);
+    expect([idsOf(found), isInGap(found, endedMs)]).toEqual([[], true]);
+    expect(await indexer.probe('/readyz')).toEqual({
+      status: 503,
+      message: expect.stringContaining('CONSUMER.CREATE'),
+    });
+  });
+
+  test('a second indexer in the same folder is refused', async () => {
+    const { indexer, settings } = await cluster();
+    await indexer.start();
+    const config = configSchema(2 ** 30).parse({
+      ...settings,
+      data: { dir: indexer.dir },
+      http: { port: 0 },
+    });
+    await expect(startIndexer(config, silent)).rejects.toMatchObject({
+      code: 'precondition',
+      field: 'data.dir',
+    });
+  });
+
+  test('an indexer is refused if the history is off', async () => {
+    const config = configSchema(2 ** 30).parse({ history: { enabled: false } });
+    await expect(startIndexer(config, silent)).rejects.toMatchObject({
+      code: 'invalid',
+      field: 'history.enabled',
+    });
+  });
+});

@@ -1,0 +1,72 @@
+import type { PromiseWithChild } from 'node:child_process';
+import { execFile } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { promisify } from 'node:util';
+
+const run = promisify(execFile);
+
+const ROOT = join(import.meta.dirname, '../../..');
+const PYTHON = join(ROOT, '.tools/python/bin/python');
+
+/** A Python with the packages that the examples need, and with generated stubs. */
+export interface Python {
+  readonly path: string;
+  /** The environment of its programs. */
+  readonly env: NodeJS.ProcessEnv;
+  /** Runs a program, given by its path in the repository. It can import from `examples/python`. Rejects if it fails. */
+  run(program: string, ...args: string[]): Promise<string>;
+  /** Runs a program that is given as text. Its process can be killed. */
+  evaluate(program: string): PromiseWithChild<{ readonly stdout: string; readonly stderr: string }>;
+}
+
+/** Which releases of protobuf and gRPC to use: see `packages/python/requirements-*.txt`. */
+export type Versions = 'newest' | 'oldest';
+
+/**
+ * Prepares the Python environment, as `make ask` does. Rejects if this machine has no Python with venv, or can't
+ * install packages.
+ *
+ * @param versions default: `newest`, unless the variable `TEST_PYTHON_VERSIONS` is `oldest`
+ */
+export async function preparePython(versions: Versions = defaultVersions()): Promise<Python> {
+  await run('make', ['.tools/python/installed'], { cwd: ROOT });
+  const folders = [join(ROOT, 'examples/python'), ...(versions === 'oldest' ? [await installOldest()] : [])];
+  const env = { ...process.env, PYTHONPATH: folders.join(delimiter), PYTHONDONTWRITEBYTECODE: '1' };
+  return {
+    path: PYTHON,
+    env,
+    async run(program, ...args) {
+      const { stdout } = await run(PYTHON, [join(ROOT, program), ...args], { env });
+      return stdout;
+    },
+    evaluate: (program) => run(PYTHON, ['-c', program], { env }),
+  };
+}
+
+function defaultVersions(): Versions {
+  return process.env['TEST_PYTHON_VERSIONS'] === 'oldest' ? 'oldest' : 'newest';
+}
+
+/** Installs the oldest releases into a folder that overrides the environment's packages, and returns the folder. */
+async function installOldest(): Promise<string> {
+  const requirements = join(ROOT, 'packages/python/requirements-oldest.txt');
+  const eventBus = join(ROOT, 'proto/eventbus/eventbus.proto');
+  const digest = hash('sha256', Buffer.concat([readFileSync(requirements), readFileSync(eventBus)]));
+  const folder = join(ROOT, '.tools/python', `oldest-${digest.slice(0, 12)}`);
+  if (existsSync(folder)) return folder;
+  // Renamed when it is complete, because another test worker may be doing the same.
+  const staging = mkdtempSync(`${folder}-`);
+  try {
+    await run(PYTHON, ['-m', 'pip', 'install', '--no-deps', '--target', staging, '-r', requirements]);
+    const outputs = [`--python_out=${staging}`, `--grpc_python_out=${staging}`];
+    await run(PYTHON, ['-m', 'grpc_tools.protoc', '-I', join(ROOT, 'proto'), ...outputs, eventBus], {
+      env: { ...process.env, PYTHONPATH: staging },
+    });
+    if (!existsSync(folder)) renameSync(staging, folder);
+  } finally {
+    rmSync(staging, { recursive: true, force: true });
+  }
+  return folder;
+}

@@ -1,0 +1,93 @@
+import { TaskImporter } from '../../../../src/broker/ingress/import-export.ts';
+import { KeyMigration } from '../../../../src/broker/key-migration.ts';
+import { MaintenanceScheduler } from '../../../../src/broker/maintenance-scheduler.ts';
+import { KeyScheduler } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
+import { Migrator } from '../../../../src/broker/owner/outbox/migrator.ts';
+import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
+import { Overdraft } from '../../../../src/broker/owner/trees/overdraft.ts';
+import { Schedules } from '../../../../src/broker/owner/tasks/schedules.ts';
+import { ShardState } from '../../../../src/core/shard/state.ts';
+import type { ImportedTask } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import type { PlantedBug } from './planted-bug.ts';
+import { replace } from './planted.ts';
+
+const NEVER_ENDS = /timed out waiting until all is done/;
+
+/** The bugs, by description. */
+export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
+  'deliveries do not resume after a full log was compacted': {
+    plant: () =>
+      replace<{ blocked: Set<number> }, [number]>(
+        MaintenanceScheduler,
+        'deliveryBlocked',
+        ({ blocked }, original, [shard]) => blocked.has(shard) || original(shard),
+      ),
+    simulation: 'mixed',
+    hint: 3,
+    symptom: NEVER_ENDS,
+  },
+  'sub-tasks wait for room that only they can make': {
+    plant: () => replace(Overdraft, 'allows', () => false),
+    simulation: 'mixed',
+    hint: 19,
+    symptom: NEVER_ENDS,
+  },
+  'a replayed dead letter waits for a later task that has not started': {
+    plant: () =>
+      replace<{ needsKey(slot: number): boolean; add(slot: number): void }, [number]>(
+        KeyScheduler,
+        'entered',
+        (self, _, [slot]) => {
+          if (self.needsKey(slot)) self.add(slot);
+        },
+      ),
+    simulation: 'keys',
+    hint: 5,
+    symptom: /is delivered before the end of the earlier/,
+  },
+  'a new task does not wait for the migrating tasks of its key': {
+    plant: () => replace(KeyMigration, 'isMoving', () => false),
+    simulation: 'cluster-mixed',
+    hint: 30,
+    symptom: /is delivered before the end of .*, which/,
+  },
+  'a restore forgets the attempts': {
+    plant: () =>
+      replace<TaskImporter, [ImportedTask]>(TaskImporter, 'convert', (_, original, [task]) =>
+        original({ ...task, attempts: 0 }),
+      ),
+    simulation: 'mixed',
+    hint: 4,
+    symptom: /arrives changed: attempts/,
+  },
+  'a migration loses the ledger of a root': {
+    plant: () =>
+      replace<Migrator, [number, WholeTask]>(Migrator, 'move', (_, original, [slot, { entry, extensions }]) =>
+        original(slot, {
+          entry,
+          extensions: extensions && encodeExtensions({ ...decodeExtensions(extensions), ledger: undefined }),
+        }),
+      ),
+    simulation: 'cluster-mixed',
+    hint: 11,
+    symptom: /arrives changed: stream/,
+  },
+  'a replayed root keeps its former tree': {
+    plant: () =>
+      replace<ShardState, [number, number]>(ShardState, 'redrive', ({ streams }, original, [slot, now]) => {
+        const ledger = streams.get(slot)?.ledger;
+        original(slot, now);
+        if (ledger) streams.update(slot, (stream) => (stream.ledger = ledger));
+      }),
+    simulation: 'mixed',
+    hint: 51,
+    symptom: /is added to \w+ by mistake/,
+  },
+  'a schedule does not wait for its previous run': {
+    plant: () => replace(Schedules, 'isLive', () => false),
+    simulation: 'mixed',
+    hint: 4,
+    symptom: /has begun, and .* has not ended/,
+  },
+};

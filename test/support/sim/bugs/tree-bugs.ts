@@ -1,0 +1,107 @@
+import { LeaseSlots } from '../../../../src/broker/owner/delivery/lease-slots.ts';
+import { Gate } from '../../../../src/broker/owner/throttles/gate.ts';
+import type { OutboxWriterOptions, TreeReport } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
+import type { OwnerOptions } from '../../../../src/broker/owner/owner.ts';
+import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
+import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
+import type { ResultOutcome } from '../../../../src/wire/native/result.ts';
+import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
+import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import type { TaskEnded, TreeMessage } from '../../../../src/wire/records/tree-message.ts';
+import type { PlantedBug } from './planted-bug.ts';
+import type { Remove } from './planted.ts';
+import { replace } from './planted.ts';
+
+/** The bugs, by description. */
+export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
+  'a cancellation overtakes its sub-task': {
+    plant: cancelDirectly,
+    simulation: 'trees',
+    hint: 4,
+    symptom: /timed out waiting until all is done: .* in (gus|hal|type:rare) is queued/,
+  },
+  'a detached sub-task is cancelled with its root': {
+    plant: () =>
+      replace<TreeLedger, [number]>(TreeLedger, 'orphansOf', ({ nodes }, original, [number]) =>
+        number === ROOT ? nodes.filter(({ outcome }) => outcome === 0) : original(number),
+      ),
+    simulation: 'trees',
+    hint: 4,
+    symptom: /is no orphan/,
+  },
+  'a reservation is never returned': {
+    plant: () =>
+      replace<TreeWriter, [number, TaskEnded, number]>(
+        TreeWriter,
+        'descendantEnded',
+        (self, original, [slot, report, now]) => {
+          const reserved = self.ledgerOf(slot)?.find(report.task.mailbox, report.task.id)?.cost ?? 0;
+          return original(slot, { ...report, cost: Math.max(report.cost, reserved) }, now);
+        },
+      ),
+    simulation: 'trees',
+    hint: 1,
+    symptom: /costs \d+ in the ledger/,
+  },
+  'the ledger is lost in a copy-forward': {
+    plant: () =>
+      replace<unknown, [CopiedTask, Uint8Array]>(OwnerRecordWriter, 'copy', (_, original, [task, entry]) => {
+        const extensions =
+          task.extensions && encodeExtensions({ ...decodeExtensions(task.extensions), ledger: undefined });
+        return original({ ...task, extensions }, entry);
+      }),
+    simulation: 'trees',
+    hint: 3,
+    symptom: /\+ task .* ledger undefined/,
+  },
+  'a released slot is forgotten at a takeover': {
+    plant: () => replace(LeaseSlots, 'restore', () => {}),
+    simulation: 'trees',
+    hint: 17,
+    symptom: /timed out waiting until all is done: .* holds [1-9]/,
+  },
+  'a handler continues without a free slot': {
+    plant: () =>
+      replace(Gate, 'acquireSlot', (_, original, args) => {
+        original(...args);
+        return true;
+      }),
+    simulation: 'trees',
+    hint: 2,
+    symptom: /a handler continues while/,
+  },
+  'a result is passed on before the ledger has its cost': {
+    plant: () =>
+      replace<OutboxWriter, [number, ResultOutcome, unknown, TreeReport | undefined]>(
+        OutboxWriter,
+        'sendResult',
+        (self, original, [slot, outcome, output, report]) => {
+          if (report) self.sendTreeMessage(report.destination, report.message, outcome.finishedAtMs);
+          return original(slot, outcome, output);
+        },
+      ),
+    simulation: 'trees',
+    hint: 1,
+    symptom: /has a result before the ledger has its cost/,
+  },
+};
+
+/** Applies cancellations by RPC once they are committed, instead of sending them through the outbox behind their tasks. */
+function cancelDirectly(): Remove {
+  return replace<{ options: OutboxWriterOptions & OwnerOptions }, [number, TreeMessage]>(
+    OutboxWriter,
+    'sendTreeMessage',
+    (self, original, args) => {
+      const [, message] = args;
+      if (message.kind !== 'cancel') return original(...args);
+      const { applyTreeMessage, clock, journal } = self.options;
+      const apply = (): void => {
+        if (!journal.idle) return void clock.after(1, apply);
+        applyTreeMessage(message, (error) => error && clock.after(50, apply));
+      };
+      return clock.soon(apply);
+    },
+  );
+}

@@ -1,0 +1,176 @@
+import { fromBinary } from '@bufbuild/protobuf';
+import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
+import { Kind } from '../../../../src/core/shard/task-table.ts';
+import type { TreeLedger, TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
+import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { entryBody } from '../../../../src/wire/records/entry.ts';
+import type { Remove } from '../bugs/planted.ts';
+import { replace } from '../bugs/planted.ts';
+import type { TreeTask } from '../traffic/tree-task.ts';
+import type { TreeTraffic } from '../traffic/tree-traffic.ts';
+
+/** Checks the trees in the logs of all shards against the model, record by record. */
+export class TreeChecker {
+  /** The reference states, by shard. */
+  readonly states: ShardState[] = [];
+  private readonly traffic: TreeTraffic;
+  private readonly fail: (violation: Error) => void;
+
+  /** @param fail records a violation; throwing it would let the broker catch it */
+  constructor(traffic: TreeTraffic, fail: (violation: Error) => void) {
+    this.traffic = traffic;
+    this.fail = fail;
+  }
+
+  /** The listener for the reference state of a shard. */
+  observe(shard: number, state: ShardState): StateListener {
+    this.states[shard] = state;
+    return {
+      ...NO_LISTENER,
+      arrived: (slot) => this.arrived(state, slot),
+      ledgerChanged: (slot) =>
+        this.ledgerChanged(this.taskAt(state, slot)!, state.streams.get(slot)!.ledger!),
+      queued: (slot) => {
+        const task = this.taskAt(state, slot);
+        if (task?.outcome) task.replayed();
+      },
+      deadLettered: (slot) => {
+        const { reason } = state.deadLetters.get(slot)!;
+        const isExpired = reason === 'deadline' || reason === 'retention';
+        this.ended(this.taskAt(state, slot), isExpired ? Outcome.expired : Outcome.failed);
+      },
+    };
+  }
+
+  /** Observes the outcomes of tasks, which listeners don't get, until the result is called. */
+  watch(): Remove {
+    return replace<ShardState, [number, number]>(ShardState, 'finish', (state, original, [slot, outcome]) => {
+      if (outcome !== Outcome.moved && this.states.includes(state))
+        this.ended(this.taskAt(state, slot), outcome);
+      return original(slot, outcome);
+    });
+  }
+
+  /** Call when all is quiet. @throws InvariantViolation */
+  close(): void {
+    for (const task of this.traffic.tasks.values()) {
+      const { exists, history, node, outcome, parent } = task;
+      if (!exists) {
+        if (history.acked || node) throw task.violation('was accepted, and is in no log');
+        continue;
+      }
+      if (outcome === 0) throw task.violation('has vanished without an end');
+      const isSilent = outcome === Outcome.delivered || outcome === Outcome.rejected;
+      if (history.fields.requester !== '' && !isSilent && task.results <= task.replays)
+        throw task.violation('has ended, and its result is in no log');
+      if (parent && !possibleCosts(task, node!).includes(node!.cost))
+        throw task.violation(
+          `costs ${node!.cost} in the ledger, and not ${possibleCosts(task, node!).join(' or ')}`,
+        );
+    }
+  }
+
+  private arrived(state: ShardState, slot: number): void {
+    const { tasks, batches } = state;
+    if (tasks.kind[slot] === Kind.result) {
+      const { taskId } = fromBinary(
+        ResultSchema,
+        entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!),
+      );
+      return this.resultArrived(this.traffic.tasks.get(taskId));
+    }
+    const task = this.taskAt(state, slot);
+    if (!task) return;
+    this.check(task, !task.exists, 'exists twice');
+    task.exists = true;
+    if (!task.parent) return;
+    this.check(task, task.node !== undefined, 'exists, and is not in the ledger of its root');
+    const { rootId, depth } = parentOf(state, slot)!;
+    this.check(
+      task,
+      rootId === task.parent.root.id && depth === task.depth,
+      `is at depth ${depth} of ${rootId}`,
+    );
+  }
+
+  private resultArrived(task: TreeTask | undefined): void {
+    if (!task) return;
+    this.check(task, task.results++ <= task.replays, 'has a second result');
+    // A ledger ends with its root.
+    if (task.parent?.root.outcome === 0 && task.parent.root.members.includes(task))
+      this.check(task, task.node!.outcome !== 0, 'has a result before the ledger has its cost');
+  }
+
+  private ended(task: TreeTask | undefined, outcome: number): void {
+    if (!task || task.outcome !== 0) return;
+    if (outcome === Outcome.cancelled)
+      this.check(task, task.history.cancelRequested, 'is cancelled without a request, and is no orphan');
+    task.ended(outcome);
+  }
+
+  private ledgerChanged(root: TreeTask, { nodes, reportedCost = 0, descendantCost }: TreeLedger): void {
+    this.check(root, nodes.length >= root.members.length, 'has lost nodes of its ledger');
+    for (const node of nodes) {
+      const task = this.traffic.tasks.get(node.id)!;
+      if (node.number > root.members.length) this.added(root, task, reportedCost);
+      this.check(task, root.members[node.number - 1] === task, 'has replaced another node');
+      this.check(
+        task,
+        node.outcome === 0 || node.outcome === task.outcome,
+        `has the outcome ${node.outcome} in the ledger`,
+      );
+      if (task.node?.outcome)
+        this.check(
+          task,
+          node.outcome !== 0 && node.cost === task.node.cost,
+          'has changed in the ledger after its end',
+        );
+      task.node = node;
+    }
+    this.check(
+      root,
+      descendantCost === root.descendantCost,
+      'has a total cost that is not that of its nodes',
+    );
+  }
+
+  private added(root: TreeTask, task: TreeTask, reportedCost: number): void {
+    const { treeDepth, treeTasks, childrenPerTask } = this.traffic.limits;
+    const { members, budget } = root;
+    const siblings = members.filter(({ parent }) => parent === task.parent);
+    const left = budget - Math.max(root.estimate, reportedCost) - root.descendantCost;
+    this.check(task, !task.node && task.parent?.root === root, `is added to ${root.id} by mistake`);
+    this.check(task, task.depth <= treeDepth, 'is accepted beyond the depth');
+    this.check(task, siblings.length < childrenPerTask, 'is accepted beyond the fan-out');
+    this.check(task, members.length < treeTasks, 'is accepted beyond the size of a tree');
+    this.check(task, budget === 0 || Math.max(task.estimate, 1) <= left, 'is accepted beyond the budget');
+    members.push(task);
+  }
+
+  private taskAt(state: ShardState, slot: number): TreeTask | undefined {
+    return state.tasks.kind[slot] === Kind.task
+      ? this.traffic.tasks.get(fieldsOf(state, slot).id)
+      : undefined;
+  }
+
+  private check(task: TreeTask, holds: boolean, otherwise: string): void {
+    if (!holds) this.fail(task.violation(otherwise));
+  }
+}
+
+/** What a sub-task may cost in the final ledger. Unacknowledged reports and unlogged deliveries may count or not. */
+function possibleCosts(task: TreeTask, node: TreeNode): number[] {
+  const { estimate, reports, history, descendantCost } = task;
+  if (node.outcome === 0) return [estimate];
+  let own: number[];
+  if (node.costReported || reports.some(({ isAccepted }) => isAccepted)) {
+    own = reports.length > 0 ? [0] : [];
+    for (const { cost, isAccepted } of reports)
+      own = [...new Set(own.flatMap((sum) => (isAccepted ? [sum + cost] : [sum, sum + cost])))];
+  } else if (task.outcome === Outcome.succeeded) own = [estimate];
+  else own = history.deliveries > 0 ? [0, estimate] : [0];
+  return own.map((cost) => cost + descendantCost);
+}

@@ -1,0 +1,109 @@
+import { create } from '@bufbuild/protobuf';
+import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
+import { TaskImporter } from '../../../../src/broker/ingress/import-export.ts';
+import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { State } from '../../../../src/core/shard/task-table.ts';
+import { Throttles } from '../../../../src/core/throttles.ts';
+import { idKey } from '../../../../src/std/hash/id-hash.ts';
+import type { ImportedTask } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { isSchedule } from '../../../../src/wire/native/schedule.ts';
+import { TaskReader } from '../../../../src/wire/native/task.ts';
+import { textContent } from '../../clients/event-text.ts';
+import { SeededRandom } from '../../random.ts';
+import { ArrivalChecker } from '../checkers/arrival-checker.ts';
+import type { Backup, BackupEntry } from '../backup.ts';
+import { SimClient } from '../traffic/client.ts';
+import { runWithKeys } from './key-worlds.ts';
+import type { Ledger, TaskHistory } from '../checkers/ledger.ts';
+import { SimRecordStore } from '../fakes/record-store.ts';
+import { withoutLease } from '../checkers/task-view.ts';
+import type { Workload, WorldOptions } from './world.ts';
+import { World } from './world.ts';
+
+/** The longest time that a question waits for its answer, in milliseconds. */
+const ANSWER_MS = 200;
+
+/**
+ * Restores a backup into a new broker with a plan of its own, and runs that broker with faults until all restored work
+ * has ended. As the manual advises, the workers start after the restore.
+ *
+ * @param source the ledger of the world that the backup comes from
+ * @throws InvariantViolation
+ */
+export function runRestored(seed: number, backup: Backup, source: Ledger, options: WorldOptions): void {
+  const arrivals: ArrivalChecker = new ArrivalChecker(
+    () => world,
+    (view) => withoutLease(view, backup.at),
+  );
+  const attachments: (() => void)[] = [];
+  const workload: Workload = {
+    limits: { mailboxDepth: 10_000 },
+    throttles: Throttles.none,
+    store: new SimRecordStore(new SeededRandom(~seed), 3),
+    observe: arrivals.observe,
+    createClient(name, behavior, environment) {
+      if (environment.faultsStopped) return new SimClient(name, behavior, environment);
+      const client = new SimClient(name, { ...behavior, subscriptions: [], actMs: Infinity }, environment);
+      for (const subscription of behavior.subscriptions) attachments.push(() => client.attach(subscription));
+      return client;
+    },
+  };
+  const world = new World(seed, { ...options, workload, startMs: backup.at + source.skewMs });
+  world.ledger.restoring(source);
+  runWithKeys(world, () => {
+    // Like `agenthub restore`, which sends a schedule after its unfinished run.
+    const rank = ({ exported: { content } }: BackupEntry): number =>
+      content.case === 'task' && isSchedule(content.value) ? 1 : 0;
+    for (const entry of backup.entries.toSorted((a, b) => rank(a) - rank(b))) {
+      arrivals.expect(entry.source);
+      restore(world, entry);
+    }
+    for (const attach of attachments) attach();
+    answerQuestions(world);
+    world.run();
+  });
+}
+
+/** Imports an entry again and again, until the broker acknowledges it. */
+function restore(world: World, { exported, source }: BackupEntry): void {
+  let isAccepted = false;
+  const send = (): void => {
+    const [broker] = world.brokers;
+    if (!broker) return void world.clock.after(5, send);
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+    const ack = new BatchAck(1, ({ refused }) => {
+      if (refused.length > 0) world.clock.after(5, send);
+      else isAccepted = true;
+    });
+    broker.ingress.import(importer.convert(exported), 0, ack);
+  };
+  send();
+  world.until(`${exported.mailbox} ${source?.id ?? exported.resultId} is restored`, () => isAccepted);
+  if (!source) return;
+  const history = historyOf(world.ledger, exported);
+  history.acked = true;
+  // The requester of a dead letter may have taken the result before the backup.
+  history.purgeRequested = exported.deadReason !== '';
+}
+
+function historyOf(ledger: Ledger, { content, mailbox }: ImportedTask): TaskHistory {
+  const bytes = Buffer.from(content.value!);
+  return ledger.historyOf(new TaskReader().read(bytes, 0, bytes.length), mailbox);
+}
+
+function answerQuestions(world: World): void {
+  world.clock.after(world.random.float() * ANSWER_MS, () => {
+    for (const { owners, inputs } of world.brokers) {
+      for (const { state } of owners) {
+        for (const slot of state.tasks.slots()) {
+          if (state.tasks.state[slot] !== State.suspended) continue;
+          const task = { mailbox: addresseeOf(state, slot), taskId: fieldsOf(state, slot).id };
+          const input = { ...task, inputId: 'restored', content: textContent('restored') };
+          inputs.send(create(SendInputRequestSchema, input), () => {});
+        }
+      }
+    }
+    answerQuestions(world);
+  });
+}
