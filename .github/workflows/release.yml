@@ -1,4 +1,4 @@
-# docs/releasing.md lists the variables and secrets.
+# docs/internals/releasing.md lists the variables and secrets.
 name: Release
 
 on:

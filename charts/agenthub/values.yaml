@@ -1,5 +1,5 @@
 # The chart installs the operator and one cluster of brokers. values.schema.json describes all values, and
-# docs/brokercluster.md the spec of a cluster.
+# docs/reference/brokercluster.md the spec of a cluster.
 
 image:
   # The same image contains the broker, the operator and the command line.
@@ -22,7 +22,7 @@ cluster:
   name: ''
   labels: {}
   annotations: {}
-  # The spec of the BrokerCluster; see docs/brokercluster.md. The files in values/ are good starting points.
+  # The spec of the BrokerCluster; see docs/reference/brokercluster.md. The files in values/ are good starting points.
   spec: {}
 
 operator:
@@ -35,7 +35,7 @@ operator:
   # Whether the operator updates the CustomResourceDefinition of BrokerCluster at startup. Helm never upgrades CRDs.
   manageDefinition: true
   logLevel: info
-  # Enough for a hundred clusters; see docs/kubernetes.md.
+  # Enough for a hundred clusters; see docs/operating/kubernetes.md.
   resources:
     requests: { cpu: 50m, memory: 192Mi }
     limits: { memory: 384Mi }

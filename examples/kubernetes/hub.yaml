@@ -32,7 +32,7 @@ stringData:
         who: ['token:keda']
         admin: [listAgents]
 ---
-# With TLS, don't add the parameter `ca` here: KEDA ignores it with a bearer token. See docs/autoscaling.md#tls.
+# With TLS, don't add the parameter `ca` here: KEDA ignores it with a bearer token. See docs/operating/autoscaling.md#tls.
 apiVersion: keda.sh/v1alpha1
 kind: TriggerAuthentication
 metadata:

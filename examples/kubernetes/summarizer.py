@@ -1,4 +1,4 @@
-"""An agent for Kubernetes that finishes its task before it stops. docs/autoscaling.md deploys it."""
+"""An agent for Kubernetes that finishes its task before it stops. docs/operating/autoscaling.md deploys it."""
 
 import os
 import signal

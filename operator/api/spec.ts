@@ -151,7 +151,7 @@ const config = section(
       ] as const
     ).map((name) => [name, passThrough(`Keys of the section \`${name}\`.`).optional()] as const),
   ),
-  "Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.",
+  "Additional broker configuration, as in docs/reference/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.",
 );
 
 /**
@@ -268,7 +268,7 @@ export const specSchema = withRules(
       auth,
       webhookSecrets: secretKey(
         'secrets',
-        'Secrets that sign webhooks, one per line, as in docs/webhooks.md. Changes need no restart.',
+        'Secrets that sign webhooks, one per line, as in docs/guides/webhooks.md. Changes need no restart.',
       ).optional(),
       monitoring,
       networkPolicy,

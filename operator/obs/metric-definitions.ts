@@ -13,7 +13,7 @@ export const DRAIN_SECONDS = [0.1, 1, 5, 10, 30, 60, 120, 300, 600, 1800, 3600] 
 
 const POOL = ['namespace', 'cluster', 'pool'] as const;
 
-/** All metrics of the operator. docs/metrics.md is generated from them. */
+/** All metrics of the operator. docs/reference/metrics.md is generated from them. */
 export const OPERATOR_METRICS = {
   reconciles: {
     name: 'agenthub_operator_reconciles_total',

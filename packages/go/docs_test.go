@@ -56,7 +56,7 @@ func TestReadmeExampleWorks(t *testing.T) {
 }
 
 func TestManualExamplesWork(t *testing.T) {
-	shown := programs(t, "../../docs/go.md")
+	shown := programs(t, "../../docs/reference/go.md")
 	if len(shown) != 8 {
 		t.Fatalf("%d programs", len(shown))
 	}

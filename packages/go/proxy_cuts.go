@@ -103,6 +103,6 @@ func describeCut(sentBytes int, age time.Duration) string {
 	if sentBytes < proxySizeLimit || age >= proxyTimeout {
 		causes = append(causes, "a stream timeout (nginx: grpc_read_timeout, client_body_timeout)")
 	}
-	return fmt.Sprintf("a proxy cut the session after %.1f s and %d bytes sent, probably because of %s; see docs/proxies.md",
+	return fmt.Sprintf("a proxy cut the session after %.1f s and %d bytes sent, probably because of %s; see docs/operating/proxies.md",
 		age.Seconds(), sentBytes, strings.Join(causes, " or "))
 }

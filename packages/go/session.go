@@ -10,7 +10,7 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// session implements docs/protocol.md over any number of consecutive connections. It keeps its leases across
+// session implements docs/reference/protocol.md over any number of consecutive connections. It keeps its leases across
 // reconnects, and resends everything that was not acknowledged.
 type session struct {
 	// See [Options.LargePayloads].

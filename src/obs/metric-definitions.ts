@@ -2,7 +2,7 @@ import { EVENT_METRICS } from './definitions/events.ts';
 import { PROCESS_METRICS } from './definitions/process.ts';
 import { STATE_METRICS } from './definitions/state.ts';
 
-/** All metrics of the broker. `docs/metrics.md` is generated from these definitions. */
+/** All metrics of the broker. `docs/reference/metrics.md` is generated from these definitions. */
 export const METRICS = { ...EVENT_METRICS, ...STATE_METRICS, ...PROCESS_METRICS };
 
 /** A key of {@link METRICS}. */

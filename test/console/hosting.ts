@@ -14,10 +14,10 @@ import { expectText, fragmentOf, named, press, signIn } from './support/page.ts'
 export function testHosting(fixture: ConsoleFixture): void {
   const { start } = brokers();
 
-  test("the console publishes and streams under the path prefix of docs/proxies.md's nginx", async () => {
+  test("the console publishes and streams under the path prefix of docs/operating/proxies.md's nginx", async () => {
     const { own } = fixture;
     await own.work('team/writer', stepwise(['Once upon a time']).handler);
-    const docs = readFileSync(join(import.meta.dirname, '../../docs/proxies.md'), 'utf8');
+    const docs = readFileSync(join(import.meta.dirname, '../../docs/operating/proxies.md'), 'utf8');
     const [, locations] = /^## Console.*?^```nginx\n(.*?)^```/ms.exec(docs)!;
     const upstream = `127.0.0.1:${fixture.brokers.near.embedded.privateHttpPort}`;
     const nginx = await startHttpNginx(locations!.replaceAll('broker:8080', upstream));

@@ -33,9 +33,9 @@ async function startDurable(settings: Settings = {}) {
 
 /** The documented `server` block for the HTTP API, apart from its addresses. */
 function documentedDirectives(upstream: string): string {
-  const page = readFileSync(`${import.meta.dirname}/../../docs/proxies.md`, 'utf8');
+  const page = readFileSync(`${import.meta.dirname}/../../docs/operating/proxies.md`, 'utf8');
   const [, directives] = /```nginx\nserver \{\s+listen \d+;([^]*?)\}\n```/.exec(page) ?? [];
-  if (directives === undefined) throw new Error('docs/proxies.md has no server block for the HTTP API');
+  if (directives === undefined) throw new Error('docs/operating/proxies.md has no server block for the HTTP API');
   return directives.replaceAll('broker:8080', upstream);
 }
 

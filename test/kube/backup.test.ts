@@ -90,9 +90,9 @@ async function connectAgent(): Promise<Hub> {
   return await connect({ address, token: hub.token, tls: hub.tls! });
 }
 
-/** The shell blocks below a heading of docs/kubernetes.md. */
+/** The shell blocks below a heading of docs/operating/kubernetes.md. */
 function documented(heading: string): string[] {
-  const sections = readFileSync('docs/kubernetes.md', 'utf8').split(/^#+ /m);
+  const sections = readFileSync('docs/operating/kubernetes.md', 'utf8').split(/^#+ /m);
   const section = sections.find((text) => text.startsWith(`${heading}\n`))!;
   return [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, commands]) => commands!);
 }

@@ -109,7 +109,7 @@ async function expectHttpReachable(): Promise<void> {
   expect((await http.get('/v1/caller')).status).toBe(200);
 }
 
-/** Repeats a request that has reached a draining or stopped broker, as docs/exposure.md asks of HTTP clients. */
+/** Repeats a request that has reached a draining or stopped broker, as docs/operating/exposure.md asks of HTTP clients. */
 async function openWithRetries(path: string, options: Sending) {
   for (;;) {
     const response = await http.open(path, options);

@@ -129,8 +129,8 @@ describe.each([
     expect(await prometheus.range(query, at.backlog, at.backlog)).toHaveLength(1);
   });
 
-  test('the query in docs/observability.md groups by AgentHub namespace', async () => {
-    const docs = readFileSync(`${import.meta.dirname}/../../docs/observability.md`, 'utf8');
+  test('the query in docs/operating/observability.md groups by AgentHub namespace', async () => {
+    const docs = readFileSync(`${import.meta.dirname}/../../docs/operating/observability.md`, 'utf8');
     const query = /```promql\n([^`]+)/.exec(docs)![1]!.replace(/agenthub_\w+/, `$&{job="${variables.job}"}`);
     expect(await prometheus.range(query, at.backlog, at.backlog)).toContainEqual({
       labels: { namespace: 'acme', mailbox: 'type:summarize' },

@@ -6,6 +6,6 @@ const read = (path: string): string => readFileSync(join(import.meta.dirname, '.
 
 test('the manual and the chart name the oldest Kubernetes that the tests run as the minimum', () => {
   const oldest = /k8s\.io\/kubernetes v(\d+\.\d+)\./.exec(read('tools/kube-oldest/go.mod'))?.[1];
-  expect(read('docs/kubernetes.md')).toContain(`Kubernetes ${oldest} or later`);
+  expect(read('docs/operating/kubernetes.md')).toContain(`Kubernetes ${oldest} or later`);
   expect(read('charts/agenthub/Chart.yaml')).toContain(`>=${oldest}.0`);
 });

@@ -24,8 +24,8 @@ const { packages: locked } = JSON.parse(read('package-lock.json')) as Lock;
 const shipped = { ...broker.dependencies, ...operator.dependencies };
 
 describe('dependencies', () => {
-  test('are exactly those that docs/dependencies.md justifies', () => {
-    const rows = [...read('docs/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
+  test('are exactly those that docs/internals/dependencies.md justifies', () => {
+    const rows = [...read('docs/internals/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
     expect(rows.toSorted()).toEqual(Object.keys(shipped).toSorted());
   });
 
@@ -64,8 +64,8 @@ describe("the console's packages", () => {
     for (const version of Object.values(devDependencies)) expect(version).toMatch(/^\d+\.\d+\.\d+$/);
   });
 
-  test('are all named in docs/dependencies.md', () => {
-    const docs = read('docs/dependencies.md');
+  test('are all named in docs/internals/dependencies.md', () => {
+    const docs = read('docs/internals/dependencies.md');
     const names = Object.keys(devDependencies).filter((name) => !name.startsWith('@types/'));
     expect(names.filter((name) => !docs.includes(`\`${name}\``))).toEqual([]);
   });

@@ -6,10 +6,10 @@ import { configKeys } from '../../src/config/keys.ts';
 const ROOT = join(import.meta.dirname, '../..');
 /** Generated pages. Only their links are checked here. */
 const GENERATED = new Set([
-  'docs/brokercluster.md',
-  'docs/cli.md',
-  'docs/configuration.md',
-  'docs/metrics.md',
+  'docs/reference/brokercluster.md',
+  'docs/reference/cli.md',
+  'docs/reference/configuration.md',
+  'docs/reference/metrics.md',
 ]);
 
 const pages = globSync(['*.md', 'docs/**/*.md', 'src/README.md'], { cwd: ROOT }).map((path) => ({
@@ -48,7 +48,7 @@ describe('the documentation', () => {
   });
 
   test('every documented command exists', () => {
-    const commands = (read('docs/cli.md').match(/^## agenthub .+$/gm) ?? []).map((line) =>
+    const commands = (read('docs/reference/cli.md').match(/^## agenthub .+$/gm) ?? []).map((line) =>
       line.split(' ').slice(2),
     );
     const exists = (noun: string, verb: string | undefined): boolean =>
@@ -70,7 +70,7 @@ describe('the documentation', () => {
   });
 
   test('every documented metric exists', () => {
-    const metrics = new Set(read('docs/metrics.md').match(/\b(agenthub|process|nodejs)_\w+/g));
+    const metrics = new Set(read('docs/reference/metrics.md').match(/\b(agenthub|process|nodejs)_\w+/g));
     const named = /\b((?:agenthub|process|nodejs)_\w+)/g;
     expect(unknown(named, (metric) => metrics.has(metric))).toEqual([]);
   });
@@ -97,7 +97,7 @@ describe('the documentation', () => {
 
   test('every metric recommended for monitoring is on a dashboard', () => {
     const dashboards = globSync('charts/agenthub/dashboards/*.json', { cwd: ROOT }).map(read).join();
-    const [, watched = ''] = read('docs/operations.md').split('## Monitoring');
+    const [, watched = ''] = read('docs/operating/operations.md').split('## Monitoring');
     const metrics = watched.split('\n## ')[0]!.match(/agenthub_\w+/g)!;
     expect(metrics.filter((metric) => !dashboards.includes(metric))).toEqual([]);
   });

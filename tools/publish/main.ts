@@ -26,6 +26,6 @@ function read(path: string): string {
 function exitOnProblems(problems: readonly string[]): void {
   if (problems.length === 0) return;
   for (const problem of problems) process.stderr.write(`error: ${problem}\n`);
-  process.stderr.write('See docs/releasing.md.\n');
+  process.stderr.write('See docs/internals/releasing.md.\n');
   process.exit(1);
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# upload.sh image|chart|npm|wheel FILE: uploads one built file. docs/releasing.md lists the environment variables.
+# upload.sh image|chart|npm|wheel FILE: uploads one built file. docs/internals/releasing.md lists the environment variables.
 set -euo pipefail
 usage='usage: upload.sh image|chart|npm|wheel FILE'
 kind="${1:?$usage}"

@@ -17,7 +17,7 @@ export const VERSION_PATTERNS: Readonly<Record<string, RegExp>> = {
   'packages/python/pyproject.toml': /(?<=^version = ")[^"]+/gm,
   'charts/agenthub/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,
   'README.md': VERSION_IN_COMMAND,
-  'docs/kubernetes.md': VERSION_IN_COMMAND,
+  'docs/operating/kubernetes.md': VERSION_IN_COMMAND,
 };
 
 /** Excludes pre-releases, which Python spells differently from npm and Helm. */

@@ -402,7 +402,7 @@ spec:
                             - rule: self in [1, 3, 5]
                               message: "must be 1, 3 or 5: an even number survives no more failures"
                             - rule: self == oldSelf
-                              message: "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/kubernetes.md"
+                              message: "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/operating/kubernetes.md"
                           type: integer
                           minimum: 1
                           maximum: 5
@@ -985,7 +985,7 @@ spec:
                       description: Whether to redirect clients to the broker that owns their mailboxes. Disable it if clients can reach only the Service; brokers then relay.
                       type: boolean
                 expose:
-                  description: Access from outside Kubernetes, as in docs/exposure.md. Metrics and administration are never exposed.
+                  description: Access from outside Kubernetes, as in docs/operating/exposure.md. Metrics and administration are never exposed.
                   x-kubernetes-validations:
                     - rule: has(self.gateway) != has(self.ingress)
                       message: give one of gateway (Gateway API routes) and ingress (Ingresses)
@@ -1530,7 +1530,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: Authorization policy, as in docs/access.md. Without it, agents may do everything except administration. Changes need no restart.
+                      description: Authorization policy, as in docs/operating/access.md. Without it, agents may do everything except administration. Changes need no restart.
                     namespaces:
                       type: object
                       properties:
@@ -1548,7 +1548,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: AgentHub namespaces with their members and limits, as in docs/access.md. Changes need no restart.
+                      description: AgentHub namespaces with their members and limits, as in docs/operating/access.md. Changes need no restart.
                 webhookSecrets:
                   type: object
                   properties:
@@ -1566,7 +1566,7 @@ spec:
                       maxLength: 253
                   required:
                     - secretName
-                  description: Secrets that sign webhooks, one per line, as in docs/webhooks.md. Changes need no restart.
+                  description: Secrets that sign webhooks, one per line, as in docs/guides/webhooks.md. Changes need no restart.
                 monitoring:
                   default:
                     public: true
@@ -1669,7 +1669,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                 config:
                   default: {}
-                  description: Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.
+                  description: Additional broker configuration, as in docs/reference/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.
                   type: object
                   properties:
                     service:

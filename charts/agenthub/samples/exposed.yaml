@@ -1,4 +1,4 @@
-# Agents and browsers outside Kubernetes connect through a Gateway, which terminates TLS. See docs/exposure.md.
+# Agents and browsers outside Kubernetes connect through a Gateway, which terminates TLS. See docs/operating/exposure.md.
 # Envoy Gateway also needs a ClientTrafficPolicy with `path: { escapedSlashesAction: KeepUnchanged }`.
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster

@@ -171,11 +171,11 @@ export const auth = withRules(
         .describe('Accepts agents with a certificate signed by one of `tls.clientCa`.'),
       policy: secretKey(
         'policy.yaml',
-        'Authorization policy, as in docs/access.md. Without it, agents may do everything except administration. Changes need no restart.',
+        'Authorization policy, as in docs/operating/access.md. Without it, agents may do everything except administration. Changes need no restart.',
       ).optional(),
       namespaces: secretKey(
         'namespaces.yaml',
-        'AgentHub namespaces with their members and limits, as in docs/access.md. Changes need no restart.',
+        'AgentHub namespaces with their members and limits, as in docs/operating/access.md. Changes need no restart.',
       ).optional(),
     },
     'Authentication and authorization.',

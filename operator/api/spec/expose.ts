@@ -72,7 +72,7 @@ export const expose = withRules(
     })
     .optional()
     .describe(
-      'Access from outside Kubernetes, as in docs/exposure.md. Metrics and administration are never exposed.',
+      'Access from outside Kubernetes, as in docs/operating/exposure.md. Metrics and administration are never exposed.',
     ),
   {
     rule: 'has(self.gateway) != has(self.ingress)',

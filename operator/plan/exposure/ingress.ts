@@ -38,7 +38,7 @@ export function ingress(cluster: BrokerCluster, endpoint: Endpoint): Child {
   });
 }
 
-/** The settings of docs/proxies.md for ingress-nginx. Brokers enforce their own size limits. */
+/** The settings of docs/operating/proxies.md for ingress-nginx. Brokers enforce their own size limits. */
 function nginxAnnotations(protocol: Endpoint['protocol'], hasTls: boolean): Record<string, string> {
   return {
     'nginx.ingress.kubernetes.io/backend-protocol': `${protocol.toUpperCase()}${hasTls ? 'S' : ''}`,

@@ -75,7 +75,7 @@ export function brokerConfig(context: Context, pool: PoolSpec): Child {
   });
 }
 
-/** The configuration, with the keys of docs/configuration.md. The operator's own settings override `spec.config`. */
+/** The configuration, with the keys of docs/reference/configuration.md. The operator's own settings override `spec.config`. */
 export function configDocument(context: Context, pool: PoolSpec): Readonly<Record<string, unknown>> {
   const { cluster } = context;
   const { config, auth, tls, monitoring, webhookSecrets } = cluster.spec;

@@ -75,4 +75,4 @@ def describe_cut(sent_bytes: int, age_s: float) -> str:
     if sent_bytes < SIZE_LIMIT_BYTES or age_s >= TIMEOUT_S:
         causes.append("a stream timeout (nginx: grpc_read_timeout, client_body_timeout)")
     when = f"after {age_s:.1f} s and {sent_bytes} bytes sent"
-    return f"a proxy cut the session {when}, probably because of {' or '.join(causes)}; see docs/proxies.md"
+    return f"a proxy cut the session {when}, probably because of {' or '.join(causes)}; see docs/operating/proxies.md"

@@ -1,4 +1,4 @@
-"""The session protocol of docs/protocol.md.
+"""The session protocol of docs/reference/protocol.md.
 
 A session reconnects automatically. It keeps its leases, and resends everything that was not acknowledged.
 """

@@ -67,5 +67,5 @@ function describeCut(sentBytes: number, ageMs: number): string {
   if (sentBytes < SIZE_LIMIT_BYTES || ageMs >= TIMEOUT_MS)
     causes.push('a stream timeout (nginx: grpc_read_timeout, client_body_timeout)');
   const when = `after ${(ageMs / 1_000).toFixed(1)} s and ${sentBytes} bytes sent`;
-  return `a proxy cut the session ${when}, probably because of ${causes.join(' or ')}; see docs/proxies.md`;
+  return `a proxy cut the session ${when}, probably because of ${causes.join(' or ')}; see docs/operating/proxies.md`;
 }

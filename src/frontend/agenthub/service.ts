@@ -41,7 +41,7 @@ export interface AgentHubOptions {
   readonly version: string;
 }
 
-/** The service `agenthub.AgentHub` of the current Go AgentHub; docs/agenthub-service.md describes the mapping. */
+/** The service `agenthub.AgentHub` of the current Go AgentHub; docs/reference/agenthub-service.md describes the mapping. */
 export function agentHubService(api: Api, { clock, random, version }: AgentHubOptions): Service {
   const call = <Request, Response>(
     handle: (context: CallContext, request: Request) => Promise<Response>,

@@ -510,7 +510,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       'a cut by %s is reported as a timeout',
       async (setting) => {
         const [, proxied] = await connectThroughNginx(addressOf(broker), `${setting} 200ms;`);
-        await until(() => proxied.stderr.includes('docs/proxies.md'));
+        await until(() => proxied.stderr.includes('docs/operating/proxies.md'));
         expect(cutWarnings(proxied)).toEqual([expect.stringContaining(setting)]);
         expect(proxied.stderr).not.toContain('client_max_body_size');
       },

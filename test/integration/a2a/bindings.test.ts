@@ -595,7 +595,7 @@ describe('a stream over HTTP', () => {
   });
 
   test('passes nginx with the documented settings, event by event', async () => {
-    const page = readFileSync(`${import.meta.dirname}/../../../docs/proxies.md`, 'utf8');
+    const page = readFileSync(`${import.meta.dirname}/../../../docs/operating/proxies.md`, 'utf8');
     const [, directives = ''] = /```nginx\nserver \{\s+listen \d+;([^]*?)\}\n```/.exec(page) ?? [];
     const behind = await own.start({ insecure: true });
     await describeMailbox(behind, ODD_NAME);

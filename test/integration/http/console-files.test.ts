@@ -119,8 +119,8 @@ describe('a broker with tokens', () => {
     expect((await http.post('/v1/mailboxes/planner/tasks', '', headers)).status).toBe(status);
   });
 
-  test("serves the console and the API under the path prefix of docs/proxies.md's nginx", async () => {
-    const docs = readFileSync(join(ROOT, 'docs/proxies.md'), 'utf8');
+  test("serves the console and the API under the path prefix of docs/operating/proxies.md's nginx", async () => {
+    const docs = readFileSync(join(ROOT, 'docs/operating/proxies.md'), 'utf8');
     const [, locations] = /^## Console.*?^```nginx\n(.*?)^```/ms.exec(docs)!;
     const nginx = await startHttpNginx(locations!.replaceAll('broker:8080', `127.0.0.1:${http.port}`));
     try {

@@ -21,9 +21,9 @@ afterEach(async () => {
 
 /** The directives of the documented `server` block, apart from its addresses. */
 function documentedDirectives(): string {
-  const page = readFileSync(`${import.meta.dirname}/../../../docs/proxies.md`, 'utf8');
+  const page = readFileSync(`${import.meta.dirname}/../../../docs/operating/proxies.md`, 'utf8');
   const [, directives] = /```nginx\nserver \{\s+listen \d+ http2;([^]*?)location \/ \{/.exec(page) ?? [];
-  if (directives === undefined) throw new Error('docs/proxies.md has no server block for nginx');
+  if (directives === undefined) throw new Error('docs/operating/proxies.md has no server block for nginx');
   return directives;
 }
 

@@ -19,7 +19,7 @@ describe.each([
     says: () => "50 %: attempt 1\nreader { summary: 'Agents send each other tasks.' }\n",
   },
   {
-    page: 'docs/sdk.md',
+    page: 'docs/reference/typescript.md',
     program: manualProgram,
     says: (outputs: readonly string[]) => outputs.join(''),
   },
@@ -67,9 +67,9 @@ describe.each([
   }
 });
 
-test('the test in docs/sdk.md passes', async () => {
+test('the test in docs/reference/typescript.md passes', async () => {
   const [, example = ''] =
-    /^```js\n([\s\S]*?)^```/m.exec(readFileSync(join(ROOT, 'docs/sdk.md'), 'utf8')) ?? [];
+    /^```js\n([\s\S]*?)^```/m.exec(readFileSync(join(ROOT, 'docs/reference/typescript.md'), 'utf8')) ?? [];
   const folder = mkdtempSync(join(tmpdir(), 'agenthub-readme-'));
   const file = join(folder, 'shout.test.mjs');
   const code = example.replace('agenthub/client', join(ROOT, 'src/client/index.ts'));

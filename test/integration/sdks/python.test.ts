@@ -31,9 +31,9 @@ describe('the Python SDK', () => {
     expect(output).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
-  test('the examples in docs/python.md work', async () => {
+  test('the examples in docs/reference/python.md work', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const shown = readFileSync('docs/python.md', 'utf8').matchAll(/```python\n(.*?)```/gs);
+    const shown = readFileSync('docs/reference/python.md', 'utf8').matchAll(/```python\n(.*?)```/gs);
     const programs = [...shown].map(([, program]) => program!.replace('localhost:50051', address));
     const [worker, author, editor] = programs.slice(0, 3).map((program) => python.evaluate(program));
     expect((await author!).stdout).toBe("counter {'words': 3}\n");

@@ -7,9 +7,9 @@ import type { KubeCluster } from './cluster.ts';
 import { installKeda } from './keda.ts';
 import { summarizerImage } from './optional-images.ts';
 
-const MANUAL = readFileSync(new URL('../../../docs/autoscaling.md', import.meta.url), 'utf8');
+const MANUAL = readFileSync(new URL('../../../docs/operating/autoscaling.md', import.meta.url), 'utf8');
 
-/** The agent of examples/kubernetes, deployed with the commands in docs/autoscaling.md. */
+/** The agent of examples/kubernetes, deployed with the commands in docs/operating/autoscaling.md. */
 export class AutoscaledAgent {
   readonly hub: KubeHub;
   private readonly cluster: KubeCluster;

@@ -307,7 +307,7 @@ def test_an_interrupted_upload_starts_again_only_if_its_source_can_seek(hub, mai
 
 
 def test_the_example_in_the_manual_works(address, tmp_path):
-    [program] = re.findall(r"```py\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL)
+    [program] = re.findall(r"```py\n(.*?)```", (ROOT / "docs/reference/python.md").read_text(), re.DOTALL)
     (tmp_path / "book.txt").write_text("once\n" * MIB)
     command = [sys.executable, "-c", program.replace("localhost:50051", address)]
     assert subprocess.check_output(command, cwd=tmp_path, text=True, timeout=TIMEOUT_S) == "5242880 b'ONCE\\n'\n"

@@ -1,4 +1,4 @@
-"""The worker of ../workers.ts, which shuts down as docs/python.md describes for threads."""
+"""The worker of ../workers.ts, which shuts down as docs/reference/python.md describes for threads."""
 
 import signal
 import sys

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../../../operator/plan/nats/permissions.ts';
 
-const SECURITY_DOC = readFileSync(`${import.meta.dirname}/../../../../docs/security.md`, 'utf8');
+const SECURITY_DOC = readFileSync(`${import.meta.dirname}/../../../../docs/operating/security.md`, 'utf8');
 
-test('docs/security.md lists exactly the permissions that brokers need', () => {
+test('docs/operating/security.md lists exactly the permissions that brokers need', () => {
   expect(SECURITY_DOC).toContain(`permissions: ${natsPermissionsText(natsPermissions('agenthub'))}`);
 });
 
