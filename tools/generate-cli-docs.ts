@@ -54,7 +54,7 @@ const terminal = {
   },
 };
 const program = createProgram(new Cli(terminal, systemClock, '0.0.0'));
-const folder = join(process.argv[2] ?? '.', 'docs');
+const folder = join(process.argv[2] ?? '.', 'docs/reference');
 const parts = [INTRODUCTION, section(program), ...[...leaves(program)].map(section)];
 await mkdir(folder, { recursive: true });
 await writeFile(join(folder, 'cli.md'), `${parts.join('\n\n')}\n`);

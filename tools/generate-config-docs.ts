@@ -49,7 +49,7 @@ function code(text: string): string {
   return `\`${text}\``;
 }
 
-const folder = join(process.argv[2] ?? '.', 'docs');
+const folder = join(process.argv[2] ?? '.', 'docs/reference');
 const parts = [INTRODUCTION, ...describeConfig().map(sectionText)];
 await mkdir(folder, { recursive: true });
 await writeFile(join(folder, 'configuration.md'), `${parts.join('\n\n')}\n`);

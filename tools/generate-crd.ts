@@ -112,7 +112,7 @@ const page = [
 ];
 
 const root = process.argv[2] ?? '.';
-await mkdir(join(root, 'docs'), { recursive: true });
+await mkdir(join(root, 'docs/reference'), { recursive: true });
 await writeFile(join(root, 'docs/reference/brokercluster.md'), `${page.join('\n\n')}\n`);
 const definition = `# Written by tools/generate-crd.ts from operator/api; make generate writes it again.\n${stringify(brokerClusterCrd(), { lineWidth: 0, aliasDuplicateObjects: false })}`;
 for (const folder of ['crds', 'charts/agenthub/crds']) {

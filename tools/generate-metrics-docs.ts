@@ -22,7 +22,7 @@ series, and later ones share \`task_type="other"\`. Likewise, the 200 capabiliti
 (\`metrics.mailboxes\`, \`metrics.maxMailboxes\`) have two series each. No other label has values that clients choose. A broker
 has a few hundred series, plus ${SERIES_PER_TYPE} for each of those task types.
 
-Through a ServiceMonitor, the brokers' label \`namespace\` is [stored as \`exported_namespace\`](observability.md#the-namespace-label).
+Through a ServiceMonitor, the brokers' label \`namespace\` is [stored as \`exported_namespace\`](../operating/observability.md#the-namespace-label).
 
 ## Broker activity
 
@@ -51,6 +51,6 @@ function row({ name, type, labels, unit, help }: MetricSpec): string {
   return `| \`${name}\` | ${type} | ${labelList} | ${unit} | ${help} |`;
 }
 
-const folder = join(process.argv[2] ?? '.', 'docs');
+const folder = join(process.argv[2] ?? '.', 'docs/reference');
 await mkdir(folder, { recursive: true });
 await writeFile(join(folder, 'metrics.md'), PAGE);

@@ -61,8 +61,8 @@ const costs: Costs = {
   heartbeatUs: 50,
   heartbeatNatsUs: 5,
   from: [
-    `CPU time and messages per task, and the memory of a broker: [measured](benchmarks/cluster.md) with ${largest.brokers} brokers on ${cluster.machine}, ${cluster.date}`,
-    `Resident memory per agent in a shared session: [measured](benchmarks/memory.md), ${memory.date}`,
+    `CPU time and messages per task, and the memory of a broker: [measured](../benchmarks/cluster.md) with ${largest.brokers} brokers on ${cluster.machine}, ${cluster.date}`,
+    `Resident memory per agent in a shared session: [measured](../benchmarks/memory.md), ${memory.date}`,
     'A heartbeat from another broker: 50 µs at the receiving broker and 5 µs at NATS, **assumed** from the cost of a few kB of JSON',
   ],
 };
@@ -217,11 +217,11 @@ ${churnTable(256)}
 ${churnTable(1024)}
 
 No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each replays only a few
-logs. When the zone returns, shards move back in planned handovers, each with a [short pause](benchmarks/moves.md) for one
+logs. When the zone returns, shards move back in planned handovers, each with a [short pause](../benchmarks/moves.md) for one
 shard. In a rolling update a shard moves about twice: away from the draining broker, and to a new one, because \`assign\` prefers
 newer versions.
 `;
 
-const folder = join(process.argv[2] ?? '.', 'docs');
+const folder = join(process.argv[2] ?? '.', 'docs/operating');
 await mkdir(folder, { recursive: true });
 await writeFile(join(folder, 'scale.md'), page);

@@ -49,7 +49,12 @@ import type { JsonSchema, Schema } from './values/schema.ts';
 import type { SessionOptions, SessionState } from './connection/session.ts';
 import { Session } from './connection/session.ts';
 import type { PublishOptions, RequestOptions } from './publishing/request.ts';
-import { abortError, GENERATED_NAME_PREFIX, PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from './publishing/request.ts';
+import {
+  abortError,
+  GENERATED_NAME_PREFIX,
+  PUBLISH_OPTION_NAMES,
+  REQUEST_OPTION_NAMES,
+} from './publishing/request.ts';
 import { Requests } from './publishing/requests.ts';
 import type { IdDerivation, SubtaskSender } from './workers/subtasks.ts';
 import type { SearchFilters } from './queries/task-search.ts';

@@ -196,7 +196,7 @@ function writeIndex(out: string): void {
   const text = [
     '# Benchmarks',
     '<!-- Written by `make bench`; do not edit. -->',
-    'Each page gives its method, command and hardware. Servers and clients share the cores of one machine. Ratios compare runs on the same machine, so they vary less between machines than absolute figures do. Unless a page says otherwise, brokers keep their [history](../history.md), as by default.',
+    'Each page gives its method, command and hardware. Servers and clients share the cores of one machine. Ratios compare runs on the same machine, so they vary less between machines than absolute figures do. Unless a page says otherwise, brokers keep their [history](../guides/history.md), as by default.',
     ...stored.flatMap(({ name, title, date, versions, results }) => [
       `## [${title}](${name}.md)`,
       `${date} · ${versions}`,

@@ -35,7 +35,8 @@ async function startDurable(settings: Settings = {}) {
 function documentedDirectives(upstream: string): string {
   const page = readFileSync(`${import.meta.dirname}/../../docs/operating/proxies.md`, 'utf8');
   const [, directives] = /```nginx\nserver \{\s+listen \d+;([^]*?)\}\n```/.exec(page) ?? [];
-  if (directives === undefined) throw new Error('docs/operating/proxies.md has no server block for the HTTP API');
+  if (directives === undefined)
+    throw new Error('docs/operating/proxies.md has no server block for the HTTP API');
   return directives.replaceAll('broker:8080', upstream);
 }
 

@@ -30,7 +30,12 @@ import { KubeApiServer, TOKENS } from '../support/operator/kube-apiserver.ts';
 import { kubeClient } from '../support/operator/kube-client.ts';
 import type { Seen } from '../support/operator/kube-faults.ts';
 import { KubeFaults } from '../support/operator/kube-faults.ts';
-import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/operator/kube-objects.ts';
+import {
+  CONFIG_MAP,
+  CUSTOM_RESOURCE_DEFINITION,
+  POD,
+  STATEFUL_SET,
+} from '../support/operator/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
 
 /** A small cluster with the shortest reconciliation interval. */

@@ -23,14 +23,14 @@ export async function commands(version: Version): Promise<string[]> {
 
 /** Configuration keys with their flags and variables, from the reference that is generated from the schema. */
 export function configuration(version: Version): string[] {
-  return tableRows(version.read('docs/reference/configuration.md')).flatMap(([key = '', ...cells]) =>
+  return tableRows(version.reference('configuration.md')).flatMap(([key = '', ...cells]) =>
     codeSpans(cells.at(-1)).map((name) => `${key} is set by ${name}`),
   );
 }
 
 /** Metrics of broker and operator with their labels, from the reference that is generated from the metric tables. */
 export function declaredMetrics(version: Version): string[] {
-  return tableRows(version.read('docs/reference/metrics.md')).flatMap(([name = '', , labels]) => [
+  return tableRows(version.reference('metrics.md')).flatMap(([name = '', , labels]) => [
     name,
     ...codeSpans(labels).map((label) => `${name} has the label ${label}`),
   ]);

@@ -81,9 +81,9 @@ function exportedTypes(version: Version): string[] {
     .filter((name) => !/^(Admin|Broker)$/.test(name));
 }
 
-/** The examples in a release's docs/reference/typescript.md as one program that imports `sdk`, and the output that the page shows. */
+/** The examples in a release's TypeScript page as one program that imports `sdk`, and the output that the page shows. */
 function manual(release: Version, sdk: Version, address: string): { program: string; output: string } {
-  const page = release.read('docs/reference/typescript.md');
+  const page = release.reference('typescript.md');
   const program = manualProgram(page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? []).replace(
     "from 'zod'",
     () => `from '${release.path('node_modules/zod/index.js')}'`,

@@ -23,6 +23,12 @@ export class Version {
     return readFileSync(this.path(file), 'utf8');
   }
 
+  /** The text of a reference page. Up to release 0.2.0, all pages were in docs/ itself. */
+  reference(page: string): string {
+    const path = `docs/reference/${page}`;
+    return this.read(existsSync(this.path(path)) ? path : `docs/${page.replace('typescript', 'sdk')}`);
+  }
+
   /** The entry point of the command line. */
   get cli(): string {
     return this.path('src/cli/main.ts');

@@ -25,7 +25,9 @@ const shipped = { ...broker.dependencies, ...operator.dependencies };
 
 describe('dependencies', () => {
   test('are exactly those that docs/internals/dependencies.md justifies', () => {
-    const rows = [...read('docs/internals/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
+    const rows = [...read('docs/internals/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(
+      ([, name]) => name,
+    );
     expect(rows.toSorted()).toEqual(Object.keys(shipped).toSorted());
   });
 

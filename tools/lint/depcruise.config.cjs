@@ -35,11 +35,12 @@ const ALLOWED = {
     'client/failures.ts',
     'client/hub.ts',
     'client/job.ts',
-    'client/link.ts',
+    'client/connection/link.ts',
     'config/throttle.ts',
     'transport/call-info.ts',
   ],
   frontend: [...LOWER_LAYERS, 'api', 'transport', 'client', 'config/kinds.ts', 'obs/internal-errors.ts'],
+  sidecar: [...LOWER_LAYERS, 'client'],
   server: [
     ...LOWER_LAYERS,
     'config',

@@ -32,7 +32,7 @@ Each peer has the fastest of the configurations that were tried. All asyncio pro
 use hiredis.
 
 - **AgentHub**: \`request\` and \`work\` with a concurrency of ${IN_FLIGHT}. The broker has its default settings, so it flushes before
-  each acknowledgement and keeps a [history](../history.md). _With threads_ is the Python SDK without an event loop.
+  each acknowledgement and keeps a [history](../guides/history.md). _With threads_ is the Python SDK without an event loop.
 - **Celery** on Redis: the \`solo\` pool, which was faster than \`prefork\` and \`threads\`; a prefetch of ${IN_FLIGHT}, as recommended
   for short tasks; \`acks_late\`; no gossip, heartbeats or rate limits. One thread sends requests and waits for the oldest.
 - **taskiq** on Redis, which was about twice as fast as arq: the list broker, which had a lower latency than the stream broker and

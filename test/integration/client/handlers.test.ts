@@ -39,7 +39,9 @@ test.each(['nothing', 'a promise', 'a timer'] as const)(
       return result.attempts;
     });
     const workerData: BlockingWorkerData = { address: addressOf(broker), awaits, results };
-    threads.push(new Worker(new URL('../../support/programs/blocking-worker.ts', import.meta.url), { workerData }));
+    threads.push(
+      new Worker(new URL('../../support/programs/blocking-worker.ts', import.meta.url), { workerData }),
+    );
     expect(await Promise.all(attempts)).toEqual([1, 1, 1]);
   },
 );

@@ -487,7 +487,7 @@ describe('errors', () => {
   });
 
   test.each([
-    ['idempotency-key', '../..'],
+    ['idempotency-key', '..'],
     ['idempotency-key', '\xff'],
     ['content-encoding', 'br'],
   ])('a publish with %s: %j is refused, naming the header', async (field, value) => {

@@ -112,7 +112,7 @@ describe('rerunning a task over HTTP', () => {
     const copy = await http.get('/v1/mailboxes/idempotent/tasks/again?payload=true');
     expect(copy.json.payload).toEqual({ text: LARGE.toString() });
     expect((await http.get('/v1/unfinished-tasks?mailbox=idempotent')).json.tasks).toHaveLength(1);
-    for (const key of ['twice', '../..'])
+    for (const key of ['twice', '..'])
       expect(await rerun(key)).toMatchObject({ status: 400, field: 'idempotency-key' });
   });
 

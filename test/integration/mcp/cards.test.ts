@@ -36,7 +36,10 @@ beforeAll(async () => {
   await put('type:huge', {
     inputSchema: '{"type":"object","properties":{"a":{"minimum":12345678901234567890,"maximum":1e999}}}',
   });
-  const server = { command: join(import.meta.dirname, '../../../agenthub'), args: ['mcp', '--broker', address] };
+  const server = {
+    command: join(import.meta.dirname, '../../../agenthub'),
+    args: ['mcp', '--broker', address],
+  };
   await Promise.all(apps.map(({ client }) => client.connect(new StdioClientTransport(server))));
 });
 

@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Target } from './forwarder.ts';
 
-const SCRIPT = join(import.meta.dirname, 'kube/kube.sh');
-const FORWARDER = join(import.meta.dirname, 'kube/forwarder.ts');
-const IMAGES = join(import.meta.dirname, 'kube/images.ts');
-const RUNS = join(import.meta.dirname, '../../.tools/kube/run');
+const SCRIPT = join(import.meta.dirname, 'kube.sh');
+const FORWARDER = join(import.meta.dirname, 'forwarder.ts');
+const IMAGES = join(import.meta.dirname, 'images.ts');
+const RUNS = join(import.meta.dirname, '../../../.tools/kube/run');
 const API_SERVER: Target = { host: '10.99.0.1', port: 6443 };
 
 /** Options of a {@link KubeCluster}. */

@@ -20,7 +20,14 @@ import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
 import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
 import { count } from '../../output/format.ts';
-import { durationOption, examples, headerOf, collectValues, integerParser, withChoices } from '../../options.ts';
+import {
+  durationOption,
+  examples,
+  headerOf,
+  collectValues,
+  integerParser,
+  withChoices,
+} from '../../options.ts';
 import { Progress } from '../../output/progress.ts';
 import type { Output } from '../../output/output.ts';
 import { note, warn } from '../../output/output.ts';

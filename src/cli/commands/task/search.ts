@@ -5,7 +5,14 @@ import { shortDuration } from '../../../std/duration.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
 import { clipped, time } from '../../output/format.ts';
-import { collectValues, examples, headerOf, integerParser, pastTimeParser, withChoices } from '../../options.ts';
+import {
+  collectValues,
+  examples,
+  headerOf,
+  integerParser,
+  pastTimeParser,
+  withChoices,
+} from '../../options.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn, warn } from '../../output/output.ts';
 import { limited } from '../../paged.ts';

@@ -1,5 +1,11 @@
 import type { Clock } from '../../../../src/std/clock.ts';
-import type { Done, Storage, StorageError, StoredFile, WritableFile } from '../../../../src/log/file/storage.ts';
+import type {
+  Done,
+  Storage,
+  StorageError,
+  StoredFile,
+  WritableFile,
+} from '../../../../src/log/file/storage.ts';
 import type { SeededRandom } from '../../random.ts';
 
 /** The unit that a crash leaves either old or new. */

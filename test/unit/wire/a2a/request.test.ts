@@ -2,12 +2,7 @@ import { Message, Part, SendMessageRequest } from '@a2a-js/sdk';
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { partOfPayload } from '../../../../src/wire/a2a/parts.ts';
-import {
-  bodyOf,
-  firstMessageOf,
-  followUpOf,
-  inputOf,
-} from '../../../../src/wire/a2a/request.ts';
+import { bodyOf, firstMessageOf, followUpOf, inputOf } from '../../../../src/wire/a2a/request.ts';
 import { InputSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 
 const A2A = 'application/a2a+json';

@@ -1,5 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { type Checkpoint, readCheckpoint, writeCheckpoint } from '../../../../../src/broker/owner/log/checkpoint.ts';
+import {
+  type Checkpoint,
+  readCheckpoint,
+  writeCheckpoint,
+} from '../../../../../src/broker/owner/log/checkpoint.ts';
 import { ShardState } from '../../../../../src/core/shard/state.ts';
 
 describe('checkpoints', () => {

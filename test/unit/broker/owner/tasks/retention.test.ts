@@ -3,7 +3,13 @@ import type { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { mailboxTotals } from '../../../../../src/broker/queries/mailbox-totals.ts';
 import { qualified, WEBHOOKS_NAMESPACE } from '../../../../../src/core/namespace.ts';
 import { State } from '../../../../../src/core/shard/task-table.ts';
-import { DAY, EAGER, MaintenanceFixture, NEVER, RETENTION } from '../../../../support/fixtures/maintenance-fixture.ts';
+import {
+  DAY,
+  EAGER,
+  MaintenanceFixture,
+  NEVER,
+  RETENTION,
+} from '../../../../support/fixtures/maintenance-fixture.ts';
 
 describe('retention', () => {
   test('an unclaimed task is dead-lettered after taskMs, and deleted after deadLetterMs', () => {

@@ -3,7 +3,11 @@ import { expect, test } from '@jest/globals';
 import { explainTask } from '../../../../../src/cli/commands/task/why.ts';
 import { replayAdvice } from '../../../../../src/cli/output/replay-advice.ts';
 import { TaskInfo } from '../../../../../src/client/queries/task-query.ts';
-import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  TaskViewSchema,
+  TaskWaitSchema,
+  WaitCause,
+} from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 
 test.each([
