@@ -1,4 +1,5 @@
-import type { Hub, TaskRef, TaskState } from '../client/index.ts';
+import type { Hub, TaskRef } from '../client/index.ts';
+import { hasEnded } from '../client/queries/task-query.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';
 import { messageOf } from '../std/errors.ts';
@@ -24,7 +25,6 @@ const CHECK = { initialMs: 100, maxMs: 30_000 };
 const MAX_FAILED_CANCELS = 10;
 const CANCEL_TIMEOUT_MS = 10_000;
 const CLOSE_MS = 3_000;
-const UNFINISHED: ReadonlySet<TaskState> = new Set(['queued', 'delayed', 'running', 'suspended', 'unknown']);
 
 /**
  * The server's tasks that outlive their delivery: after a question, a failed attempt or an abort. Each is cancelled
@@ -85,7 +85,7 @@ export class OpenTasks {
     const { mailbox, id, serverId } = task;
     task.dueMs = clock.elapsed() + backoff(++task.checks, CHECK, 0);
     const hasEnded = await hub.getTask({ mailbox, id }).then(
-      (info) => !info || !UNFINISHED.has(info.state),
+      (info) => !info || hasEnded(info.state),
       () => false,
     );
     if (!hasEnded || this.#tasks.get(id) !== task) return;

@@ -1,10 +1,10 @@
 import type { Caller } from '../../auth/access-control.ts';
 import { HubError } from '../../std/errors.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import type { KnownTask } from './rerun.ts';
 import { rerunnableTask, rerunRefusal } from './rerun.ts';
 import { mayChangeTask } from './task-access.ts';
-import { isUnfinished } from '../trees/status.ts';
 
 /** What can be done with a task. */
 export type TaskAction = 'cancel' | 'answer' | 'rerun';

@@ -8,26 +8,17 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { HubError, invalid } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { TaskState, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { RecordParts } from '../../wire/native/task-record.ts';
 import { decodeRecord } from '../../wire/native/task-record.ts';
-import { endedState } from '../../wire/native/task-state.ts';
+import { END_STATES, endedState, isUnfinished } from '../../wire/native/task-state.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { pageSize } from '../page.ts';
 import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
 import { readablePage } from './readable-page.ts';
 import { requireSearchAccess } from './task-access.ts';
-
-const SEARCHABLE: ReadonlySet<TaskState> = new Set([
-  TaskState.SUCCEEDED,
-  TaskState.FAILED,
-  TaskState.CANCELLED,
-  TaskState.EXPIRED,
-  TaskState.DELIVERED,
-]);
-const ENDED: ReadonlySet<TaskState> = new Set([...SEARCHABLE, TaskState.DEAD, TaskState.FINISHED]);
 
 /** Reads the history of ended tasks, within the caller's permissions. */
 export class TaskHistory {
@@ -55,7 +46,7 @@ export class TaskHistory {
       this.lookup.getVisible(request, caller, done),
     );
     const { task: view } = response;
-    if (view && !ENDED.has(view.state)) return response;
+    if (isUnfinished(view)) return response;
     const record = await this.find(mailbox, taskId).catch((error: unknown) => {
       // What the shard knows is still useful while the history is unavailable.
       if (!view) throw error;
@@ -91,7 +82,7 @@ export class TaskHistory {
     const permissions = caller.currentPermissions();
     if (mailbox !== '') checkQualified(mailbox, 'mailbox');
     requireSearchAccess(caller, request);
-    if (!states.every((state) => SEARCHABLE.has(state)))
+    if (!states.every((state) => END_STATES.includes(state)))
       throw invalid(
         'states',
         'the history has only succeeded, failed, cancelled, expired and delivered tasks',

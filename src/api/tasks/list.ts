@@ -28,6 +28,7 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { UNFINISHED_STATES } from '../../wire/native/task-state.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { callOwnersOf } from '../mailbox-owners.ts';
 import { pageSize } from '../page.ts';
@@ -35,8 +36,6 @@ import { redact } from './lookup.ts';
 import type { PageOfShards } from './partial-pages.ts';
 import { fillPage, mergePages } from './partial-pages.ts';
 import { isRequestedBy, requireListAccess } from './task-access.ts';
-
-const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING, TaskState.SUSPENDED];
 
 /** The position of a task among all tasks of the cluster. */
 interface Position {
@@ -100,7 +99,7 @@ export class TaskList {
     if (mailbox !== '' && !isRequestedBy(permissions, request)) {
       const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
-      else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
+      else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
     }
     callOwnersOf(
       broker,

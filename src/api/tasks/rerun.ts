@@ -10,7 +10,7 @@ import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/trace-context.ts';
-import { isUnfinished } from '../trees/status.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import { SUBSCRIPTION_HEADER } from '../webhooks/subscription.ts';
 import type { TaskHistory } from './history.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';

@@ -1,20 +1,8 @@
-import type { GetTaskResponse, TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { endedState } from '../../wire/native/task-state.ts';
+import { endedState, isUnfinished } from '../../wire/native/task-state.ts';
 import type { TaskStatus } from './tree.ts';
-
-const UNFINISHED: ReadonlySet<TaskState> = new Set([
-  TaskState.QUEUED,
-  TaskState.DELAYED,
-  TaskState.RUNNING,
-  TaskState.SUSPENDED,
-]);
-
-/** Whether the task is known and has not ended. */
-export function isUnfinished(view: TaskView | undefined): boolean {
-  return view !== undefined && UNFINISHED.has(view.state);
-}
 
 /**
  * The status of a task according to its shard and the history; `undefined` if neither knows the task. A dead letter has

@@ -15,11 +15,12 @@ import {
   WaitStepSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import type { TaskHistory } from '../tasks/history.ts';
 import type { TaskLookup } from '../tasks/lookup.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
 import { TreeInspector } from './inspector.ts';
-import { isUnfinished, statusOf } from './status.ts';
+import { statusOf } from './status.ts';
 import type { TaskStatus } from './tree.ts';
 import { buildTree, descendantsOf, isOpen, recordedStatus } from './tree.ts';
 import { findWaitChain } from './wait-chain.ts';

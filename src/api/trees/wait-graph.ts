@@ -1,10 +1,10 @@
 import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
 import type { TreeInspector } from './inspector.ts';
 import { taskKey } from './inspector.ts';
-import { isUnfinished } from './status.ts';
 import { awaitedChildren } from './tree.ts';
 import type { WaitGraph, WaitingTask } from './wait-chain.ts';
 

@@ -3,13 +3,15 @@ import { create } from '@bufbuild/protobuf';
 import type {
   ListTasksRequestSchema,
   ListTasksResponse,
+  TaskState as WireState,
   TaskView,
   TaskWait as WireWait,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { TaskState as WireState, WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord as WireRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { isUnfinished, STATES_BY_NAME } from '../../wire/native/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
 import { Content } from '../values/content.ts';
 import type { Downloader, Priority, Repetition } from '../messages.ts';
@@ -33,24 +35,18 @@ export type TaskState =
   | 'finished'
   | 'unknown';
 
-const STATES: Record<Exclude<TaskState, 'unknown'>, WireState> = {
-  queued: WireState.QUEUED,
-  delayed: WireState.DELAYED,
-  running: WireState.RUNNING,
-  suspended: WireState.SUSPENDED,
-  succeeded: WireState.SUCCEEDED,
-  failed: WireState.FAILED,
-  cancelled: WireState.CANCELLED,
-  expired: WireState.EXPIRED,
-  dead: WireState.DEAD,
-  delivered: WireState.DELIVERED,
-  finished: WireState.FINISHED,
-};
-const NAMES = new Map(Object.entries(STATES).map(([name, state]) => [state, name as TaskState]));
+const NAMES = new Map<WireState, TaskState>(
+  Object.entries(STATES_BY_NAME).map(([name, state]) => [state, name as TaskState]),
+);
 
 /** The name of an `agenthub.v1.TaskState`. */
 export function stateOf(state: WireState): TaskState {
   return NAMES.get(state) ?? 'unknown';
+}
+
+/** Whether a task in this state has ended. A state that only a later release knows counts as unfinished. */
+export function hasEnded(state: TaskState): boolean {
+  return state !== 'unknown' && !isUnfinished({ state: STATES_BY_NAME[state] });
 }
 
 /**
@@ -307,10 +303,10 @@ export async function* listAllTasks(
  *
  * @throws HubError `invalid`.
  */
-export function stateNumber(state: keyof typeof STATES): WireState {
-  if (!Object.hasOwn(STATES, state))
-    throw invalidField('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
-  return STATES[state];
+export function stateNumber(state: keyof typeof STATES_BY_NAME): WireState {
+  if (!Object.hasOwn(STATES_BY_NAME, state))
+    throw invalidField('states', `must be a list, of any of ${Object.keys(STATES_BY_NAME).join(', ')}`);
+  return STATES_BY_NAME[state];
 }
 
 /** Converts the task in a lookup response or a task event. */

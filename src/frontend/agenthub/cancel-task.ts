@@ -6,12 +6,13 @@ import type { Task, TaskStatus } from '../../wire/gen/compat/a2a_pb.ts';
 import { TaskState } from '../../wire/gen/compat/a2a_pb.ts';
 import type { CancelTaskRequest } from '../../wire/gen/compat/agenthub_pb.ts';
 import { Priority } from '../../wire/gen/compat/agenthub_pb.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import type { CallContext } from './context.ts';
 import { originOf } from './context.ts';
 import type { Origin } from './events.ts';
 import { encodeEvent, eventIdOf } from './events.ts';
 import type { Labels } from './labels.ts';
-import { findTask, UNFINISHED } from './task-reader.ts';
+import { findTask } from './task-reader.ts';
 import { cancelledStatus, isTerminal } from './updates.ts';
 
 const EVENT_TYPE = 'task_cancelled';
@@ -21,7 +22,7 @@ export async function cancelTask(context: CallContext, request: CancelTaskReques
   const { client } = context;
   const reason = truncateMessage(request.reason).toWellFormed();
   const { task, mailbox, runs } = await findTask(client, request.taskId);
-  const open = isTerminal(task.status?.state) ? [] : runs.filter(({ state }) => UNFINISHED.includes(state));
+  const open = isTerminal(task.status?.state) ? [] : runs.filter(isUnfinished);
   const responses = await Promise.all(
     open.map(({ id }) => client.cancelTask(create(NativeCancelSchema, { mailbox, taskId: id, reason }))),
   );

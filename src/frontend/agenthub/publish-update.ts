@@ -10,6 +10,7 @@ import {
   PublishTaskResultRequestSchema,
   TaskStatus as BusStatus,
 } from '../../wire/gen/eventbus/eventbus_pb.ts';
+import { isUnfinished } from '../../wire/native/task-state.ts';
 import { agentIdOf, updateWithId } from './agent-ids.ts';
 import type { CallContext } from './context.ts';
 import { originOf } from './context.ts';
@@ -18,7 +19,7 @@ import type { HeldTaskInfo } from './held-task.ts';
 import { failureText } from './held-task.ts';
 import type { Labels } from './labels.ts';
 import { checkAddress, checkLabels, isCapability, taskIdOf } from './names.ts';
-import { UNFINISHED, viewRun } from './task-reader.ts';
+import { viewRun } from './task-reader.ts';
 import { typedJson } from './typed-json.ts';
 import type { Update } from './updates.ts';
 import { isTerminal } from './updates.ts';
@@ -91,8 +92,7 @@ async function store(client: Client, report: Report): Promise<HeldTaskInfo | 'lo
   if (response) return JSON.parse(response.toString()) as HeldTaskInfo;
   const view = await viewRun(client, from, taskId, true);
   if (!view) return undefined;
-  const endsTask =
-    status && isTerminal(status.state) && UNFINISHED.includes(view.state) && !isCapability(from);
+  const endsTask = status && isTerminal(status.state) && isUnfinished(view) && !isCapability(from);
   return endsTask && !(await endWithoutLease(client, report, status)) ? 'lost' : view;
 }
 

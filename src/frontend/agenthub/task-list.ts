@@ -10,9 +10,10 @@ import type { Task } from '../../wire/gen/compat/a2a_pb.ts';
 import { TaskSchema, TaskState } from '../../wire/gen/compat/a2a_pb.ts';
 import type { ListTasksRequest, ListTasksResponse } from '../../wire/gen/compat/agenthub_pb.ts';
 import { ListTasksResponseSchema } from '../../wire/gen/compat/agenthub_pb.ts';
+import { UNFINISHED_STATES } from '../../wire/native/task-state.ts';
 import { stateFilterOf } from './filters.ts';
 import { checkAddress, holdsMessages, isCapability, taskIdOf } from './names.ts';
-import { joinRuns, mailboxOf, runsOf, UNFINISHED, unless } from './task-reader.ts';
+import { joinRuns, mailboxOf, runsOf, unless } from './task-reader.ts';
 import { isTerminal } from './updates.ts';
 
 const MAX_PAGE_SIZE = 100;
@@ -105,7 +106,7 @@ function sourcesFor(client: Client, { agentId, contextId, states }: ListTasksReq
   const isNew = ({ requester }: { requester: string }, { mailbox }: Candidate): boolean =>
     requester === '' || mailbox !== agentId;
   const unfinished = scopes.map((scope): Source => async (pageSize, pageToken) => {
-    const filter = { ...scope, states: [...UNFINISHED], contextId };
+    const filter = { ...scope, states: [...UNFINISHED_STATES], contextId };
     const page = await client.listTasks(create(NativeListSchema, { ...filter, pageSize, pageToken }));
     const candidates = page.tasks.map((view) => ({
       mailbox: mailboxOf(view),

@@ -9,7 +9,6 @@ import {
   GetTaskRequestSchema,
   ReadEventsRequestSchema,
   SearchTasksRequestSchema,
-  TaskState as NativeState,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskSchema as NativeTaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Task } from '../../wire/gen/compat/a2a_pb.ts';
@@ -19,14 +18,6 @@ import { appendRun, foldTask } from './task-fold.ts';
 
 /** The index finds ids by their prefix, so a search may have to skip many longer ids. */
 const MAX_SEARCH_PAGES = 20;
-
-/** The native states of a task that has not ended. */
-export const UNFINISHED: readonly NativeState[] = [
-  NativeState.QUEUED,
-  NativeState.DELAYED,
-  NativeState.RUNNING,
-  NativeState.SUSPENDED,
-];
 
 /** A task of this service, and the native tasks that it consists of. */
 export interface FoundTask {

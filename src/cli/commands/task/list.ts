@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../../client/index.ts';
 import { withoutResults } from '../../../client/queries/task-summary.ts';
+import { UNFINISHED_NAMES } from '../../../wire/native/task-state.ts';
 import type { Cli } from '../../cli.ts';
 import { hintAtCapability } from '../../output/suggestions.ts';
 import { examples, integerParser, withChoices } from '../../options.ts';
@@ -29,7 +30,7 @@ export function addTaskList(task: Command, cli: Cli): void {
           '--state <state...>',
           'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
         ),
-        ['queued', 'delayed', 'running', 'suspended', 'dead', 'succeeded', 'cancelled'],
+        [...UNFINISHED_NAMES, 'dead', 'succeeded', 'cancelled'],
       ),
     )
     .option('--type <type>', 'only tasks of this type')

@@ -13,10 +13,10 @@ import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
 import { outcomeOf } from '../../../wire/a2a/task-fold.ts';
+import { UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
 
 /** A2A wants a total and an order that no index has, so a list covers this many unfinished and ended tasks each. */
 const MAX_ROWS = 1000;
-const UNFINISHED = [NativeState.QUEUED, NativeState.DELAYED, NativeState.RUNNING, NativeState.SUSPENDED];
 const UNSUCCESSFUL = [
   TaskState.TASK_STATE_FAILED,
   TaskState.TASK_STATE_REJECTED,
@@ -55,7 +55,7 @@ export async function taskRows(client: Client, filter: RowFilter): Promise<TaskR
 }
 
 async function unfinishedRows(client: Client, { mailbox, contextId }: RowFilter): Promise<TaskRow[]> {
-  const filter = { mailbox, contextId, requester: client.defaultRequester, states: UNFINISHED };
+  const filter = { mailbox, contextId, requester: client.defaultRequester, states: [...UNFINISHED_STATES] };
   return collect(async (page) => {
     const { tasks, nextPageToken } = await client.listTasks(
       create(ListTasksRequestSchema, { ...filter, ...page }),

@@ -1,16 +1,11 @@
 import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
 import type { SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { SearchTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { SearchTasksRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { END_NAMES, STATES_BY_NAME, UNFINISHED_NAMES } from '../../../wire/native/task-state.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
-import {
-  END_STATES,
-  recordDocument,
-  taskSchema,
-  UNFINISHED_STATES,
-  unfinishedDocument,
-} from '../documents/task.ts';
+import { recordDocument, taskSchema, unfinishedDocument } from '../documents/task.ts';
 import { formatTime, timeSchema } from '../documents/time.ts';
 import { boolean, commonHeaders, headerPairs, paging, text, words } from '../parameters.ts';
 import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
@@ -51,22 +46,10 @@ export function addSearchRoute(app: App): void {
   });
 }
 
-const STATES = {
-  queued: TaskState.QUEUED,
-  delayed: TaskState.DELAYED,
-  running: TaskState.RUNNING,
-  suspended: TaskState.SUSPENDED,
-  succeeded: TaskState.SUCCEEDED,
-  failed: TaskState.FAILED,
-  cancelled: TaskState.CANCELLED,
-  expired: TaskState.EXPIRED,
-  delivered: TaskState.DELIVERED,
-};
-
 const querySchema = z.strictObject({
   mailbox: text.optional(),
   type: text.optional(),
-  state: words(END_STATES).optional(),
+  state: words(END_NAMES).optional(),
   since: timeSchema.optional().describe('The task ended at or after this time.'),
   until: timeSchema.optional().describe('The task ended before this time.'),
   requester: text.optional(),
@@ -85,7 +68,7 @@ const querySchema = z.strictObject({
 });
 
 const unfinishedQuerySchema = querySchema.extend({
-  state: words(UNFINISHED_STATES).optional(),
+  state: words(UNFINISHED_NAMES).optional(),
   since: timeSchema.optional().describe('The task was accepted at or after this time.'),
   until: timeSchema.optional().describe('The task was accepted before this time.'),
   executor: text.optional().describe('The agent that holds the task.'),
@@ -153,7 +136,7 @@ function requestOf(query: z.output<typeof querySchema | typeof unfinishedQuerySc
   return create(SearchTasksRequestSchema, {
     mailbox: query.mailbox ?? '',
     type: query.type ?? '',
-    states: query.state?.map((name) => STATES[name]) ?? [],
+    states: query.state?.map((name) => STATES_BY_NAME[name]) ?? [],
     sinceMs: boundOf(query.since),
     untilMs: boundOf(query.until),
     requester: query.requester ?? '',
