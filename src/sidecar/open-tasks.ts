@@ -84,11 +84,11 @@ export class OpenTasks {
     const { hub, cancel, clock, warn } = this.#deps;
     const { mailbox, id, serverId } = task;
     task.dueMs = clock.elapsed() + backoff(++task.checks, CHECK, 0);
-    const hasEnded = await hub.getTask({ mailbox, id }).then(
+    const isOver = await hub.getTask({ mailbox, id }).then(
       (info) => !info || hasEnded(info.state),
       () => false,
     );
-    if (!hasEnded || this.#tasks.get(id) !== task) return;
+    if (!isOver || this.#tasks.get(id) !== task) return;
     try {
       await withDeadline(clock, CANCEL_TIMEOUT_MS, this.#closed.signal, (signal) => cancel(serverId, signal));
     } catch (error) {
