@@ -54,8 +54,8 @@ export class KeyMigration {
     this.router = router;
     this.shardMap = shardMap;
     this.shards = shards;
-    this.rpc = router.defineShardRpc(FIND_MOVING_KEYS, true, (version, [shard], done) =>
-      this.report(version, shards.owner(shard!)!, done),
+    this.rpc = router.defineShardRpc(FIND_MOVING_KEYS, true, (version, [owner], done) =>
+      this.report(version, owner, done),
     );
   }
 

@@ -30,19 +30,19 @@ export class SharedLimits {
   private readonly usageRpc: ShardRpc<string, number>;
   private readonly divided = new WeakMap<Owner, Divided>();
 
-  constructor(router: Router, shardMap: ShardMap, ownerOf: (shard: number) => Owner | undefined) {
+  constructor(router: Router, shardMap: ShardMap) {
     this.clock = router.options.clock;
     this.shardMap = shardMap;
     this.rpc = router.defineShardRpc(
       { name: 'ReportUsage', request: reports, response: grants },
       true,
-      (report, [shard], done) => done(undefined, this.divide(ownerOf(shard!)!, report)),
+      (report, [owner], done) => done(undefined, this.divide(owner, report)),
     );
     this.usageRpc = router.defineShardRpc(
       { name: 'GetSharedUsage', request: text, response: amounts },
       true,
-      (name, [shard], done) => {
-        const limit = this.divided.get(ownerOf(shard!)!)?.limits.get(name);
+      (name, [owner], done) => {
+        const limit = this.divided.get(owner)?.limits.get(name);
         done(undefined, limit?.used(this.clock.elapsed()) ?? 0);
       },
     );

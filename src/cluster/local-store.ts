@@ -1,3 +1,4 @@
+import { whenSettled } from '../std/done.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { BusSubscription } from './bus.ts';
 import type { Store, StoredDocument } from './store.ts';
@@ -19,9 +20,9 @@ export class LocalStore implements Store {
   }
 
   get(key: string, done: Parameters<Store['get']>[1]): void {
-    this.#enqueue(({ documents }) => documents.get(key)).then(
-      (stored) => done(undefined, stored),
-      (error: unknown) => done(toHubError(error), undefined),
+    whenSettled(
+      this.#enqueue(({ documents }) => documents.get(key)),
+      done,
     );
   }
 

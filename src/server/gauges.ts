@@ -1,18 +1,16 @@
+import type { BrokerStatus } from '../api/admin/status.ts';
+import type { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { Broker } from '../broker/broker.ts';
+import { mailboxSeries } from '../broker/queries/mailbox-series.ts';
+import type { MailboxTotals } from '../broker/queries/mailbox-totals.ts';
+import { attached } from '../broker/queries/mailbox-totals.ts';
 import type { StoreUsage } from '../log/log.ts';
 import type { NatsMetrics } from '../nats/metrics.ts';
 import type { GaugeName, GaugeSource, Samples } from '../obs/exposition.ts';
 import { OTHER } from '../obs/instruments.ts';
 import type { Clock } from '../std/clock.ts';
-import { promised } from '../std/done.ts';
 import { Glob } from '../std/glob.ts';
-import { runSliced } from '../std/slices.ts';
-import type { MailboxTotals } from '../broker/queries/mailbox-totals.ts';
-import { attached } from '../broker/queries/mailbox-totals.ts';
-import type { BrokerStatus } from '../api/admin/status.ts';
-import type { MailboxSeries } from '../broker/queries/mailbox-series.ts';
-import { mailboxSeries } from '../broker/queries/mailbox-series.ts';
-import type { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
+import { awaitSliced } from '../std/slices.ts';
 
 /** What {@link gauges} reads from. */
 export interface GaugeSources {
@@ -122,9 +120,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
 function mailboxGauges(sources: GaugeSources): Record<'mailboxDemand' | 'mailboxQueued', GaugeSource> {
   const { broker, clock, mailboxes, maxMailboxes } = sources;
   const globs = mailboxes.map((pattern) => new Glob(pattern));
-  const series = cached(clock, () =>
-    promised<MailboxSeries[]>((done) => runSliced(clock, mailboxSeries(broker, globs, maxMailboxes), done)),
-  );
+  const series = cached(clock, () => awaitSliced(clock, mailboxSeries(broker, globs, maxMailboxes)));
   const samples = async (what: 'demand' | 'queued'): Promise<Samples> =>
     (await series()).map((one) => [one.namespace, one.mailbox, one[what]]);
   return { mailboxDemand: () => samples('demand'), mailboxQueued: () => samples('queued') };

@@ -20,6 +20,14 @@ export function succeeded(start: (done: (error: HubError | undefined) => void) =
   return promised((done) => start((error) => (error ? done(error, undefined) : done(undefined, undefined))));
 }
 
+/** The inverse of {@link promised}: calls `done` with the value or the error of a promise. */
+export function whenSettled<T>(promise: Promise<T>, done: Done<T>): void {
+  promise.then(
+    (value) => done(undefined, value),
+    (error: unknown) => done(toHubError(error), undefined),
+  );
+}
+
 /** A callback that passes an error on to `done`, and a value to `next`. */
 export function onValue<T>(done: Done<never>, next: (value: T) => void): Done<T> {
   return (error, value) => (error ? done(error, undefined) : next(value));

@@ -1,5 +1,6 @@
 import type { Clock } from './clock.ts';
 import type { Done } from './done.ts';
+import { promised } from './done.ts';
 import { toHubError } from './errors.ts';
 
 /** A long computation that yields wherever other work may run. */
@@ -15,4 +16,9 @@ export function runSliced<T>(clock: Pick<Clock, 'soon'>, computation: Sliced<T>,
   }
   if (next.done) done(undefined, next.value);
   else clock.soon(() => runSliced(clock, computation, done));
+}
+
+/** Like {@link runSliced}, with a promise. */
+export function awaitSliced<T>(clock: Pick<Clock, 'soon'>, computation: Sliced<T>): Promise<T> {
+  return promised((done) => runSliced(clock, computation, done));
 }

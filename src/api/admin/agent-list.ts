@@ -13,8 +13,8 @@ import type {
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, AgentViewSchema, ListAgentsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { callAll } from './call-all.ts';
-import { mergedPage, Page } from '../page.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
+import { mergedPage, Page } from '../../broker/queries/page.ts';
 
 /** Lists the agents of the whole cluster, once for each of their attachments. */
 export class AgentList {

@@ -14,6 +14,7 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
+import { RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
@@ -21,9 +22,7 @@ import {
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { RETURN_LEVEL } from '../../wire/feature-level.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { afterMigration } from '../mailbox-owners.ts';
 
 /** Replays, purges and imports many tasks at once, on whichever brokers own them. */
 export class BulkOperations {
@@ -38,7 +37,7 @@ export class BulkOperations {
     this.replayRpc = router.defineShardRpc(
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
-      (request, _shards, done) =>
+      (request, _owners, done) =>
         replay(broker, clock, request, (replayed, skipped) =>
           done(
             undefined,
@@ -49,7 +48,7 @@ export class BulkOperations {
     this.purgeRpc = router.defineShardRpc(
       rpcMethodOf(Admin.method.purgeMailbox),
       false,
-      (request, _shards, done) =>
+      (request, _owners, done) =>
         purge(broker, clock, request, (purged) =>
           done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
         ),
@@ -57,12 +56,9 @@ export class BulkOperations {
     this.purgeHeldBackRpc = router.defineShardRpc(
       { ...rpcMethodOf(Admin.method.purgeMailbox), name: 'PurgeHeldBack' },
       false,
-      (request, shards, done) =>
-        purgeHeldBack(
-          shards.map((shard) => broker.shards.owner(shard)!),
-          clock,
-          request,
-          (purged) => done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
+      (request, owners, done) =>
+        purgeHeldBack(owners, clock, request, (purged) =>
+          done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
         ),
     );
   }
@@ -113,7 +109,7 @@ export class BulkOperations {
   ): Promise<readonly pb.PurgeMailboxResponse[]> {
     const { broker } = this;
     if (broker.shardMap.neverHadRules || broker.cluster.level < RETURN_LEVEL) return [];
-    await promised((done) => afterMigration(broker, request.mailbox, done));
+    await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
     const { responses } = await promised<PartialResponses<pb.PurgeMailboxResponse>>((done) =>
       this.purgeHeldBackRpc.callAvailable(request, done),
     );
@@ -132,7 +128,7 @@ export class BulkOperations {
     request: Request,
   ): Promise<readonly Response[]> {
     const { broker } = this;
-    await promised((done) => afterMigration(broker, request.mailbox, done));
+    await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
     const call = (mailbox: string): Promise<Response> =>
       promised((done) => rpc.call(broker.shardOf(mailbox), { ...request, mailbox }, done));
     return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));

@@ -2,10 +2,10 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { rpcMethodOf } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import { promised, whenSettled } from '../../std/done.ts';
+import { HubError, toHubError, truncateMessage } from '../../std/errors.ts';
 import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { promised } from '../../std/done.ts';
-import { HubError, toHubError, truncateMessage } from '../../std/errors.ts';
 import type { BrokerStatus } from './status.ts';
 
 /** The timeout for each other broker of the pod, in milliseconds. */
@@ -42,11 +42,7 @@ export class PodDrain {
     );
     this.podRpc = options.broker.router.defineBrokerRpc(
       { ...rpcMethodOf(Admin.method.drain), name: 'DrainPod' },
-      (request, done) =>
-        void this.drain(request).then(
-          (response) => done(undefined, response),
-          (error: unknown) => done(toHubError(error), undefined),
-        ),
+      (request, done) => whenSettled(this.drain(request), done),
     );
   }
 

@@ -1,25 +1,25 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
 import { mergeViews, viewMailbox } from '../../broker/queries/mailbox-views.ts';
+import { mergedPage } from '../../broker/queries/page.ts';
 import { ShardLoads } from '../../broker/queries/shard-load.ts';
-import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
+import type { Done } from '../../std/done.ts';
+import { runSliced } from '../../std/slices.ts';
 import type {
   ListMailboxesRequest,
   ListMailboxesResponse,
   MailboxView,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, ListMailboxesResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { runSliced } from '../../std/slices.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { countAtOwners } from '../mailbox-owners.ts';
-import { mergedPage } from '../page.ts';
 import { addSharedUsage, controlsOf } from './limit-usage.ts';
 import { findMailboxPage, mailboxKey } from './mailbox-page.ts';
 
@@ -49,7 +49,7 @@ export class MailboxList {
     this.rpc = broker.router.defineShardRpc(
       scopedRpcMethodOf(Admin.method.listMailboxes),
       true,
-      (scoped, shards, done) => this.listOrReuse(scoped, shards, done),
+      (scoped, owners, done) => this.listOrReuse(scoped, owners, done),
     );
   }
 
@@ -59,7 +59,7 @@ export class MailboxList {
     // An older broker would ignore the filters.
     if (request.tasksOnly || request.contains !== '')
       requireFeature(this.broker.cluster.level, STREAMS_VERSION);
-    const { responses, missingPools } = await countAtOwners(this.broker, this.rpc, scoped);
+    const { responses, missingPools } = await this.broker.migrations.countAtOwners(this.rpc, scoped);
     const pages = responses.map(({ mailboxes: items, nextPageToken }) => ({ items, nextPageToken }));
     const keyOf = ({ mailbox, queued, running, suspended }: MailboxView): string =>
       mailboxKey(request, mailbox, Number(queued + running + suspended));
@@ -71,21 +71,18 @@ export class MailboxList {
 
   private listOrReuse(
     scoped: Scoped<ListMailboxesRequest>,
-    shards: readonly number[],
+    owners: readonly Owner[],
     done: Done<ListMailboxesResponse>,
   ): void {
     const { broker, clock, recent } = this;
-    const mailboxes = shards.reduce(
-      (sum, shard) => sum + broker.shards.owner(shard)!.state.mailboxes.size,
-      0,
-    );
+    const mailboxes = owners.reduce((sum, { state }) => sum + state.mailboxes.size, 0);
     if (!scoped.request.tasksOnly || mailboxes < REUSE_FROM_MAILBOXES)
-      return this.listLocal(scoped, shards, done);
-    const key = JSON.stringify([scoped, shards]);
+      return this.listLocal(scoped, owners, done);
+    const key = JSON.stringify([scoped, owners.map(({ shard }) => shard)]);
     const [at, throttles] = [clock.elapsed(), broker.throttles()];
     const known = recent.get(key);
     if (known?.throttles === throttles && at < known.at + REUSE_MS) return done(undefined, known.response);
-    this.listLocal(scoped, shards, (error, response) => {
+    this.listLocal(scoped, owners, (error, response) => {
       if (error) return done(error, undefined);
       recent.set(key, { response, at, throttles });
       done(undefined, response);
@@ -94,14 +91,14 @@ export class MailboxList {
 
   private listLocal(
     scoped: Scoped<ListMailboxesRequest>,
-    shards: readonly number[],
+    owners: readonly Owner[],
     done: Done<ListMailboxesResponse>,
   ): void {
     const { broker, clock } = this;
     const throttles = broker.throttles();
     const paused = throttles.pausedIn(scoped.namespace).flatMap((name) => broker.shardMap.partitions(name));
     const scan = findMailboxPage(
-      shards.map((shard) => broker.shards.owner(shard)!),
+      owners,
       Map.groupBy(paused, (name) => broker.shardOf(name)),
       scoped,
     );

@@ -1,11 +1,11 @@
 import type { Owner } from '../../broker/owner/owner.ts';
-import { scanMailboxes } from '../../broker/queries/mailbox-scan.ts';
+import { scanMailboxes } from '../../broker/queries/scan.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { bareName, DEFAULT_NAMESPACE, isBroadcast, isIn } from '../../core/namespace.ts';
 import { TopList } from '../../std/collections/top-list.ts';
 import type { Sliced } from '../../std/slices.ts';
 import type { ListMailboxesRequest } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { Page, pageSize } from '../page.ts';
+import { Page, pageSize } from '../../broker/queries/page.ts';
 
 /** A mailbox that was found. */
 export interface FoundMailbox {

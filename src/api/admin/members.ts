@@ -6,7 +6,7 @@ import type { Member } from '../../cluster/cluster.ts';
 import type { BrokerView, DescribeClusterRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BrokerViewSchema, DescribeClusterRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { callAll } from './call-all.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { BrokerDescription } from './status.ts';
 
 /** The timeout for each broker, in milliseconds. A broker that misses it is described from its last heartbeat. */

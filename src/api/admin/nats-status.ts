@@ -6,8 +6,8 @@ import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { NatsConnectionState } from '../../wire/documents/nats-connection.ts';
 import { readNatsConnection, writeNatsConnection } from '../../wire/documents/nats-connection.ts';
-import { SharedResults } from '../shared-results.ts';
-import { callAll } from './call-all.ts';
+import { SharedResults } from '../../std/shared-results.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 
 /** The timeout for each broker, in milliseconds. */
 const TIMEOUT_MS = 1000;

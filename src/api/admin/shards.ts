@@ -23,7 +23,7 @@ import {
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { succeeded } from '../../std/done.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { callAll } from './call-all.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { BrokerStatus } from './status.ts';
 
 /** The shards of the cluster, as their owners describe them. */

@@ -1,20 +1,20 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { mailboxTotals } from '../../broker/queries/mailbox-totals.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import type { RecentLatencies } from '../../obs/sliding-histogram.ts';
 import type { Clock } from '../../std/clock.ts';
-import { toHubError } from '../../std/errors.ts';
+import { whenSettled } from '../../std/done.ts';
 import type { Latency, StatsRequest, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, LatencySchema, StatsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { callAll } from './call-all.ts';
+import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 import { durabilityOf } from '../tasks/durability.ts';
 import type { ShardViews } from './shards.ts';
 import type { BrokerStatus } from './status.ts';
-import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 
 /** The fields that are summed over all brokers. */
 const SUMS = [
@@ -57,11 +57,7 @@ export class Stats {
     this.options = options;
     this.rpc = options.broker.router.defineBrokerRpc(
       scopedRpcMethodOf(Admin.method.stats),
-      ({ namespace }, done) =>
-        void this.local(namespace).then(
-          (response) => done(undefined, response),
-          (error: unknown) => done(toHubError(error), undefined),
-        ),
+      ({ namespace }, done) => whenSettled(this.local(namespace), done),
     );
   }
 

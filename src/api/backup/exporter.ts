@@ -3,8 +3,8 @@ import { z } from 'zod';
 import type { Codec } from '../../broker/rpc/method.ts';
 import { json, message, nothing } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
-import { promised } from '../../std/done.ts';
-import { HubError, invalid, toHubError } from '../../std/errors.ts';
+import { promised, whenSettled } from '../../std/done.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 import { writeCard } from '../../wire/documents/card-document.ts';
 import { writeControls } from '../../wire/documents/controls-document.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -57,26 +57,21 @@ export class Exporter {
   readonly #count: ShardRpc<undefined, number>;
 
   constructor(sources: BackupSources) {
-    const { router, shards } = sources.broker;
+    const { router } = sources.broker;
     const scanner = new ShardScanner(sources);
     this.#sources = sources;
     this.#scan = router.defineShardRpc(
       { name: 'ExportShard', request: POSITION, response: SHARD_PAGE },
       true,
-      (position, [shard], done) => {
-        scanner.page(shards.owner(shard!)!, position).then(
-          (page) => done(undefined, page),
-          (error: unknown) => done(toHubError(error), undefined),
-        );
-      },
+      (position, [owner], done) => whenSettled(scanner.page(owner, position), done),
     );
     this.#count = router.defineShardRpc(
       { name: 'CountBackupTasks', request: nothing, response: json('number of tasks', z.int()) },
       true,
-      (_request, served, done) =>
+      (_request, owners, done) =>
         done(
           undefined,
-          served.reduce((sum, shard) => sum + shards.owner(shard)!.state.tasks.count, 0),
+          owners.reduce((sum, { state }) => sum + state.tasks.count, 0),
         ),
     );
   }

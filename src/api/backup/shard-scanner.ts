@@ -8,7 +8,7 @@ import { promised, succeeded } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { BackupItem, ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { withoutPayloads } from '../../wire/native/task-record.ts';
-import { waitFor } from '../registry/wait-for.ts';
+import { waitFor } from '../../std/wait-for.ts';
 import type { ShardPosition } from './cursor.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { BackupSources } from './sources.ts';

@@ -1,13 +1,14 @@
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing, text } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { whenSettled } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Controls, StoredThrottle } from '../../wire/documents/controls-document.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { callAll } from '../admin/call-all.ts';
 import { withLimits, withPause } from './changes.ts';
 import { checkGlob, checkPausable, normalizeLimits } from './checks.ts';
 import type { ControlStore } from './control-store.ts';
@@ -33,12 +34,7 @@ export class MailboxControls {
     this.#clock = clock;
     this.#catchUp = broker.router.defineBrokerRpc(
       { name: 'ApplyControls', request: text, response: nothing },
-      (revision, done) => {
-        this.#reach(Number(revision)).then(
-          () => done(undefined, undefined),
-          (error: unknown) => done(toHubError(error), undefined),
-        );
-      },
+      (revision, done) => whenSettled(this.#reach(Number(revision)), done),
     );
   }
 
@@ -117,7 +113,7 @@ export class MailboxControls {
     }
   }
 
-  async #reach(revision: number): Promise<void> {
+  async #reach(revision: number): Promise<undefined> {
     if (this.#store.revision < revision) await this.#store.refresh();
     if (this.#store.revision < revision)
       throw new HubError('unavailable', 'the store returned a stale revision');

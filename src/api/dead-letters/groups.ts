@@ -10,7 +10,6 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { runSliced } from '../../std/slices.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { callOwnersOf } from '../mailbox-owners.ts';
 import type { GroupList } from './group-list.ts';
 import { groupListCodec, mergeGroups } from './group-list.ts';
 import { scanGroups } from './group-scan.ts';
@@ -34,8 +33,8 @@ export class DeadLetterGroups {
     this.rpc = broker.router.defineShardRpc(
       { name: 'ListDeadLetterGroups', request: scoped(text), response: groupListCodec },
       true,
-      (request, shards, done) => {
-        const indexes = shards.map((shard) => broker.shards.owner(shard)!.deadLetterIndex);
+      (request, owners, done) => {
+        const indexes = owners.map(({ deadLetterIndex }) => deadLetterIndex);
         const size = broker.shardMap.neverHadRules ? MAX_GROUPS : MAX_PARTIAL_GROUPS;
         runSliced(clock, scanGroups(indexes, request, size), done);
       },
@@ -51,7 +50,12 @@ export class DeadLetterGroups {
       caller.require({ verb: 'read', resource }, 'mailbox');
     requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<GroupList>>((done) =>
-      callOwnersOf(this.broker, mailbox, this.rpc, { namespace: names.namespace, request: mailbox }, done),
+      this.broker.migrations.callOwnersOf(
+        mailbox,
+        this.rpc,
+        { namespace: names.namespace, request: mailbox },
+        done,
+      ),
     );
     const merged = mergeGroups(responses.flatMap(({ groups }) => groups));
     const groups = merged.slice(0, MAX_GROUPS).map((group) => ({

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
-import { readParts } from '../../broker/queries/mailbox-scan.ts';
+import { readParts } from '../../broker/queries/scan.ts';
 import { ShardLoad } from '../../broker/queries/shard-load.ts';
 import type { RpcMethod } from '../../broker/rpc/method.ts';
 import { json, text } from '../../broker/rpc/method.ts';
@@ -13,7 +13,6 @@ import { noBrokerMessage } from '../../core/placement/pools.ts';
 import { promised } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { callOwnersOf } from '../mailbox-owners.ts';
 import { checkWorkerMailbox, maySeeCard } from '../registry/card-checks.ts';
 
 /** Finds the demand of a mailbox in the whole cluster, for the autoscalers of its workers. */
@@ -23,8 +22,8 @@ export class MailboxDemand {
 
   constructor(broker: Broker) {
     this.#broker = broker;
-    this.#rpc = broker.router.defineShardRpc(GET_LOADS, true, (mailbox, shards, done) => {
-      const loads = shards.map((shard) => new ShardLoad(broker.shards.owner(shard)!));
+    this.#rpc = broker.router.defineShardRpc(GET_LOADS, true, (mailbox, owners, done) => {
+      const loads = owners.map((owner) => new ShardLoad(owner));
       const throttles = broker.throttles();
       done(
         undefined,
@@ -42,7 +41,7 @@ export class MailboxDemand {
       caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
     requireFeature(broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<readonly PartitionLoad[]>>((done) =>
-      callOwnersOf(broker, mailbox, this.#rpc, mailbox, done),
+      broker.migrations.callOwnersOf(mailbox, this.#rpc, mailbox, done),
     );
     const { pool } = broker.shardMap.locate(mailbox);
     if (missingPools.includes(pool))

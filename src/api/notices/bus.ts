@@ -4,7 +4,7 @@ import { nothing } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
-import { callAll } from '../admin/call-all.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import { requireReady } from '../sessions/readiness.ts';
 import type { StreamSink, Translate } from '../sessions/subscription.ts';

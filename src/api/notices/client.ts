@@ -3,7 +3,7 @@ import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
 import type { Clock } from '../../std/clock.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { waitFor } from '../registry/wait-for.ts';
+import { waitFor } from '../../std/wait-for.ts';
 import type { StreamSink } from '../sessions/subscription.ts';
 import type { Notice } from './audience.ts';
 import type { ListenRequest, NoticeBusOptions } from './bus.ts';

@@ -1,9 +1,9 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { Codec } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
-import { toHubError } from '../../std/errors.ts';
-import { callAll } from '../admin/call-all.ts';
+import { whenSettled } from '../../std/done.ts';
 import { checkSize, envelope } from './envelope.ts';
 import { Multimap } from './multimap.ts';
 
@@ -29,12 +29,7 @@ export class Holders {
     this.#taskBytes = taskBytes;
     this.#rpc = broker.router.defineBrokerRpc(
       { name: 'ReportToHolder', request: envelope<Report>(), response: optionalBytes },
-      (report, done) => {
-        Promise.resolve(this.#handleLocally(report)).then(
-          (response) => done(undefined, response),
-          (error: unknown) => done(toHubError(error), undefined),
-        );
-      },
+      (report, done) => whenSettled(Promise.resolve(this.#handleLocally(report)), done),
     );
   }
 

@@ -1,12 +1,11 @@
 import type { Broker } from '../../broker/broker.ts';
-import { scanMailboxes } from '../../broker/queries/mailbox-scan.ts';
+import { scanMailboxes } from '../../broker/queries/scan.ts';
 import type { ShardLoad } from '../../broker/queries/shard-load.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { bareName } from '../../core/namespace.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { Clock } from '../../std/clock.ts';
-import { promised } from '../../std/done.ts';
-import { runSliced } from '../../std/slices.ts';
+import { awaitSliced } from '../../std/slices.ts';
 import { addAffected, emptyCounts } from './counts.ts';
 import type { Counts } from './messages.ts';
 
@@ -29,7 +28,7 @@ export async function countMailboxes(
     if (workers > 0 && (shardMap.neverHadRules || !isLaterPartition(mailboxes.name(id))))
       counts.totals.workers += workers;
   });
-  await promised<undefined>((done) => runSliced(clock, scan, done));
+  await awaitSliced(clock, scan);
   return byNamespace;
 }
 

@@ -1,9 +1,10 @@
+import { callAll } from '../../broker/rpc/call-all.ts';
 import type { BrokerResponse, BrokerRpc } from '../../broker/rpc/router.ts';
 import { poolsWithoutBrokers } from '../../broker/rpc/unavailable.ts';
 import { poolOf } from '../../core/placement/pools.ts';
 import type { Latency } from '../../obs/sliding-histogram.ts';
-import { toHubError } from '../../std/errors.ts';
-import { callAll } from '../admin/call-all.ts';
+import { whenSettled } from '../../std/done.ts';
+import { SharedResults } from '../../std/shared-results.ts';
 import { sumCounts } from './counts.ts';
 import { FLOW_WINDOW_MS, mergeFlows } from './flows.ts';
 import type { BrokerReport, FlowList } from './messages.ts';
@@ -11,7 +12,6 @@ import { REPORT_FLOWS, REPORT_OVERVIEW } from './messages.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { Reporter } from './reporter.ts';
 import { mergeSamples } from './samples.ts';
-import { SharedResults } from '../shared-results.ts';
 
 /** How long the callers of one namespace share a result, in milliseconds. */
 const OVERVIEW_MAX_AGE_MS = 500;
@@ -43,13 +43,8 @@ export class ClusterOverview {
     this.#broker = broker;
     this.#overviews = new SharedResults(clock, OVERVIEW_MAX_AGE_MS);
     this.#flows = new SharedResults(clock, FLOWS_MAX_AGE_MS);
-    this.#overviewRpc = broker.router.defineBrokerRpc(
-      REPORT_OVERVIEW,
-      (namespace, done) =>
-        void reporter.overview(namespace).then(
-          (report) => done(undefined, report),
-          (error: unknown) => done(toHubError(error), undefined),
-        ),
+    this.#overviewRpc = broker.router.defineBrokerRpc(REPORT_OVERVIEW, (namespace, done) =>
+      whenSettled(reporter.overview(namespace), done),
     );
     this.#flowsRpc = broker.router.defineBrokerRpc(REPORT_FLOWS, (namespace, done) =>
       done(undefined, reporter.flows(namespace)),

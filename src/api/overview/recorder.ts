@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts';
-import { scanMailboxes } from '../../broker/queries/mailbox-scan.ts';
+import { scanMailboxes } from '../../broker/queries/scan.ts';
 import type { ShardLoad } from '../../broker/queries/shard-load.ts';
 import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import type { RecentLatencies } from '../../obs/sliding-histogram.ts';

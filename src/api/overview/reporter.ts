@@ -1,6 +1,6 @@
 import { ShardLoads } from '../../broker/queries/shard-load.ts';
 import { bareName, DEFAULT_NAMESPACE } from '../../core/namespace.ts';
-import { SharedResults } from '../shared-results.ts';
+import { SharedResults } from '../../std/shared-results.ts';
 import { addAffected, emptyCounts, sumCounts } from './counts.ts';
 import { countMailboxes } from './mailbox-counter.ts';
 import type { BrokerReport, Counts, FlowList } from './messages.ts';

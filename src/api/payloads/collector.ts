@@ -4,8 +4,8 @@ import { PayloadReferences } from '../../broker/payloads/references.ts';
 import { json } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import { promised } from '../../std/done.ts';
-import { messageOf, toHubError } from '../../std/errors.ts';
+import { promised, whenSettled } from '../../std/done.ts';
+import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { keptByHistory } from './history-markers.ts';
 import { MIN_SCANS, SCOPES, UploadLedger } from './ledger.ts';
@@ -77,13 +77,10 @@ export class Collector {
     const { broker, clock } = options;
     this.#options = options;
     this.#store = store;
-    this.#references = new PayloadReferences(broker, clock);
-    this.#rpc = broker.router.defineShardRpc(UPDATE_LEDGER, true, (request, _shards, done) => {
-      this.#handle(this.#term()!, request).then(
-        (response) => done(undefined, response),
-        (error: unknown) => done(toHubError(error), undefined),
-      );
-    });
+    this.#references = new PayloadReferences(broker.router, clock);
+    this.#rpc = broker.router.defineShardRpc(UPDATE_LEDGER, true, (request, _owners, done) =>
+      whenSettled(this.#handle(this.#term()!, request), done),
+    );
     broker.watch((phase) => {
       if (phase === 'stopped') this.#timer?.cancel();
       else if (!this.#timer) this.#schedule();

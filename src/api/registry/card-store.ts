@@ -12,7 +12,7 @@ import type { StoredCard } from '../../wire/documents/card-document.ts';
 import { readCard, writeCard } from '../../wire/documents/card-document.ts';
 import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
-import { waitFor } from './wait-for.ts';
+import { waitFor } from '../../std/wait-for.ts';
 
 const MIB = 2 ** 20;
 /** The size of all cards, and of those in one namespace other than the default one. */

@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { readParts } from '../../broker/queries/mailbox-scan.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import { readParts } from '../../broker/queries/scan.ts';
 import type { MailboxLoad } from '../../broker/queries/shard-load.ts';
 import { mergeLoads, ShardLoad } from '../../broker/queries/shard-load.ts';
 import { message } from '../../broker/rpc/method.ts';
@@ -9,7 +10,6 @@ import type { Sliced } from '../../std/slices.ts';
 import { runSliced } from '../../std/slices.ts';
 import type { CardView, ListCardsResponse } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { ListCardsResponseSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
-import { countAtOwners } from '../mailbox-owners.ts';
 
 /** How many mailboxes are counted per slice. Each may have hundreds of partitions in each shard. */
 const SLICE = 100;
@@ -24,8 +24,8 @@ export class MailboxCounts {
     this.#broker = broker;
     const codec = message(ListCardsResponseSchema);
     const method = { name: 'CountMailboxes', request: codec, response: codec };
-    this.#rpc = broker.router.defineShardRpc(method, true, ({ views }, shards, done) =>
-      runSliced(broker.router.options.clock, this.#countLocally(views, shards), done),
+    this.#rpc = broker.router.defineShardRpc(method, true, ({ views }, owners, done) =>
+      runSliced(broker.router.options.clock, this.#countLocally(views, owners), done),
     );
   }
 
@@ -33,7 +33,7 @@ export class MailboxCounts {
   async of(mailboxes: readonly string[]): Promise<Pick<ListCardsResponse, 'views' | 'missingPools'>> {
     if (mailboxes.length === 0) return { views: [], missingPools: [] };
     const request = create(ListCardsResponseSchema, { views: mailboxes.map((mailbox) => ({ mailbox })) });
-    const { responses, missingPools } = await countAtOwners(this.#broker, this.#rpc, request);
+    const { responses, missingPools } = await this.#broker.migrations.countAtOwners(this.#rpc, request);
     const views = request.views.map((view, index) =>
       withLoads(
         view,
@@ -43,9 +43,8 @@ export class MailboxCounts {
     return { views, missingPools };
   }
 
-  *#countLocally(views: readonly CardView[], shards: readonly number[]): Sliced<ListCardsResponse> {
+  *#countLocally(views: readonly CardView[], owners: readonly Owner[]): Sliced<ListCardsResponse> {
     const { shardMap } = this.#broker;
-    const owners = shards.map((shard) => this.#broker.shards.owner(shard)!);
     const counted: CardView[] = [];
     for (let from = 0; from < views.length; from += SLICE) {
       if (from > 0) yield;

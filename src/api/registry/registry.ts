@@ -16,12 +16,12 @@ import {
   PutCardResponseSchema,
 } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { Page } from '../page.ts';
+import { Page } from '../../broker/queries/page.ts';
 import { checkCard, checkCardMailbox, maySeeCard } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
 import type { KnownMailboxes } from './known-mailboxes.ts';
 import type { MailboxCounts } from './mailbox-counts.ts';
-import { waitFor } from './wait-for.ts';
+import { waitFor } from '../../std/wait-for.ts';
 
 /** A page ends when its cards have this many bytes. */
 const PAGE_BYTES = 1024 * 1024;

@@ -14,7 +14,7 @@ import type { RecordParts } from '../../wire/native/task-record.ts';
 import { decodeRecord } from '../../wire/native/task-record.ts';
 import { END_STATES, endedState, isUnfinished } from '../../wire/native/task-state.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { pageSize } from '../page.ts';
+import { pageSize } from '../../broker/queries/page.ts';
 import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
 import { readablePage } from './readable-page.ts';

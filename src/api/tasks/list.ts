@@ -1,22 +1,27 @@
 import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
-import { fieldsOf } from '../../broker/owner/tasks/task-fields.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import type { Done } from '../../std/done.ts';
-import { promised } from '../../std/done.ts';
-import { completeView } from '../../broker/tasks/task-content.ts';
+import { fieldsOf } from '../../broker/owner/tasks/task-fields.ts';
+import { pageSize } from '../../broker/queries/page.ts';
+import { scanTasks } from '../../broker/queries/scan.ts';
 import type { Codec, RpcMethod, Scoped } from '../../broker/rpc/method.ts';
 import { message, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
-import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
+import { completeView } from '../../broker/tasks/task-content.ts';
+import { stateOf, viewSlot } from '../../broker/tasks/views.ts';
 import { checkGroupKey } from '../../core/dead-letter-group.ts';
-import { parsePartition } from '../../core/placement/rules.ts';
-import { checkQualified, isIn } from '../../core/namespace.ts';
 import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified, isIn } from '../../core/namespace.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
+import { promised } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
+import { runSliced } from '../../std/slices.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { ListTasksRequest, ListTasksResponse, TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
@@ -26,12 +31,8 @@ import {
   TaskStateSchema,
   TaskViewSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { UNFINISHED_STATES } from '../../wire/native/task-state.ts';
-import type { Caller } from '../../auth/access-control.ts';
-import { callOwnersOf } from '../mailbox-owners.ts';
-import { pageSize } from '../page.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { redact } from './lookup.ts';
 import type { PageOfShards } from './partial-pages.ts';
 import { fillPage, mergePages } from './partial-pages.ts';
@@ -55,8 +56,8 @@ export class TaskList {
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
-    this.rpc = broker.router.defineShardRpc(LIST_RPC, true, (request, shards, done) =>
-      this.local(request, shards, done),
+    this.rpc = broker.router.defineShardRpc(LIST_RPC, true, (request, owners, done) =>
+      this.local(request, owners, done),
     );
   }
 
@@ -101,8 +102,7 @@ export class TaskList {
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
       else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
     }
-    callOwnersOf(
-      broker,
+    broker.migrations.callOwnersOf(
       mailbox,
       rpc,
       { namespace: names.namespace, request: { ...request, pageToken: position } },
@@ -123,7 +123,7 @@ export class TaskList {
 
   private local(
     { namespace, request }: Scoped<ListTasksRequest>,
-    shards: readonly number[],
+    served: readonly Owner[],
     done: Done<PartialPage>,
   ): void {
     const { broker, clock } = this;
@@ -131,7 +131,7 @@ export class TaskList {
     const after = parseToken(request.pageToken);
     const now = clock.now();
     const states = new Set(request.states);
-    const owners = shards.filter((shard) => shard >= after.shard).map((shard) => broker.shards.owner(shard)!);
+    const owners = served.filter(({ shard }) => shard >= after.shard);
     const found: (Position & { readonly owner: Owner; readonly slot: number; readonly tag: number })[] = [];
     /** Tasks after this position belong to a later page. */
     let last: Position | undefined;
@@ -158,16 +158,16 @@ export class TaskList {
         return false;
       return request.requester === '' || fieldsOf(owner.state, slot).requester === request.requester;
     };
-    const visit = (owner: Owner, slot: number): boolean => {
-      // The page is full, and tasks of later shards come after it.
-      if (found.length > size && owner.shard > found.at(-1)!.shard) return false;
-      if (!wanted(owner, slot)) return true;
+    // The tasks of later shards come after a full page.
+    const isFull = ({ shard }: Owner): boolean => found.length > size && shard > found.at(-1)!.shard;
+    const visit = (owner: Owner, slot: number): void => {
+      if (!wanted(owner, slot)) return;
       const { order, tag } = owner.state.tasks;
       found.push({ shard: owner.shard, order: order[slot]!, owner, slot, tag: tag[slot]! });
       if (found.length > 4 * (size + 1)) trim();
-      return true;
     };
-    scanTasks({ owners }, clock, visit, () => {
+    runSliced(clock, scanTasks(owners, visit, isFull), (error, _ended) => {
+      if (error) return done(error, undefined);
       trim();
       const rowOf = async ({
         shard,

@@ -5,7 +5,7 @@ import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/age
 import { SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { pageSize } from '../page.ts';
+import { pageSize } from '../../broker/queries/page.ts';
 
 /** The size of the pages that are read from the index. */
 const INDEX_PAGE_SIZE = 1000;

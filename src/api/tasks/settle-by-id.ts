@@ -1,3 +1,11 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { PendingTransition } from '../../broker/owner/log/uncommitted.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import { recipientOf } from '../../broker/owner/tasks/task-fields.ts';
+import type { Codec, Scoped } from '../../broker/rpc/method.ts';
+import { nothing, scoped, text } from '../../broker/rpc/method.ts';
+import type { BrokerRpc, ShardRpc } from '../../broker/rpc/router.ts';
 import type { DeliveryLocation } from '../../broker/tasks/settle-by-id.ts';
 import {
   settleById,
@@ -6,23 +14,18 @@ import {
   findDelivery,
   requesterOf,
 } from '../../broker/tasks/settle-by-id.ts';
-import type { Broker } from '../../broker/broker.ts';
-import { recipientOf } from '../../broker/owner/tasks/task-fields.ts';
-import { Presence, TaskRpc } from '../../broker/tasks/task-rpc.ts';
 import type { TaskCall, TaskResponse } from '../../broker/tasks/task-rpc.ts';
-import type { Owner } from '../../broker/owner/owner.ts';
-import { PendingTransition } from '../../broker/owner/log/uncommitted.ts';
-import type { Done } from '../../std/done.ts';
-import type { Codec, Scoped } from '../../broker/rpc/method.ts';
-import { nothing, scoped, text } from '../../broker/rpc/method.ts';
-import type { BrokerRpc, ShardRpc } from '../../broker/rpc/router.ts';
+import { Presence, TaskRpc } from '../../broker/tasks/task-rpc.ts';
+import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import { qualified } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
-import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
+import type { Done } from '../../std/done.ts';
+import { onValue, promised } from '../../std/done.ts';
 import { HubError, limitReached, toHubError } from '../../std/errors.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
 import {
   resultPayloadOf,
   nativeProgress,
@@ -31,10 +34,7 @@ import {
   readProgress,
   readResult,
 } from '../../wire/eventbus/reports.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
-import type { Caller } from '../../auth/access-control.ts';
-import { onValue, promised } from '../../std/done.ts';
-import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
+import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import type { Subscriptions } from '../sessions/subscriptions.ts';
 
 /** The timeout for broadcasting the result of an unknown task to the other brokers, in milliseconds. */
@@ -86,7 +86,7 @@ export class SettleById {
     this.resultRpc = router.defineShardRpc(
       { name: 'ReportResult', request: reportCodec(readResult), response: statusCodec },
       false,
-      (request, _shards, done) => this.applyResult(broker.servedHere(request.mailbox), request, done),
+      (request, _owners, done) => this.applyResult(broker.servedHere(request.mailbox), request, done),
     );
     this.movedResultRpc = new TaskRpc(
       router,
@@ -102,20 +102,12 @@ export class SettleById {
     this.progressRpc = router.defineShardRpc(
       { name: 'ReportProgress', request: reportCodec(readProgress), response: statusCodec },
       false,
-      (request, _shards, done) => done(undefined, this.applyProgress(request)),
+      (request, _owners, done) => done(undefined, this.applyProgress(request)),
     );
     this.locateRpc = router.defineShardRpc(
       { name: 'AwaitedIn', request: scoped(text), response: locationCodec },
       true,
-      ({ namespace, request: id }, shards, done) =>
-        done(
-          undefined,
-          findDelivery(
-            shards.flatMap((shard) => broker.shards.owner(shard) ?? []),
-            namespace,
-            id,
-          ),
-        ),
+      ({ namespace, request: id }, owners, done) => done(undefined, findDelivery(owners, namespace, id)),
     );
     this.broadcastRpc = router.defineBrokerRpc(
       { name: 'ResultForAll', request: scoped(bytesCodec), response: nothing },

@@ -2,7 +2,9 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
 import { addresseeOf, offloadedPayloadBytes } from '../../broker/owner/tasks/task-fields.ts';
+import { pageSize } from '../../broker/queries/page.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { message, scoped } from '../../broker/rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../broker/rpc/router.ts';
@@ -14,8 +16,8 @@ import { checkQualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { promised } from '../../std/done.ts';
-import { runSliced } from '../../std/slices.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
+import { runSliced } from '../../std/slices.ts';
 import type { SearchTasksRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   SearchTasksRequestSchema,
@@ -24,8 +26,6 @@ import {
   WaitCause,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { callOwnersOf } from '../mailbox-owners.ts';
-import { pageSize } from '../page.ts';
 import { maySeeDetails, redact } from './lookup.ts';
 import { fillPage, mergePages } from './partial-pages.ts';
 import { requireListAccess, requireSearchAccess } from './task-access.ts';
@@ -50,7 +50,7 @@ export class UnfinishedTasks {
     this.rpc = broker.router.defineShardRpc(
       { name: 'SearchUnfinished', request: scoped(message(SearchTasksRequestSchema)), response: partCodec },
       true,
-      (request, shards, done) => this.local(request, shards, done),
+      (request, owners, done) => this.local(request, owners, done),
     );
   }
 
@@ -68,8 +68,7 @@ export class UnfinishedTasks {
     if (qualified.text !== '') requireSearchAccess(caller, qualified);
     requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<Part>>((done) =>
-      callOwnersOf(
-        this.broker,
+      this.broker.migrations.callOwnersOf(
         qualified.mailbox,
         this.rpc,
         { namespace: names.namespace, request: qualified },
@@ -88,10 +87,9 @@ export class UnfinishedTasks {
     return { tasks, nextPageToken: until ? tokenOf(until) : '', missingPools, partlySearched };
   }
 
-  private local(search: Scoped<SearchTasksRequest>, shards: readonly number[], done: Done<Part>): void {
+  private local(search: Scoped<SearchTasksRequest>, owners: readonly Owner[], done: Done<Part>): void {
     const size = pageSize(search.request.pageSize);
     const after = parseToken(search.request.pageToken);
-    const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
     const hasText = search.request.text !== '';
     const limit = hasText ? MAX_TEXT_CANDIDATES : size + 1;
     const scan = new NewestTasks({ ...search, after, limit }, this.clock).scan(owners);

@@ -1,9 +1,11 @@
 import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { rpcMethodOf } from '../../broker/rpc/method.ts';
 import type { ShardRpc } from '../../broker/rpc/router.ts';
-import { bareName, checkQualified } from '../../core/namespace.ts';
 import { parseMailbox } from '../../core/mailbox-name.ts';
+import { bareName, checkQualified } from '../../core/namespace.ts';
+import { promised } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type {
   TaskEvent,
@@ -15,8 +17,6 @@ import {
   WatchTasksRequestSchema,
   WatchTasksResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Caller } from '../../auth/access-control.ts';
-import { promised } from '../../std/done.ts';
 import { mayReadOutput } from './output-access.ts';
 
 /** Reads the task events of a mailbox from the owners of its partitions. */
@@ -29,7 +29,7 @@ export class TaskWatch {
     this.rpc = broker.router.defineShardRpc(
       rpcMethodOf(BrokerDescriptor.method.watchTasks),
       true,
-      (request, [shard], done) => done(undefined, broker.shards.owner(shard!)!.watchBuffer.read(request)),
+      (request, [owner], done) => done(undefined, owner.watchBuffer.read(request)),
     );
   }
 

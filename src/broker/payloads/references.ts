@@ -1,6 +1,5 @@
 import { z } from 'zod';
-import type { ShardState } from '../../core/shard/state.ts';
-import { Kind, State } from '../../core/shard/task-table.ts';
+import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import type { Sliced } from '../../std/slices.ts';
@@ -11,13 +10,12 @@ import { readTaskRecord } from '../../wire/native/task-record.ts';
 import { entryBody, entryBodyStart, entryKind, entryLength } from '../../wire/records/entry.ts';
 import { readMoved } from '../../wire/records/moved-entry.ts';
 import { readTreeMessage } from '../../wire/records/tree-message.ts';
-import type { Broker } from '../broker.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
+import type { Owner } from '../owner/owner.ts';
+import { scanTasks } from '../queries/scan.ts';
 import { json, nothing } from '../rpc/method.ts';
-import type { ShardRpc } from '../rpc/router.ts';
+import type { Router, ShardRpc } from '../rpc/router.ts';
 
-/** How many slots are scanned before the event loop gets a turn. */
-const SLICE_SLOTS = 10_000;
 /** Responses have only the random end of each id. A collision merely delays a deletion. */
 const SUFFIX_LENGTH = 12;
 
@@ -31,12 +29,11 @@ const FIND_REFERENCES = {
 export class PayloadReferences {
   readonly #rpc: ShardRpc<undefined, string[]>;
 
-  constructor({ router, shards }: Pick<Broker, 'router' | 'shards'>, clock: Clock) {
-    this.#rpc = router.defineShardRpc(FIND_REFERENCES, true, (_request, served, done) => {
-      const owners = served.map((shard) => shards.owner(shard)!);
+  constructor(router: Router, clock: Clock) {
+    this.#rpc = router.defineShardRpc(FIND_REFERENCES, true, (_request, owners, done) => {
       waitForAllEnds(owners, (error) => {
         if (error) done(error, undefined);
-        else runSliced(clock, scan(owners.map(({ state }) => state)), done);
+        else runSliced(clock, scan(owners), done);
       });
     });
   }
@@ -54,17 +51,17 @@ export class PayloadReferences {
   }
 }
 
-function* scan(states: readonly ShardState[]): Sliced<string[]> {
+function* scan(owners: readonly Owner[]): Sliced<string[]> {
   const suffixes = new Set<string>();
   const add = (ref: PayloadRef | undefined): void => {
     if (ref) suffixes.add(ref.id.slice(-SUFFIX_LENGTH));
   };
-  for (const { tasks, batches, outbox, records } of states) {
-    for (let slot = 0; slot < tasks.end; slot++) {
-      if (slot % SLICE_SLOTS === 0) yield;
-      if (tasks.state[slot] !== State.free)
-        add(refOfEntry(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
-    }
+  for (const owner of owners) {
+    const { tasks, batches, outbox, records } = owner.state;
+    yield* scanTasks([owner], (_owner, slot) =>
+      add(refOfEntry(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!)),
+    );
+    yield;
     for (let shard = 0; shard < outbox.shards; shard++)
       for (const { entry } of outbox.pending(shard)) add(refOfEntry(entry, 0));
     for (const { bytes } of records.values()) add(payloadRefIn(readTaskRecord(bytes).result));

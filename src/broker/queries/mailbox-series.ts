@@ -14,7 +14,7 @@ import { TopList } from '../../std/collections/top-list.ts';
 import type { Glob } from '../../std/glob.ts';
 import type { Sliced } from '../../std/slices.ts';
 import type { Owner } from '../owner/owner.ts';
-import { scanMailboxes } from './mailbox-scan.ts';
+import { scanMailboxes } from './scan.ts';
 import type { ShardLoad } from './shard-load.ts';
 
 /**

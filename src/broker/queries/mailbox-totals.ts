@@ -1,10 +1,9 @@
 import { TREE_MESSAGES_MAILBOX } from '../../core/namespace.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
-import { promised } from '../../std/done.ts';
-import { runSliced } from '../../std/slices.ts';
+import { awaitSliced } from '../../std/slices.ts';
 import type { Owner } from '../owner/owner.ts';
-import { scanMailboxes } from './mailbox-scan.ts';
+import { scanMailboxes, scanOwners } from './scan.ts';
 import type { ShardLoad } from './shard-load.ts';
 
 /** Totals over all mailboxes of a broker. */
@@ -27,14 +26,6 @@ export interface MailboxTotals {
 }
 
 type TickClock = Pick<Clock, 'now' | 'soon'>;
-
-/** Yields one owner per event loop tick, because counting blocks delivery and runs every few seconds. */
-async function* onePerTick(owners: readonly Owner[], clock: TickClock): AsyncGenerator<Owner> {
-  for (const owner of [...owners]) {
-    await new Promise<void>((resolve) => clock.soon(resolve));
-    yield owner;
-  }
-}
 
 /** Computes the totals over the mailboxes of these owners, in one namespace or in all. */
 export async function mailboxTotals(
@@ -59,7 +50,7 @@ export async function mailboxTotals(
   const scan = scanMailboxes(owners, (load, id) => {
     if (namespace === undefined || load.mailboxes.namespace(id) === namespace) addMailbox(sum, load, id, now);
   });
-  await promised<undefined>((done) => runSliced(clock, scan, done));
+  await awaitSliced(clock, scan);
   return sum;
 }
 
@@ -90,7 +81,7 @@ export async function oldestHeld(
   labelOf: (type: string) => string,
 ): Promise<ReadonlyMap<string, number>> {
   const oldest = new Map<string, number>();
-  for await (const { state, leaseTable } of onePerTick(owners, clock)) {
+  const scan = scanOwners(owners, ({ state, leaseTable }) => {
     const { tasks, types } = state;
     const since = new Map<number, number>();
     leaseTable.forEach((slot) => {
@@ -102,7 +93,8 @@ export async function oldestHeld(
       const label = labelOf(types.text(type));
       oldest.set(label, Math.max((clock.now() - at) / 1000, oldest.get(label) ?? 0));
     }
-  }
+  });
+  await awaitSliced(clock, scan);
   return oldest;
 }
 
@@ -118,7 +110,7 @@ export interface AttachmentTotals {
 /** Counts the attachments to all mailboxes of these owners. */
 export async function attached(owners: readonly Owner[], clock: TickClock): Promise<AttachmentTotals> {
   const sum: AttachmentTotals = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
-  for await (const { subscriptions } of onePerTick(owners, clock)) {
+  const scan = scanOwners(owners, ({ subscriptions }) => {
     subscriptions.forEach(({ listener, inFlight, free }) => {
       if (listener) sum.listeners++;
       else {
@@ -127,6 +119,7 @@ export async function attached(owners: readonly Owner[], clock: TickClock): Prom
         sum.freeCredit += free;
       }
     });
-  }
+  });
+  await awaitSliced(clock, scan);
   return sum;
 }

@@ -1,17 +1,23 @@
 import { z } from 'zod';
 import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import type { Owner } from '../owner/owner.ts';
+import type { Done } from '../../std/done.ts';
+import { onValue, promised } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
+import type { Owner } from '../owner/owner.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { PartialResponses, Router, ShardRpc } from '../rpc/router.ts';
 import { baseOf } from '../tasks/views.ts';
-import { readParts } from './mailbox-scan.ts';
+import { readParts } from './scan.ts';
 import { ShardLoad } from './shard-load.ts';
 
 /** The polling interval during a migration, in milliseconds. */
 const POLL_MS = 20;
+/** How long an operation that must not miss a task waits for a migration, and how long a count does, in milliseconds. */
+const EXACT_WAIT_MS = 3000;
+const COUNT_WAIT_MS = 1000;
 
 /** What some shards are migrating. If several brokers respond, the highest value counts. */
 const Moving = { nothing: 0, otherMailboxes: 1, theMailbox: 2 } as const;
@@ -30,8 +36,8 @@ const GET_MIGRATIONS: RpcMethod<Question, number> = {
 };
 
 /**
- * Waits for the migration that follows a change of the placement rules. Shards answer a query at different times, so the
- * query would miss or repeat the tasks that move meanwhile.
+ * Sends queries to the owners once the migration after a change of the placement rules has ended. Shards answer at
+ * different times, so a query would miss or repeat the tasks that move meanwhile.
  */
 export class Migrations {
   private readonly router: Router;
@@ -40,11 +46,10 @@ export class Migrations {
   /** The version of the rules whose migration is known to have ended. */
   private settledVersion = 0;
 
-  constructor(router: Router, shardMap: ShardMap, ownerOf: (shard: number) => Owner | undefined) {
+  constructor(router: Router, shardMap: ShardMap) {
     this.router = router;
     this.shardMap = shardMap;
-    this.rpc = router.defineShardRpc(GET_MIGRATIONS, true, ({ version, mailbox }, shards, done) => {
-      const owners = shards.map((shard) => ownerOf(shard)!);
+    this.rpc = router.defineShardRpc(GET_MIGRATIONS, true, ({ version, mailbox }, owners, done) => {
       waitForAllEnds(owners, (error) => {
         if (error) done(error, undefined);
         else if (version !== this.version) done(undefined, Moving.theMailbox);
@@ -53,16 +58,63 @@ export class Migrations {
     });
   }
 
-  /** The version of the placement rules. A query is stale if that has changed since {@link waitFor}. */
+  /** The version of the placement rules. A query is stale if the version has changed since the query began. */
   get version(): number {
     return this.shardMap.layout.rules.version;
   }
 
   /**
-   * Waits until no task of the mailbox, or of any mailbox if it is '', is migrating. `done` gets false if that takes
-   * longer than `timeoutMs`. Usually calls `done` at once.
+   * Calls the owners of all shards that may hold tasks of the qualified mailbox, or of any mailbox if it is ''. The error
+   * is `unavailable` while such tasks keep migrating.
    */
-  waitFor(mailbox: string, timeoutMs: number, done: (hasEnded: boolean) => void): void {
+  callOwnersOf<Request, Response>(
+    mailbox: string,
+    rpc: ShardRpc<Request, Response>,
+    request: Request,
+    done: Done<PartialResponses<Response>>,
+  ): void {
+    const call = (): void => {
+      const { version, shardMap } = this;
+      const respond = onValue<PartialResponses<Response>>(done, (responses) =>
+        version === this.version
+          ? done(undefined, responses)
+          : this.callOwnersOf(mailbox, rpc, request, done),
+      );
+      // If a mailbox has moved or is partitioned, its tasks may be in any shard.
+      if (mailbox === '' || !shardMap.neverHadRules) return rpc.callAvailable(request, respond);
+      rpc.call(
+        shardMap.shardOf(mailbox),
+        request,
+        onValue(done, (response) => respond(undefined, { responses: [response], missingPools: [] })),
+      );
+    };
+    this.afterMigration(mailbox, onValue(done, call));
+  }
+
+  /** Calls all owners for counts. A long migration only delays the call, because operators watch the counts meanwhile. */
+  async countAtOwners<Request, Response>(
+    rpc: ShardRpc<Request, Response>,
+    request: Request,
+  ): Promise<PartialResponses<Response>> {
+    for (;;) {
+      await new Promise((resolve) => this.waitFor('', COUNT_WAIT_MS, resolve));
+      const { version } = this;
+      const responses = await promised<PartialResponses<Response>>((done) =>
+        rpc.callAvailable(request, done),
+      );
+      if (version === this.version) return responses;
+    }
+  }
+
+  /** Waits until no task of the mailbox, or of any mailbox if it is '', is migrating. The error is `unavailable`. */
+  afterMigration(mailbox: string, done: Done<undefined>): void {
+    this.waitFor(mailbox, EXACT_WAIT_MS, (hasEnded) =>
+      hasEnded ? done(undefined, undefined) : done(stillMigrating(), undefined),
+    );
+  }
+
+  /** `done` gets false if tasks are still migrating after `timeoutMs`. Usually calls `done` at once. */
+  private waitFor(mailbox: string, timeoutMs: number, done: (hasEnded: boolean) => void): void {
     if (this.version === this.settledVersion) return done(true);
     const { clock } = this.router.options;
     const deadline = clock.elapsed() + timeoutMs;
@@ -99,4 +151,9 @@ export class Migrations {
       owner.state.outbox.has((message) => baseOf(message.mailbox) === base);
     return isAffected ? Moving.theMailbox : Moving.otherMailboxes;
   }
+}
+
+function stillMigrating(): HubError {
+  const message = 'new placement rules are moving tasks to other shards, so some would be missed; try again';
+  return new HubError('unavailable', message, { retryAfterMs: 1000 });
 }

@@ -3,9 +3,10 @@ import type { Peers } from '../../cluster/peers.ts';
 import { poolOf } from '../../core/placement/pools.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
+import type { Done } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { readShardMessage, writeShardMessage } from '../../wire/peer/shard-rpc.ts';
-import type { Done } from '../../std/done.ts';
+import type { Owner } from '../owner/owner.ts';
 import type { RpcMethod } from './method.ts';
 import { poolsWithoutBrokers, shardUnavailable } from './unavailable.ts';
 
@@ -27,14 +28,14 @@ export interface RouterOptions {
   readonly shards: {
     readonly count: number;
     /** The local owner of the shard. A new owner is a new object. */
-    owner(shard: number): object | undefined;
+    owner(shard: number): Owner | undefined;
   };
 }
 
-/** Handles an RPC for shards that this broker serves. `done` is called once. */
+/** Handles an RPC at the local owners of its shards. `done` is called once. */
 export type ShardRpcHandler<Request, Response> = (
   request: Request,
-  shards: readonly number[],
+  owners: readonly [Owner, ...Owner[]],
   done: Done<Response>,
 ) => void;
 
@@ -229,7 +230,7 @@ export class Router {
 class LocalCall implements PendingCall {
   private readonly router: Router;
   private readonly idempotent: boolean;
-  private served: (readonly [shard: number, owner: object])[] = [];
+  private served: readonly Owner[] = [];
   private lost = (): void => {};
 
   constructor(router: Router, idempotent: boolean) {
@@ -246,12 +247,9 @@ class LocalCall implements PendingCall {
     const { router, idempotent } = this;
     const { shards: local, peers } = router.options;
     const nothing = { covered: [], response: undefined };
-    this.served = shards.flatMap((shard) => {
-      const owner = local.owner(shard);
-      return owner ? [[shard, owner] as const] : [];
-    });
-    if (this.served.length === 0) return done(undefined, nothing);
-    const covered = this.served.map(([shard]) => shard);
+    this.served = shards.flatMap((shard) => local.owner(shard) ?? []);
+    if (!hasItems(this.served)) return done(undefined, nothing);
+    const covered = this.served.map(({ shard }) => shard);
     let open = true;
     const close = (): boolean => {
       const was = open;
@@ -265,7 +263,7 @@ class LocalCall implements PendingCall {
       else done(outcomeUnknown(`shard ${covered[0]} was taken over meanwhile`), undefined);
     };
     try {
-      handler(request, covered, (error, response) => {
+      handler(request, this.served, (error, response) => {
         if (!close()) return;
         if (error) done(error, undefined);
         else if (idempotent && !this.serves()) done(undefined, nothing);
@@ -283,7 +281,7 @@ class LocalCall implements PendingCall {
 
   private serves(): boolean {
     const { shards } = this.router.options;
-    return this.served.every(([shard, owner]) => shards.owner(shard) === owner);
+    return this.served.every((owner) => shards.owner(owner.shard) === owner);
   }
 }
 
@@ -458,6 +456,10 @@ class Broadcast<Response> implements PendingCall {
     this.router.unwatch(this);
     this.done(this.responses.sort((a, b) => (a.broker < b.broker ? -1 : 1)));
   }
+}
+
+function hasItems<T>(list: readonly T[]): list is readonly [T, ...T[]] {
+  return list.length > 0;
 }
 
 function respondOnError(respond: (error: HubError, none: Uint8Array) => void, action: () => void): void {

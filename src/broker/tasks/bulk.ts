@@ -1,12 +1,14 @@
-import { checkQualified } from '../../core/namespace.ts';
 import { deadMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified } from '../../core/namespace.ts';
 import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
+import { runSliced } from '../../std/slices.ts';
 import type { Broker } from '../broker.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
-import { findTaskIn, scanTasks } from './views.ts';
+import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { scanTasks } from '../queries/scan.ts';
+import { findTaskIn } from './views.ts';
 
 /** Number of tasks that one step changes before it yields. */
 const BATCH_SIZE = 5000;
@@ -113,12 +115,10 @@ function applyToMatching(
     const name = mailboxes.name(tasks.mailbox[slot]!);
     return name === mailbox || (name.startsWith(replyQueuePrefix) && mailbox.startsWith('reply:'));
   };
-  const visit = (_owner: Owner, slot: number): boolean => {
-    if (!isHere(slot) || tasks.state[slot] === State.leased) return true;
-    if (ids.size === 0 ? tasks.kind[slot] === Kind.schedule : !ids.has(fieldsOf(owner.state, slot).id))
-      return true;
-    found.push({ slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
-    return true;
+  const visit = (_owner: Owner, slot: number): void => {
+    if (!isHere(slot) || tasks.state[slot] === State.leased) return;
+    if (ids.size === 0 ? tasks.kind[slot] !== Kind.schedule : ids.has(fieldsOf(state, slot).id))
+      found.push({ slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
   };
   const applyToFound = (): void => {
     found.sort((a, b) => a.order - b.order);
@@ -137,7 +137,10 @@ function applyToMatching(
   };
   // Results are not indexed by the id of their task, so scan all of them.
   if (ids.size === 0 || mailbox.startsWith('reply:')) {
-    return scanTasks({ owners: [owner] }, clock, visit, applyToFound);
+    return runSliced(clock, scanTasks([owner], visit), (error, _ended) => {
+      if (error) throw error;
+      applyToFound();
+    });
   }
   for (const id of ids) {
     const known = findTaskIn([owner], mailbox, id);

@@ -1,18 +1,12 @@
 import type { Clock } from '../../std/clock.ts';
-import { HubError } from '../../std/errors.ts';
 import type { Done } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 
 /** Number of words in the hash of a task's id. */
 const WORDS = 4;
-
-/** The part of an owner that checks whether ids are known. */
-export interface DedupOwner {
-  /** `undefined` while it is not decided whether the task is accepted. */
-  isKnown(hash: Uint32Array): boolean | undefined;
-  readonly readBarrier: { waitForEnd(callback: (error: HubError | undefined) => void): void };
-}
 
 interface Query {
   readonly hashes: Uint32Array;
@@ -29,18 +23,17 @@ export class DuplicateCheck {
   private readonly rpc: ShardRpc<Uint32Array, readonly boolean[]>;
   private readonly queries = new Map<number, Query[]>();
 
-  constructor(router: Router, owner: (shard: number) => DedupOwner | undefined) {
+  constructor(router: Router) {
     this.clock = router.options.clock;
     this.rpc = router.defineShardRpc(
       { name: 'KnownTasks', request: words, response: flags },
       true,
-      (hashes, [shard], done) => {
-        const one = owner(shard!)!;
-        const results = lookUp(one, hashes);
+      (hashes, [owner], done) => {
+        const results = lookUp(owner, hashes);
         if (results.every((known) => known === true)) return done(undefined, results);
-        one.readBarrier.waitForEnd((error) => {
+        owner.readBarrier.waitForEnd((error) => {
           if (error) return done(error, undefined);
-          const final = lookUp(one, hashes);
+          const final = lookUp(owner, hashes);
           if (final.every((known) => known !== undefined)) done(undefined, final);
           else done(undecided(), undefined);
         });
@@ -82,7 +75,7 @@ export class DuplicateCheck {
   }
 }
 
-function lookUp(owner: DedupOwner, hashes: Uint32Array): (boolean | undefined)[] {
+function lookUp(owner: Owner, hashes: Uint32Array): (boolean | undefined)[] {
   const results: (boolean | undefined)[] = [];
   for (let at = 0; at < hashes.length; at += WORDS)
     results.push(owner.isKnown(hashes.subarray(at, at + WORDS)));

@@ -1,9 +1,8 @@
 import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
 import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
 import { orderOf } from '../../core/shard/task-table.ts';
-import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
-import type { Owner } from '../owner/owner.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 
@@ -15,13 +14,12 @@ export class DuplicateReporter {
   private readonly router: Router;
   private readonly rpc: ShardRpc<StoredEntries, readonly DuplicateStatus[]>;
 
-  constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
+  constructor(router: Router) {
     this.router = router;
     this.rpc = router.defineShardRpc(
       { name: 'DuplicateChecks', request: storedEntries, response: statuses },
       true,
-      ({ sequence, tag, indexes }, [shard], done) => {
-        const owner = ownerOf(shard!)!;
+      ({ sequence, tag, indexes }, [owner], done) => {
         owner.readBarrier.waitFor(sequence, () => {
           const statusOf = (index: number): DuplicateStatus =>
             owner.duplicates.statusOf(orderOf(sequence, index), tag);

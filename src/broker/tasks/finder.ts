@@ -3,6 +3,7 @@ import { isIn } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
+import { runSliced } from '../../std/slices.ts';
 import type {
   GetTaskRequest,
   GetTaskResponse,
@@ -95,7 +96,7 @@ export class TaskFinder {
 
   private describeFirst(call: TaskCall<GetTaskRequest>, done: Done<TaskResponse<GetTaskResponse>>): void {
     const { explain, includeFailures, includeResult } = call.argument;
-    this.findLocally(call, 1, ([found]) => {
+    const describe = ([found]: readonly Found[]): void => {
       if (!found) return done(undefined, { presence: Presence.unknown });
       const task = this.viewOf(call, found);
       const wait = explain && 'slot' in found ? waitOf(found.owner, found.slot, this.clock.now()) : undefined;
@@ -112,11 +113,12 @@ export class TaskFinder {
       };
       if (includeResult) loadResult(found, onValue(done, respond));
       else respond();
-    });
+    };
+    this.findLocally(call, 1, onValue(done, describe));
   }
 
   private listSameId(call: TaskCall<GetTaskRequest>, done: Done<TaskResponse<ListTasksResponse>>): void {
-    this.findLocally(call, MAX_SAME_ID, (found) => {
+    const list = (found: readonly Found[]): void => {
       const tasks = found.map((one) => this.viewOf(call, one));
       // The progress and the questions of many tasks would not fit into one message between brokers.
       for (const task of tasks) {
@@ -125,15 +127,16 @@ export class TaskFinder {
       }
       const value = create(ListTasksResponseSchema, { tasks });
       done(undefined, { presence: presenceIn(value), value });
-    });
+    };
+    this.findLocally(call, MAX_SAME_ID, onValue(done, list));
   }
 
-  private findLocally(call: TaskCall<unknown>, limit: number, done: (found: readonly Found[]) => void): void {
-    const { id, mailbox, namespace } = call;
-    if (mailbox === '')
-      return searchTasks(call, this.clock, { id, matches: (name) => isIn(namespace, name), limit }, done);
+  private findLocally(call: TaskCall<unknown>, limit: number, done: Done<readonly Found[]>): void {
+    const { id, mailbox, namespace, owners } = call;
+    const matches = (name: string): boolean => isIn(namespace, name);
+    if (mailbox === '') return runSliced(this.clock, searchTasks(owners, { id, matches, limit }), done);
     const found = call.find();
-    done(found ? [found] : []);
+    done(undefined, found ? [found] : []);
   }
 
   private viewOf({ id, partition, argument }: TaskCall<GetTaskRequest>, found: Found): TaskView {

@@ -13,12 +13,11 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 export class RejectionCheck {
   private readonly rpc: ShardRpc<StoredTasks, readonly number[]>;
 
-  constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
+  constructor(router: Router) {
     this.rpc = router.defineShardRpc(
       { name: 'RejectedTasks', request: storedTasks, response: admissions },
       true,
-      ({ sequence, hashes }, [shard], done) => {
-        const owner = ownerOf(shard!)!;
+      ({ sequence, hashes }, [owner], done) => {
         const { readBarrier, journal } = owner;
         const respond = (): void =>
           done(

@@ -4,8 +4,8 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
 import { requireFeature } from '../feature-gate.ts';
-import type { Owner } from '../owner/owner.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
+import type { Owner } from '../owner/owner.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import type { TaskEnvelope, TaskRequest, TaskResponse } from './task-envelope.ts';
@@ -25,7 +25,6 @@ const CAPABILITY = capabilityMailbox('');
 /** The part of the broker that knows where mailboxes are. */
 export interface MailboxLocator {
   readonly shardMap: { readonly neverHadRules: boolean };
-  readonly shards: { owner(shard: number): Owner | undefined };
   mailboxOf(mailbox: string, id: string): string;
   shardOf(mailbox: string): number;
 }
@@ -73,8 +72,8 @@ export class TaskRpc<Argument, Value> {
     this.level = envelope.level;
     this.idempotent = idempotent;
     const wrapped = { name, request: envelope.request(request), response: envelope.response(response) };
-    this.rpc = router.defineShardRpc(wrapped, idempotent, (received, shards, done) =>
-      this.handle(handler, received, shards, done),
+    this.rpc = router.defineShardRpc(wrapped, idempotent, (received, owners, done) =>
+      this.handle(handler, received, owners, done),
     );
   }
 
@@ -158,10 +157,9 @@ export class TaskRpc<Argument, Value> {
   private handle(
     handler: TaskHandler<Argument, Value>,
     request: TaskRequest<Argument>,
-    shards: readonly number[],
+    owners: readonly Owner[],
     done: Done<TaskResponse<Value>>,
   ): void {
-    const owners = shards.map((shard) => this.broker.shards.owner(shard)!);
     const { id, partition } = request;
     // The first rules may arrive while the handler waits.
     const hasRules = (): boolean => this.mayHaveMoved(request);

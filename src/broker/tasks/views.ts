@@ -1,44 +1,37 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified, isIn } from '../../core/namespace.ts';
+import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
-import { checkQualified, isIn } from '../../core/namespace.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
-import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/task-scan.ts';
+import type { Sliced } from '../../std/slices.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { decodeEvents } from '../../wire/native/stream-events.ts';
+import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/task-scan.ts';
+import { endedState } from '../../wire/native/task-state.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { readFailure } from '../../wire/records/failure-text.ts';
-import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
-import { causeOf } from './wait-reason.ts';
 import type { Owner } from '../owner/owner.ts';
+import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
+import { scanTasks } from '../queries/scan.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
-import { decodeEvents } from '../../wire/native/stream-events.ts';
+import { causeOf } from './wait-reason.ts';
 
 /** A task, as the API shows it. */
 export type TaskView = MessageInitShape<typeof TaskViewSchema>;
-
-/** The shards that are searched. */
-export interface SearchScope {
-  readonly owners: readonly Owner[];
-}
 
 /** The information about tasks that is kept outside their shard. */
 export interface ViewContext {
   readonly progress: Pick<ProgressFanout, 'of'>;
 }
-
-/** Number of slots that a search scans before it yields. */
-const SCAN_SLICE = 20_000;
 
 const CAPABILITY = capabilityMailbox('');
 
@@ -131,64 +124,19 @@ export interface TaskSearch {
   readonly limit: number;
 }
 
-/** Finds live tasks by id. Scans all tasks of all shards, in slices. */
-export function searchTasks(
-  broker: SearchScope,
-  clock: Clock,
-  { id, matches, limit }: TaskSearch,
-  found: (found: readonly Found[]) => void,
-): void {
+/** Finds live tasks by id, with a scan of all tasks. */
+export function* searchTasks(owners: readonly Owner[], { id, matches, limit }: TaskSearch): Sliced<Found[]> {
   checkTaskId(id);
-  const results: {
-    readonly owner: Owner;
-    readonly slot: number;
-    readonly order: number;
-    readonly tag: number;
-  }[] = [];
-  scanTasks(
-    broker,
-    clock,
-    (owner, slot) => {
-      const { tasks, mailboxes } = owner.state;
-      const { kind } = tasks;
-      if (kind[slot] !== Kind.task && kind[slot] !== Kind.schedule) return true;
-      if (fieldsOf(owner.state, slot).id !== id) return true;
-      if (!matches(mailboxes.name(tasks.mailbox[slot]!))) return true;
+  const results: { owner: Owner; slot: number; order: number; tag: number }[] = [];
+  const visit = (owner: Owner, slot: number): void => {
+    const { tasks, mailboxes } = owner.state;
+    if (tasks.kind[slot] !== Kind.task && tasks.kind[slot] !== Kind.schedule) return;
+    if (fieldsOf(owner.state, slot).id === id && matches(mailboxes.name(tasks.mailbox[slot]!)))
       results.push({ owner, slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
-      return results.length < limit;
-    },
-    // Some tasks may have ended since, and their slots may have been reused.
-    () => found(results.filter(({ owner, slot, order, tag }) => owner.state.find(order, tag) === slot)),
-  );
-}
-
-/**
- * Calls `visit` for every task, shard by shard, until it returns false, and then calls `done`. Yields to the event loop
- * in between, so tasks that arrive or end meanwhile may be missed.
- */
-export function scanTasks(
-  broker: SearchScope,
-  clock: Clock,
-  visit: (owner: Owner, slot: number) => boolean,
-  done: () => void,
-): void {
-  let shard = 0;
-  let slot = 0;
-  const step = (): void => {
-    for (let left = SCAN_SLICE; left > 0; left--) {
-      const owner = broker.owners[shard];
-      if (!owner) return done();
-      if (slot >= owner.state.tasks.end) {
-        shard++;
-        slot = 0;
-      } else {
-        if (owner.state.tasks.state[slot] !== State.free && !visit(owner, slot)) return done();
-        slot++;
-      }
-    }
-    clock.soon(step);
   };
-  step();
+  yield* scanTasks(owners, visit, () => results.length >= limit);
+  // Some tasks may have ended since, and their slots may have been reused.
+  return results.filter(({ owner, slot, order, tag }) => owner.state.find(order, tag) === slot);
 }
 
 /** The API's view of a task that was found, including the task itself if `withContent`. */

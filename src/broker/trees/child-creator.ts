@@ -47,7 +47,7 @@ export class ChildCreator {
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
-    this.earlier = new EarlierSubtasks(router, (shard) => broker.shards.owner(shard));
+    this.earlier = new EarlierSubtasks(router);
     this.getInherited = new TaskRpc(
       router,
       broker,

@@ -3,9 +3,9 @@ import { bareName } from '../../core/namespace.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
-import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { json, nothing } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import { findTaskIn } from '../tasks/views.ts';
@@ -33,9 +33,8 @@ const FREE_ID = { name: 'FreeSubtaskId', request: json('earlier sub-task', REQUE
 export class EarlierSubtasks {
   private readonly rpc: ShardRpc<EarlierSubtask, undefined>;
 
-  constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
-    this.rpc = router.defineShardRpc(FREE_ID, true, (task, [shard], done) => {
-      const owner = ownerOf(shard!)!;
+  constructor(router: Router) {
+    this.rpc = router.defineShardRpc(FREE_ID, true, (task, [owner], done) => {
       owner.readBarrier.waitForEnd((error) => {
         const refusal = error ?? free(owner, task);
         if (refusal) done(refusal, undefined);

@@ -1,5 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Done } from '../../std/done.ts';
+import { whenSettled } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
@@ -64,10 +65,7 @@ export class SqliteHistory implements RecordStore {
   }
 
   get(mailbox: string, id: string, done: Done<Uint8Array | undefined>): void {
-    this.thread.call('getRecord', mailbox, id).then(
-      (record) => done(undefined, record),
-      (error: unknown) => done(toHubError(error), undefined),
-    );
+    whenSettled(this.thread.call('getRecord', mailbox, id), done);
   }
 
   scan(range: RecordRange | undefined, maxBytes: number): Promise<RecordPage> {

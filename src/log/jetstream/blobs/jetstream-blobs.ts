@@ -1,8 +1,8 @@
 import { nuid } from 'nats';
 import type { Clock } from '../../../std/clock.ts';
 import type { Done } from '../../../std/done.ts';
+import { whenSettled } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
-import { toHubError } from '../../../std/errors.ts';
 import { logFullError } from '../../append-errors.ts';
 import { checkBlobName } from '../../blob-errors.ts';
 import type { BlobGroup, BlobId, BlobInfo, BlobStore, BlobWriter } from '../../blob-store.ts';
@@ -84,7 +84,7 @@ export class JetStreamBlobs implements BlobStore {
   }
 
   list(group: BlobGroup, done: Done<readonly BlobInfo[]>): void {
-    report(this.#list(group), done);
+    whenSettled(this.#list(group), done);
   }
 
   delete(blob: BlobId, done: (error: HubError | undefined) => void): void {
@@ -155,12 +155,5 @@ export class JetStreamBlobs implements BlobStore {
 /** Runs an operation on a blob, if its name is valid. */
 function run<T>(blob: BlobId, operation: () => Promise<T>, done: Done<T>): void {
   const badName = checkBlobName(blob);
-  report(badName ? Promise.reject(badName) : operation(), done);
-}
-
-function report<T>(outcome: Promise<T>, done: Done<T>): void {
-  outcome.then(
-    (value) => done(undefined, value),
-    (error: unknown) => done(toHubError(error), undefined),
-  );
+  whenSettled(badName ? Promise.reject(badName) : operation(), done);
 }

@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import type { Done } from '../../../../src/std/done.ts';
 import type { Codec, RpcMethod } from '../../../../src/broker/rpc/method.ts';
 import type { PartialResponses, ShardRpcHandler, ShardRpc } from '../../../../src/broker/rpc/router.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
+import type { Done } from '../../../../src/std/done.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { FakeCluster } from '../../../support/fixtures/peers.ts';
@@ -33,7 +33,7 @@ function threeBrokers(handler?: (id: string) => ShardRpcHandler<string, string>,
     const router = new Router({ cluster: peers.cluster, peers, clock, shards });
     routers.push(router);
     const plain: ShardRpcHandler<string, string> = (request, some, done) =>
-      done(undefined, `${id} ${request} ${some.join()}`);
+      done(undefined, `${id} ${request} ${some.map(({ shard }) => shard).join()}`);
     rpcs.push(router.defineShardRpc(WHO, idempotent, handler?.(id) ?? plain));
   }
   for (let shard = 0; shard < SHARDS; shard++) network.serve(shard, ids[Math.floor(shard / 2)]!);
@@ -247,7 +247,7 @@ test.each([
   } = threeBrokers(
     (id) => (request, some, done) => {
       if (id === 'c') held.push(done);
-      else done(undefined, `${id} ${request} ${some.join()}`);
+      else done(undefined, `${id} ${request} ${some.map(({ shard }) => shard).join()}`);
     },
     idempotent,
   );

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import { Cancellations } from '../../../../src/broker/tasks/cancel.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
+import { Cancellations } from '../../../../src/broker/tasks/cancel.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -21,7 +21,6 @@ test('a task that is in the log can be cancelled before its owner has read it', 
   const shards = { count: 1, owner: () => owner };
   const cancellations = new Cancellations(new Router({ cluster, peers: undefined, clock, shards }), {
     shardMap: { neverHadRules: true },
-    shards,
     mailboxOf: (mailbox) => mailbox,
     shardOf: () => 0,
   });

@@ -1,8 +1,7 @@
 import { expect, test } from '@jest/globals';
-import type { DedupOwner } from '../../../../src/broker/tasks/duplicate-check.ts';
-import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
-import { Router } from '../../../../src/broker/rpc/router.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
+import { Router } from '../../../../src/broker/rpc/router.ts';
+import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { taskHash } from '../../../../src/wire/native/task-scan.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -17,10 +16,13 @@ function twoBrokers() {
   const [here] = ['a', 'b'].map((id) => {
     const peers = network.add(id);
     const readBarrier = { waitForEnd: (act: (error: undefined) => void) => act(undefined) };
-    const owner = (shard: number): DedupOwner | undefined =>
-      peers.owner(shard) && { isKnown: ([first]) => first === 7, readBarrier };
-    const shards = { count: 2, owner: (shard: number) => peers.owner(shard) };
-    return new DuplicateCheck(new Router({ cluster: peers.cluster, peers, clock, shards }), owner);
+    const owners = [0, 1].map((shard) => ({
+      shard,
+      isKnown: ([first]: Uint32Array) => first === 7,
+      readBarrier,
+    }));
+    const shards = { count: 2, owner: (shard: number) => peers.owner(shard) && owners[shard] };
+    return new DuplicateCheck(new Router({ cluster: peers.cluster, peers, clock, shards }));
   });
   network.serve(0, 'a');
   network.serve(1, 'b');
@@ -68,10 +70,7 @@ test('a task that is in the log is known before its owner has read it', () => {
   clock.advance(10);
   const peers = new FakeCluster(clock).add('a');
   const shards = { count: 1, owner: () => owner };
-  const tasks = new DuplicateCheck(
-    new Router({ cluster: peers.cluster, peers: undefined, clock, shards }),
-    () => owner,
-  );
+  const tasks = new DuplicateCheck(new Router({ cluster: peers.cluster, peers: undefined, clock, shards }));
 
   late.asleep = true;
   log.append(

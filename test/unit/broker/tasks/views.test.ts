@@ -2,6 +2,7 @@ import { expect, test } from '@jest/globals';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { searchTasks, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
+import { runSliced } from '../../../../src/std/slices.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
@@ -23,11 +24,15 @@ test('a task that ends during a search is not in its results', () => {
 
   const search = new VirtualClock();
   const seen: unknown[] = [];
-  searchTasks({ owners: [owner] }, search, { id: 'wanted', matches: () => true, limit: 100 }, (found) => {
-    for (const one of found)
-      seen.push(viewTask({ progress: { of: () => undefined } }, one, 'wanted', 'ann', 0, false).id);
-    seen.push('done');
-  });
+  runSliced(
+    search,
+    searchTasks([owner], { id: 'wanted', matches: () => true, limit: 100 }),
+    (_error, found) => {
+      for (const one of found!)
+        seen.push(viewTask({ progress: { of: () => undefined } }, one, 'wanted', 'ann', 0, false).id);
+      seen.push('done');
+    },
+  );
   owner.cancel(0, '', () => {});
   clock.advance(100);
   search.advance(100);

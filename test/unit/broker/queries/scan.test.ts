@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { scanMailboxes } from '../../../../src/broker/queries/mailbox-scan.ts';
+import { scanMailboxes } from '../../../../src/broker/queries/scan.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Page } from '../../../src/api/page.ts';
+import { Page } from '../../../../src/broker/queries/page.ts';
 
 describe('pagination', () => {
   test('the pages list every item once and in order, whatever the order of the input', () => {

@@ -1,5 +1,5 @@
-import type { Clock } from '../../std/clock.ts';
-import { sleep } from '../../std/clock.ts';
+import type { Clock } from './clock.ts';
+import { sleep } from './clock.ts';
 
 /** How long and how often a condition is checked, in milliseconds. */
 const WAIT_MS = 2000;

@@ -1,4 +1,4 @@
-import { HubError } from '../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 
 const DEFAULT_PAGE_SIZE = 100;
 const MAX_PAGE_SIZE = 1000;

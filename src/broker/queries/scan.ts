@@ -1,23 +1,54 @@
 import { capabilityMailbox, routingKey } from '../../core/mailbox-name.ts';
 import { MAX_SPREAD, partition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import { State } from '../../core/shard/task-table.ts';
 import type { Sliced } from '../../std/slices.ts';
 import type { Owner } from '../owner/owner.ts';
 import { ShardLoad } from './shard-load.ts';
 
-/** How many mailboxes are visited per slice. */
-const SLICE_MAILBOXES = 10_000;
+/** How many mailboxes or slots are visited per slice. */
+const SLICE = 10_000;
 /** A {@link ShardLoad} scans this many slots in the time that one visit takes. */
 const SLOTS_PER_VISIT = 100;
 
 const CAPABILITY = capabilityMailbox('');
+
+/** Visits one owner per slice, for what is neither in its mailboxes nor in its tasks. */
+export function* scanOwners(owners: readonly Owner[], visit: (owner: Owner) => void): Sliced<undefined> {
+  for (const owner of [...owners]) {
+    yield;
+    visit(owner);
+  }
+}
+
+/**
+ * Visits all tasks of these owners, shard by shard, until `isComplete` returns true. The scan may miss tasks that arrive
+ * or end meanwhile.
+ */
+export function* scanTasks(
+  owners: readonly Owner[],
+  visit: (owner: Owner, slot: number) => void,
+  isComplete: (owner: Owner) => boolean = () => false,
+): Sliced<undefined> {
+  let budget = SLICE;
+  for (const owner of [...owners]) {
+    const { tasks } = owner.state;
+    for (let slot = 0; slot < tasks.end; slot++) {
+      if (isComplete(owner)) return;
+      if (tasks.state[slot] !== State.free) visit(owner, slot);
+      if (--budget > 0) continue;
+      yield;
+      budget = SLICE;
+    }
+  }
+}
 
 /** Visits all mailboxes of these owners. Reading a name usually misses the CPU cache, so `visit` should avoid it. */
 export function* scanMailboxes(
   owners: readonly Owner[],
   visit: (load: ShardLoad, id: number) => void,
 ): Sliced<undefined> {
-  let budget = SLICE_MAILBOXES;
+  let budget = SLICE;
   for (const owner of [...owners]) {
     const { mailboxes, tasks } = owner.state;
     let load = new ShardLoad(owner);
@@ -26,7 +57,7 @@ export function* scanMailboxes(
       if (mailboxes.has(id)) visit(load, id);
       if (--budget > 0) continue;
       yield;
-      budget = SLICE_MAILBOXES;
+      budget = SLICE;
       load = new ShardLoad(owner);
     }
   }

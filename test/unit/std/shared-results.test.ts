@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { SharedResults } from '../../../src/api/shared-results.ts';
+import { SharedResults } from '../../../src/std/shared-results.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
 const answer = (value: string) => () => Promise.resolve(value);

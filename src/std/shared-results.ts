@@ -1,4 +1,4 @@
-import type { Clock } from '../std/clock.ts';
+import type { Clock } from './clock.ts';
 
 interface Entry<T> {
   readonly result: Promise<T>;
