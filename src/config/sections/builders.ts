@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import type { AnyKind, Kind } from '../kinds.ts';
 import { advice } from '../kinds.ts';
+import { formatDuration } from '../units.ts';
 
 declare module 'zod' {
   interface GlobalMeta {
@@ -42,4 +43,32 @@ export function section<S extends z.core.$ZodShape>(description: string, shape: 
     .strictObject(shape)
     .prefault({} as z.input<z.ZodObject<S>>)
     .describe(description);
+}
+
+/** Requires both keys of a section, or neither. */
+export function together<K extends string>(
+  check: z.RefinementCtx,
+  values: Readonly<Partial<Record<K, unknown>>>,
+  one: K,
+  other: K,
+): void {
+  if ((values[one] === undefined) === (values[other] === undefined)) return;
+  const [missing, given] = values[one] === undefined ? [one, other] : [other, one];
+  check.addIssue({ code: 'custom', path: [missing], message: `is missing; ${given} needs it` });
+}
+
+/** Requires that the duration `more` of the section `name` is at least the duration `less`. */
+export function ordered<K extends string>(
+  check: z.RefinementCtx,
+  name: string,
+  values: Readonly<Record<K, number>>,
+  less: K,
+  more: K,
+): void {
+  if (values[less] <= values[more]) return;
+  check.addIssue({
+    code: 'custom',
+    path: [more],
+    message: `must be at least ${name}.${less}, which is ${formatDuration(values[less])}`,
+  });
 }

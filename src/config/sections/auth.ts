@@ -1,0 +1,35 @@
+import { oneOf, text, tokens } from '../kinds.ts';
+import { key, optional, section } from './builders.ts';
+
+/** The configuration keys `auth.*`. */
+export function authSection() {
+  return section('Authentication and authorization. By default only clients on this machine may connect.', {
+    tokens: key(tokens, '', 'Bearer tokens of agents.'),
+    tokensFile: optional(
+      text,
+      'File with more agent tokens, one per line: the token or its `sha256:` hash, then optionally a name and groups. Reloaded when it changes.',
+    ),
+    adminTokens: key(
+      tokens,
+      '',
+      'Bearer tokens of administrators. Without any, clients that connect from 127.0.0.1 or ::1 are administrators.',
+    ),
+    adminTokensFile: optional(
+      text,
+      'File with more administrator tokens, in the format of `auth.tokensFile`.',
+    ),
+    certificates: key(
+      oneOf('none', 'cn', 'dns', 'uri'),
+      'none',
+      'Which part of a client certificate (`tls.clientCaFile`) names the principal: the common name, or the first subject alternative name (SAN) of that type.',
+    ),
+    policyFile: optional(
+      text,
+      'File with the authorization policy. Without one, agents may do everything except administer. Reloaded when it changes.',
+    ),
+    namespacesFile: optional(
+      text,
+      'File with namespaces: their members, limits and weights. Reloaded when it changes.',
+    ),
+  });
+}

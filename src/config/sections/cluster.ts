@@ -1,0 +1,36 @@
+import { count, duration, oneOf, poolName, text } from '../kinds.ts';
+import { key, optional, SECOND, section } from './builders.ts';
+
+/** The configuration keys `cluster.*`. */
+export function clusterSection() {
+  return section('How brokers work together, if `data.log` is `jetstream`.', {
+    address: optional(
+      text,
+      '`host:port` at which clients reach this particular broker. Without it, sessions are never directed to it.',
+    ),
+    sessions: key(
+      oneOf('owner', 'capacity', 'round-robin', 'stay'),
+      'owner',
+      'Where to direct SDK sessions, if brokers have addresses: `owner`: to the broker that owns most of their mailboxes. `capacity`: to the least loaded one. `round-robin`: evenly to all. `stay`: never redirect them.',
+    ),
+    pool: key(poolName, 'default', 'Pool of this broker. Placement rules assign mailboxes to pools.'),
+    poolShards: key(
+      count(1, 1024),
+      '16',
+      'Shards of that pool, if this is its first broker. For the default pool it is `shards`.',
+    ),
+    pulseMs: key(duration(50, 60 * SECOND), '500ms', 'Heartbeat interval between brokers.'),
+    deadAfterMs: key(
+      duration(150, 10 * 60 * SECOND),
+      '1750ms',
+      'Time without heartbeats after which a broker counts as dead, and other brokers take over its shards. At least 3 × `pulseMs`.',
+    ),
+  }).superRefine((cluster, check) => {
+    if (cluster.deadAfterMs >= 3 * cluster.pulseMs) return;
+    check.addIssue({
+      code: 'custom',
+      path: ['deadAfterMs'],
+      message: 'must be at least 3 × cluster.pulseMs',
+    });
+  });
+}

@@ -1,0 +1,29 @@
+import { count, flag, texts } from '../kinds.ts';
+import { key, section } from './builders.ts';
+
+/** The configuration keys `metrics.*`. */
+export function metricsSection() {
+  return section('Prometheus metrics at `/metrics`.', {
+    taskTypes: key(
+      count(1, 10_000),
+      '200',
+      'Maximum number of task types with their own label value. Further types count as `other`.',
+    ),
+    namespaces: key(
+      count(1, 1000),
+      '100',
+      'Maximum number of namespaces with their own label value. Further namespaces count as `other`.',
+    ),
+    mailboxes: key(
+      texts,
+      'type:*',
+      'Globs of the mailboxes that have gauges of their demand and backlog, in any namespace. Everyone who may read the metrics sees their names.',
+    ),
+    maxMailboxes: key(
+      count(1, 10_000),
+      '200',
+      'Maximum number of mailboxes with their own label value. Those with the lowest demand count as `other`.',
+    ),
+    public: key(flag, 'false', 'Whether `/metrics` and `/capacity` are served without a token.'),
+  });
+}

@@ -1,0 +1,24 @@
+import { duration, oneOf, text } from '../kinds.ts';
+import { DAY, key, optional, section, together } from './builders.ts';
+
+/** The configuration keys `tls.*`. */
+export function tlsSection() {
+  return section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
+    certFile: optional(text, 'Certificate chain, PEM.'),
+    keyFile: optional(text, 'Private key of the certificate, PEM.'),
+    clientCaFile: optional(text, 'CA certificates that verify clients (mutual TLS), PEM.'),
+    clientCertificates: key(
+      oneOf('require', 'request'),
+      'require',
+      'With `clientCaFile`: whether a client certificate is required or optional for gRPC and the HTTP API. For the other HTTP routes it is always optional.',
+    ),
+    reloadMs: key(
+      duration(50, DAY),
+      '10s',
+      'How often to check the files for changes. New connections get the new certificate; existing connections stay open.',
+    ),
+  }).superRefine((tls, check) => {
+    together(check, tls, 'certFile', 'keyFile');
+    if (tls.clientCaFile !== undefined) together(check, tls, 'clientCaFile', 'certFile');
+  });
+}
