@@ -2,8 +2,9 @@ import type { Hub, TaskRef } from '../client/index.ts';
 import { hasEnded } from '../client/queries/task-query.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';
+import { sleep } from '../std/clock.ts';
 import { messageOf } from '../std/errors.ts';
-import { pause, withDeadline } from './timers.ts';
+import { withDeadline } from './timers.ts';
 
 /** What {@link OpenTasks} needs. */
 export interface OpenTasksDependencies {
@@ -60,7 +61,7 @@ export class OpenTasks {
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#wake.abort();
-    await Promise.race([this.#checking, pause(this.#deps.clock, CLOSE_MS, this.#closed.signal)]);
+    await Promise.race([this.#checking, sleep(this.#deps.clock, CLOSE_MS, this.#closed.signal)]);
     this.#closed.abort();
   }
 
@@ -76,7 +77,7 @@ export class OpenTasks {
       const nextMs = this.#tasks
         .values()
         .reduce((ms, { dueMs }) => Math.min(ms, dueMs - clock.elapsed()), CHECK.maxMs);
-      await pause(clock, Math.max(nextMs, CHECK.initialMs), this.#wake.signal);
+      await sleep(clock, Math.max(nextMs, CHECK.initialMs), this.#wake.signal);
     }
   }
 

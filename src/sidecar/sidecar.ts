@@ -2,6 +2,7 @@ import { PermanentError, TaskSuspended } from '../client/failures.ts';
 import type { Hub, ReceivedTask, TaskContext, Worker } from '../client/index.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';
+import { sleep } from '../std/clock.ts';
 import { messageOf } from '../std/errors.ts';
 import type { Description } from './card.ts';
 import { describeServer } from './card.ts';
@@ -12,7 +13,7 @@ import { A2aServer } from './server.ts';
 import type { ServerIdsOptions } from './task-ids.ts';
 import { ServerIds } from './task-ids.ts';
 import { TaskRelay } from './task-relay.ts';
-import { pause, withDeadline } from './timers.ts';
+import { withDeadline } from './timers.ts';
 
 /** Options of a {@link Sidecar}. */
 export interface SidecarOptions extends ServerIdsOptions {
@@ -69,7 +70,7 @@ export class Sidecar implements AsyncDisposable {
     const { clock, description } = this.#options;
     for (let failures = 1; !signal.aborted; failures++) {
       if (!(await this.#isHealthy(signal))) {
-        await pause(clock, Math.max(backoff(failures, RECONNECT, 0), this.#retryAfterMs), signal);
+        await sleep(clock, Math.max(backoff(failures, RECONNECT, 0), this.#retryAfterMs), signal);
         continue;
       }
       failures = 0;
@@ -114,7 +115,7 @@ export class Sidecar implements AsyncDisposable {
   async #whileHealthy(signal: AbortSignal): Promise<void> {
     signal.addEventListener('abort', () => this.#suspicion.abort());
     while (!signal.aborted) {
-      await pause(this.#options.clock, HEALTH_INTERVAL_MS, this.#suspicion.signal);
+      await sleep(this.#options.clock, HEALTH_INTERVAL_MS, this.#suspicion.signal);
       this.#suspicion = new AbortController();
       if (!(await this.#isHealthy(signal))) return;
     }

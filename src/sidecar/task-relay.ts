@@ -3,6 +3,7 @@ import { TaskState, taskStateToJSON } from '@a2a-js/sdk';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';
+import { sleep } from '../std/clock.ts';
 import { A2A_MEDIA_TYPE } from '../wire/a2a/media-type.ts';
 import { isInterrupted, isTerminal } from '../wire/a2a/messages.ts';
 import type { AddressedRequest } from '../wire/a2a/request.ts';
@@ -19,7 +20,7 @@ import type { A2aServer } from './server.ts';
 import type { TaskIds } from './task-ids.ts';
 import type { TurnEnd } from './task-mirror.ts';
 import { endsTurn, TaskMirror } from './task-mirror.ts';
-import { pause, withDeadline } from './timers.ts';
+import { withDeadline } from './timers.ts';
 
 /** What a {@link TaskRelay} needs besides its task. */
 export interface RelayDependencies {
@@ -124,7 +125,7 @@ export class TaskRelay {
     const call = new AbortController();
     const finished = new AbortController();
     const abort = (): void =>
-      void pause(clock, this.#state ? 0 : ID_WAIT_MS, finished.signal).then(() => call.abort());
+      void sleep(clock, this.#state ? 0 : ID_WAIT_MS, finished.signal).then(() => call.abort());
     signal.addEventListener('abort', abort, { signal: finished.signal });
     const message = ids.toServer(request.message, taskId, contextId);
     const responses = server.send({ ...request, message }, extensionsOf(this.#task, message), call.signal);
@@ -182,7 +183,7 @@ export class TaskRelay {
       const end = await this.#applySnapshot(task);
       if (end) return end;
       if (canSubscribe) ({ end: streamed, hasSnapshot: canSubscribe } = await this.#subscribe(task.id));
-      if (!streamed) await pause(this.#deps.clock, backoff(round, POLL, 0), this.#context.signal);
+      if (!streamed) await sleep(this.#deps.clock, backoff(round, POLL, 0), this.#context.signal);
     }
   }
 

@@ -1,19 +1,5 @@
 import type { Clock } from '../std/clock.ts';
 
-/** Resolves after `ms` milliseconds, or as soon as the signal is aborted. */
-export function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
-  if (signal.aborted) return Promise.resolve();
-  return new Promise((resolve) => {
-    const end = (): void => {
-      timer.cancel();
-      signal.removeEventListener('abort', end);
-      resolve();
-    };
-    const timer = clock.after(ms, end);
-    signal.addEventListener('abort', end);
-  });
-}
-
 /** Runs a call with a signal that is aborted after `ms` milliseconds, or with `signal`. */
 export async function withDeadline<T>(
   clock: Clock,

@@ -21,9 +21,20 @@ export interface Clock {
   soon(run: () => void): void;
 }
 
-/** Resolves after at least `ms` milliseconds. */
-export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
-  return new Promise((resolve) => void clock.after(ms, resolve));
+/** Resolves after at least `ms` milliseconds, or as soon as the signal is aborted. */
+export function sleep(clock: Pick<Clock, 'after'>, ms: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted) return Promise.resolve();
+  return new Promise((resolve) => {
+    const onAbort = (): void => {
+      timer.cancel();
+      resolve();
+    };
+    const timer = clock.after(ms, () => {
+      signal?.removeEventListener('abort', onAbort);
+      resolve();
+    });
+    signal?.addEventListener('abort', onAbort, { once: true });
+  });
 }
 
 /** The only source of randomness above the adapters. */

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { durabilityName } from '../../client/messages.ts';
+import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { printable } from '../../std/terminal.ts';
@@ -106,7 +107,7 @@ async function top(
       stdout.write(redraw);
       report(error, stderr, { json: output.json, debug: false });
     }
-    if (!once) await pause(cli, interval, signal);
+    if (!once) await sleep(cli.clock, interval, signal);
   } while (!once && !signal.aborted);
 }
 
@@ -149,19 +150,6 @@ function noteworthy(shards: readonly ShardRow[]): ShardRow[] {
     .filter((row) => unserved(row) || row.tasksPerSecond > 0 || row.lag > 0 || row.tasks > 0)
     .sort((a, b) => unserved(b) - unserved(a) || b.tasksPerSecond - a.tasksPerSecond || b.tasks - a.tasks)
     .slice(0, MAX_SHARDS);
-}
-
-function pause(cli: Cli, ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) return resolve();
-    const done = (): void => {
-      timer.cancel();
-      signal.removeEventListener('abort', done);
-      resolve();
-    };
-    const timer = cli.clock.after(ms, done);
-    signal.addEventListener('abort', done);
-  });
 }
 
 function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapshot, now: number): string {
