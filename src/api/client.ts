@@ -1,12 +1,13 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../auth/access-control.ts';
 import type { Hub } from '../client/hub.ts';
+import type { TaskName } from '../core/task-name.ts';
 import type { Clock } from '../std/clock.ts';
 import { promised } from '../std/done.ts';
 import type { Tenant } from '../std/fair-shares.ts';
 import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
 import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
-import { CancelTaskResponseSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelTaskResponseSchema, ReadEventsRequestSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { AdminServices } from './admin/admin.ts';
@@ -47,6 +48,8 @@ import type { WebhookClient } from './webhooks/webhook-client.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
 import type { EventPage } from '../wire/native/event-page.ts';
 import type { TaskEvents } from './tasks/events.ts';
+import type { FollowOptions } from './tasks/follow.ts';
+import { resuming } from './tasks/follow.ts';
 import type { TaskHistory } from './tasks/history.ts';
 
 /**
@@ -197,18 +200,30 @@ export class Client {
   }
 
   /**
-   * Iterates over the events of a task after the request's cursor, until the end event or until `signal` aborts. The
-   * first page comes at once, and an empty one at least every five seconds. Nothing comes if the cursor is at the end.
+   * Waits for a task: iterates over its events until the end event, or until the signal aborts. The first page comes at
+   * once, and an empty one at least every five seconds. After a temporary error, such as a failover or a migration, the
+   * iteration resumes without a gap or a duplicate.
    *
-   * @param options.waitsAtFirst saves the first page if it would be empty, for a caller that knows the task already
-   * @throws HubError `not_found`, `permission`, `exhausted`, or `unavailable` if the reader should reconnect.
+   * @throws HubError `not_found`, `permission`, or `exhausted` if the broker has too many readers.
    */
-  events(
-    request: pb.ReadEventsRequest,
-    signal: AbortSignal,
-    { waitsAtFirst = false } = {},
-  ): AsyncIterable<EventPage> {
-    return this.#services.events.read(request, this.#caller, signal, waitsAtFirst);
+  follow({ mailbox, id: taskId }: TaskName, options: FollowOptions): AsyncIterable<EventPage> {
+    const { events, clock } = this.#services;
+    const read = (after: number): AsyncIterable<EventPage> =>
+      events.read(
+        create(ReadEventsRequestSchema, { mailbox, taskId, after }),
+        this.#caller,
+        options.signal,
+        options,
+      );
+    return resuming(read, clock, options);
+  }
+
+  /**
+   * Like {@link follow}, but throws temporary errors, too. For a reader that keeps its own cursor, and can resume at
+   * another broker. No page comes if the cursor is at the end.
+   */
+  events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
+    return this.#services.events.read(request, this.#caller, signal);
   }
 
   /** Returns the pages of events that exist now, without waiting. Rejects like {@link events}. */

@@ -70,7 +70,9 @@ test('a broker that has not received the first placement rules finds the events 
   expect(stale.broker.shardMap.neverHadRules).toBe(true);
 
   const reads: (EventsRead | undefined)[] = [];
-  stale.broker.events.read(MAILBOX, ID, 1, false, (_, read) => reads.push(read));
+  stale.broker.events.read({ mailbox: MAILBOX, id: ID }, { after: 1, wait: false }, (_, read) =>
+    reads.push(read),
+  );
   cluster.until(() => reads.length > 0);
   expect(reads[0]?.page.events.map(eventText)).toEqual(['question why?']);
 });
@@ -114,7 +116,7 @@ test('a reader finds the unstored events of an ended task whose kept result has 
   cluster.clock.advance(1000);
 
   const reads: (EventsRead | undefined)[] = [];
-  broker.events.read(MAILBOX, ID, 0, false, (_, read) => reads.push(read));
+  broker.events.read({ mailbox: MAILBOX, id: ID }, { after: 0, wait: false }, (_, read) => reads.push(read));
   cluster.until(() => reads.length > 0);
   expect(reads[0]?.page.events.map(eventText)).toEqual(['attempt 1', 'output a', 'end SUCCEEDED']);
 });
@@ -151,7 +153,7 @@ test('the unstored record of a migrating dead letter does not replace the record
   cluster.until(() => broker.owners.every(({ state }) => state.records.bytes === 0));
 
   const reads: (EventsRead | undefined)[] = [];
-  broker.events.read(MAILBOX, ID, 0, false, (_, read) => reads.push(read));
+  broker.events.read({ mailbox: MAILBOX, id: ID }, { after: 0, wait: false }, (_, read) => reads.push(read));
   cluster.until(() => reads.length > 0);
   expect(reads[0]?.page.events.map(eventText).at(-1)).toBe('end SUCCEEDED done');
 });

@@ -1791,7 +1791,10 @@ type ReadEventsRequest struct {
 	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	TaskId  string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The number of the last event that the reader has. 0 reads from the start.
-	After         uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	After uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Sends the task's progress instead of its events, and ignores `after`. When the task has ended, the call ends with OK
+	// or NOT_FOUND. These calls are counted apart from those that read events, each kind against `limits.readers`.
+	ProgressOnly  bool `protobuf:"varint,4,opt,name=progress_only,json=progressOnly,proto3" json:"progress_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1847,12 +1850,23 @@ func (x *ReadEventsRequest) GetAfter() uint32 {
 	return 0
 }
 
+func (x *ReadEventsRequest) GetProgressOnly() bool {
+	if x != nil {
+		return x.ProgressOnly
+	}
+	return false
+}
+
 type ReadEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consecutive events.
 	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The number of the first one.
-	FirstNumber   uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	FirstNumber uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	// Set in every response to `progress_only`, unless the called broker or the task's owner is older than release 0.3.0;
+	// poll `GetTask` then. It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
+	// at most ten responses a second for its progress.
+	Progress      *Progress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1899,6 +1913,13 @@ func (x *ReadEventsResponse) GetFirstNumber() uint32 {
 		return x.FirstNumber
 	}
 	return 0
+}
+
+func (x *ReadEventsResponse) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
 }
 
 type SendInputRequest struct {
@@ -2930,14 +2951,16 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\aattempt\x18\b \x01(\rR\aattempt\x12\x14\n" +
 	"\x05error\x18\t \x01(\tR\x05error\x12%\n" +
 	"\x04task\x18\n" +
-	" \x01(\v2\x11.agenthub.v1.TaskR\x04task\"\\\n" +
+	" \x01(\v2\x11.agenthub.v1.TaskR\x04task\"\x81\x01\n" +
 	"\x11ReadEventsRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\rR\x05after\"i\n" +
+	"\x05after\x18\x03 \x01(\rR\x05after\x12#\n" +
+	"\rprogress_only\x18\x04 \x01(\bR\fprogressOnly\"\x9c\x01\n" +
 	"\x12ReadEventsResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
-	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\"\xb9\x01\n" +
+	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\x121\n" +
+	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xb9\x01\n" +
 	"\x10SendInputRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
@@ -3162,43 +3185,44 @@ var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	0,  // 25: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
 	33, // 26: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
 	44, // 27: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	45, // 28: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	0,  // 29: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	32, // 30: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	41, // 31: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	25, // 32: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	28, // 33: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	34, // 34: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	31, // 35: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	46, // 36: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 37: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	5,  // 38: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	7,  // 39: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	12, // 40: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	14, // 41: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	16, // 42: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	19, // 43: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	21, // 44: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	23, // 45: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	26, // 46: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	29, // 47: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	47, // 48: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 49: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	6,  // 50: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	8,  // 51: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	13, // 52: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	15, // 53: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	17, // 54: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	20, // 55: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	22, // 56: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	24, // 57: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	27, // 58: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	30, // 59: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	48, // [48:60] is the sub-list for method output_type
-	36, // [36:48] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	37, // 28: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	45, // 29: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	0,  // 30: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	32, // 31: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	41, // 32: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	25, // 33: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	28, // 34: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	34, // 35: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	31, // 36: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	46, // 37: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 38: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	5,  // 39: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	7,  // 40: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	12, // 41: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	14, // 42: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	16, // 43: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	19, // 44: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	21, // 45: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	23, // 46: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	26, // 47: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	29, // 48: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	47, // 49: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 50: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	6,  // 51: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	8,  // 52: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	13, // 53: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	15, // 54: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	17, // 55: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	20, // 56: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	22, // 57: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	24, // 58: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	27, // 59: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	30, // 60: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	49, // [49:61] is the sub-list for method output_type
+	37, // [37:49] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }

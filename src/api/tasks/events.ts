@@ -20,21 +20,35 @@ import { mayReadOutput, refuseOutput } from './output-access.ts';
 /** How often an open reader's credentials and permissions are checked again, in milliseconds. */
 const REAUTHORIZE_MS = 1000;
 
+/** A cursor beyond all events of any task, for a reader that wants only progress. */
+const AFTER_ALL_EVENTS = 2 ** 32 - 2;
+
+/** How a reader gets its pages. */
+export interface ReadOptions {
+  /** Adds the task's progress to the pages. A new report causes a page, as an event does. */
+  readonly progress?: boolean;
+  /** Skips the first page if it would be empty, for a caller that knows the task already. */
+  readonly waitsAtFirst?: boolean;
+}
+
 /** Streams the events of tasks to callers who may read them. */
 export class TaskEvents {
-  private readonly shares: FairShares;
+  private readonly eventReaders: FairShares;
+  /** Counted apart, so that requests that wait for progress can't keep the readers of events out. */
+  private readonly progressReaders: FairShares;
   private readonly broker: Broker;
   private readonly clock: Clock;
 
   constructor(broker: Broker, clock: Clock, maxReaders: number) {
     this.broker = broker;
     this.clock = clock;
-    this.shares = new FairShares(maxReaders);
+    this.eventReaders = new FairShares(maxReaders);
+    this.progressReaders = new FairShares(maxReaders);
   }
 
-  /** The number of open readers. */
+  /** The number of open readers of events. */
   get readers(): number {
-    return this.shares.total;
+    return this.eventReaders.total;
   }
 
   /** See `Client.events`. Without a signal, the iteration ends instead of waiting for an event. */
@@ -42,27 +56,26 @@ export class TaskEvents {
     request: ReadEventsRequest,
     caller: Caller,
     signal: AbortSignal | undefined,
-    waitsAtFirst = false,
+    { progress = false, waitsAtFirst = false }: ReadOptions = {},
   ): AsyncGenerator<EventPage> {
     const { broker, clock } = this;
     const { names } = caller;
-    const { taskId } = request;
+    const { taskId, progressOnly } = request;
     const mailbox = sourceMailbox(names.qualify(request.mailbox, 'mailbox'));
-    const leave = this.admit(caller);
+    const leave = this.admit(progressOnly ? this.progressReaders : this.eventReaders, caller);
     let wake = (): void => {};
     const onAbort = (): void => wake();
     signal?.addEventListener('abort', onAbort);
     try {
+      let after = progressOnly ? AFTER_ALL_EVENTS : request.after;
+      let progressAtMs = progress || progressOnly ? 0 : undefined;
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
-      for (let { after } = request; !isAborted(signal);) {
+      while (!isAborted(signal)) {
+        const wait = signal !== undefined && (waitsAtFirst || checked !== undefined);
         let read = await new Promise<EventsRead | undefined>((resolve, reject) => {
           wake = () => resolve(undefined);
-          broker.events.read(
-            mailbox,
-            taskId,
-            after,
-            signal !== undefined && (waitsAtFirst || checked !== undefined),
-            (error, result) => (error ? reject(error) : resolve(result)),
+          broker.events.read({ mailbox, id: taskId }, { after, progressAtMs, wait }, (error, result) =>
+            error ? reject(error) : resolve(result),
           );
         });
         if (isAborted(signal)) return;
@@ -75,9 +88,11 @@ export class TaskEvents {
           authorize(caller, mailbox, requester, clock.now());
           checked = { requester, at: clock.elapsed() };
         }
-        if (page.count > 0 || !page.isLast) yield page.isLast ? unqualified(page, names) : page;
+        const report = progressAtMs === undefined ? undefined : page.progress;
+        if (page.count > 0 || !page.isLast) yield page.isLast || report ? unqualified(page, names) : page;
         if (page.isLast || (!signal && page.count === 0)) return;
         after += page.count;
+        if (report) progressAtMs = Number(report.updatedAtMs);
       }
     } catch (error) {
       throw names.error(error);
@@ -88,8 +103,7 @@ export class TaskEvents {
   }
 
   /** Counts a reader, and returns the function that releases it. @throws HubError `exhausted` */
-  private admit({ tenant }: Caller): () => void {
-    const { shares } = this;
+  private admit(shares: FairShares, { tenant }: Caller): () => void {
     const isFull = shares.total >= shares.limit;
     if (isFull || !shares.allows(tenant)) {
       this.broker.metrics.limits.of('limits.readers').add();
@@ -138,14 +152,14 @@ function refuseUnknown(caller: Caller, task: { mailbox: string; taskId: string }
   throw new HubError('not_found', `no events of a task ${task.taskId} in ${task.mailbox} are stored`);
 }
 
-/** Removes the namespace from a last page. Of all events, only the end has qualified names. */
+/** Removes the namespace from a page. Only the end event and a progress report have qualified names. */
 function unqualified(page: EventPage, names: NamespaceMapper): EventPage {
   if (names.isDefault) return page;
   const response = names.unqualifyMessage(fromBinary(ReadEventsResponseSchema, page.bytes));
   return new EventPage(
     page.firstNumber,
     page.count,
-    true,
+    page.isLast,
     asBuffer(toBinary(ReadEventsResponseSchema, response)),
   );
 }

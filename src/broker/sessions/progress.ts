@@ -3,6 +3,7 @@ import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
@@ -38,6 +39,7 @@ export class ProgressFanout {
   private readonly metrics: Metrics;
   private readonly listeners = new Map<string, Set<ProgressListener>>();
   private readonly latest = new BoundedCache<Progress>(MAX_CACHED, weightOf);
+  private readonly waiters = new ChurnMap<string, Set<() => void>>();
   private remote: RemoteProgress | undefined;
 
   constructor(
@@ -82,7 +84,9 @@ export class ProgressFanout {
     this.metrics.progress.add();
     // Copied, because the payload is a view of the frame that brought it.
     const kept = { ...progress, payload: Buffer.from(progress.payload ?? []) };
-    this.latest.set(`${progress.to ?? ''}\n${progress.taskId ?? ''}`, kept);
+    const key = keyOf(progress.to ?? '', progress.taskId ?? '');
+    this.latest.set(key, kept);
+    for (const waiter of this.waiters.get(key) ?? []) waiter();
     const { requester = '' } = progress;
     if (requester === '') return;
     this.notifyListeners(progress);
@@ -160,8 +164,22 @@ export class ProgressFanout {
 
   /** The latest progress of a task, if it is cached. */
   of(mailbox: string, taskId: string): Progress | undefined {
-    return this.latest.get(`${mailbox}\n${taskId}`);
+    return this.latest.get(keyOf(mailbox, taskId));
   }
+
+  /** Calls `waiter` after each report of a task that is served here, until the returned function is called. */
+  watch(mailbox: string, taskId: string, waiter: () => void): () => void {
+    const key = keyOf(mailbox, taskId);
+    const waiters = this.waiters.get(key) ?? new Set();
+    this.waiters.set(key, waiters.add(waiter));
+    return () => {
+      if (waiters.delete(waiter) && waiters.size === 0) this.waiters.delete(key);
+    };
+  }
+}
+
+function keyOf(mailbox: string, taskId: string): string {
+  return `${mailbox}\n${taskId}`;
 }
 
 function weightOf({ payload, message }: Progress): number {

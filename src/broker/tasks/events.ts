@@ -1,6 +1,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
+import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { History } from '../../history/history.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
@@ -10,9 +12,11 @@ import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/event-page.ts';
 import { readTaskRecord } from '../../wire/native/task-record.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import type { Progress } from '../owner/delivery/consumer.ts';
+import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
+import type { ProgressFanout } from '../sessions/progress.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
 import type { TaskName } from '../../core/task-name.ts';
@@ -23,6 +27,9 @@ import { resultOf } from './views.ts';
 import type { RecordParts } from '../../wire/native/task-record.ts';
 import type { RecordReader } from './records.ts';
 
+/** How long a progress report waits for a later report or an event, in milliseconds. This limits a reader's pages. */
+const PROGRESS_DELAY_MS = 100;
+
 /** A page of events, and whose they are. */
 export interface EventsRead {
   readonly page: EventPage;
@@ -32,10 +39,19 @@ export interface EventsRead {
   readonly storedEndMs?: number;
 }
 
-interface Cursor {
+/** What a reader has, and how it reads on. */
+export interface Cursor {
+  /** The number of the reader's last event. */
   readonly after: number;
+  /** For a reader that asks for progress: the time of its last report, or 0. */
+  readonly progressAtMs?: number | undefined;
   /** Whether the owner waits a few seconds for an event, instead of responding with an empty page. */
   readonly wait: boolean;
+}
+
+/** An unfinished task, with the mailbox that its publisher has named. */
+interface LiveTask extends TaskName {
+  readonly requester: string;
 }
 
 /**
@@ -47,25 +63,34 @@ interface Cursor {
 export class EventReader {
   private readonly history: History;
   private readonly records: RecordReader;
+  private readonly progress: ProgressFanout;
+  private readonly clock: Clock;
   private readonly rpc: TaskRpc<Cursor, EventsRead>;
   /** The readers that wait for the same page share one call. */
   private readonly waiting = new ChurnMap<string, Done<EventsRead | undefined>[]>();
 
-  constructor(router: Router, broker: MailboxLocator, history: History, records: RecordReader) {
+  constructor(
+    router: Router,
+    broker: MailboxLocator & { readonly progress: ProgressFanout },
+    history: History,
+    records: RecordReader,
+  ) {
+    this.progress = broker.progress;
+    this.clock = router.options.clock;
     this.history = history;
     this.records = records;
     this.rpc = new TaskRpc(router, broker, READ_EVENTS, (call, done) => this.readLocally(call, done));
   }
 
-  /** Reads the page that follows the event `after`. The result is `undefined` if no such events are stored. */
-  read(mailbox: string, id: string, after: number, wait: boolean, done: Done<EventsRead | undefined>): void {
-    if (!wait) return this.fetch({ mailbox, id }, { after, wait }, done);
-    const key = `${after}\n${mailbox}\n${id}`;
+  /** Reads the page that follows the cursor. The result is `undefined` if no such events are stored. */
+  read(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
+    if (!cursor.wait) return this.fetch(task, cursor, done);
+    const key = `${cursor.after}\n${cursor.progressAtMs}\n${task.mailbox}\n${task.id}`;
     const shared = this.waiting.get(key);
     if (shared) return void shared.push(done);
     const readers = [done];
     this.waiting.set(key, readers);
-    this.fetch({ mailbox, id }, { after, wait }, (...outcome) => {
+    this.fetch(task, cursor, (...outcome) => {
       this.waiting.delete(key);
       for (const reader of readers) reader(...outcome);
     });
@@ -94,26 +119,59 @@ export class EventReader {
   }
 
   private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {
-    const { after, wait } = call.argument;
-    const respond = (value: EventsRead): void => done(undefined, { presence: Presence.here, value });
+    const { after, wait, progressAtMs } = call.argument;
     const found = call.find();
     if (!found || !('slot' in found) || found.owner.state.tasks.state[found.slot] === State.dead)
       return this.readEnded(call, found, done);
     const { owner, slot } = found;
     const { requester } = fieldsOf(owner.state, slot);
+    const task = { mailbox: addresseeOf(owner.state, slot), id: call.id, requester };
+    const respond = (page: EventPage): void =>
+      done(undefined, { presence: Presence.here, value: { page, requester } });
+    const respondLive = (stream?: TaskStream): void => {
+      const page = livePage(stream, after);
+      respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
+    };
     if (!wait || after < (owner.state.streams.get(slot)?.count ?? 0))
-      return owner.contents.loadEvents(
-        slot,
-        after,
-        onValue(done, (stream) => respond({ page: livePage(stream, after), requester })),
-      );
+      return owner.contents.loadEvents(slot, after, onValue(done, respondLive));
+    const progressWait =
+      progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
     owner.waiters.add(slot, (result) => {
-      if (!result) return this.readLocally({ ...call, argument: { after, wait: false } }, done);
-      respond({
-        page: endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after),
-        requester,
-      });
+      if (progressWait?.cancel() === false) return;
+      if (result) respond(endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after));
+      else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
     });
+  }
+
+  /** The latest report, unless the reader has it, or it belongs to another requester's earlier task with this id. */
+  private newProgress({ mailbox, id, requester }: LiveTask, knownAtMs: number): Progress | undefined {
+    const latest = this.progress.of(mailbox, id);
+    // An event bus agent may report the time 0, which in a page means that there is no report.
+    if (latest?.requester !== requester || !latest.updatedAtMs) return undefined;
+    return Number(latest.updatedAtMs) === knownAtMs ? undefined : latest;
+  }
+
+  /** Calls `onProgress` once, shortly after the task has new progress. `cancel` returns false if that has happened. */
+  private waitForProgress(task: LiveTask, knownAtMs: number, onProgress: () => void): { cancel(): boolean } {
+    let timer: Timer | undefined;
+    let isWaiting = true;
+    const cancel = (): boolean => {
+      const wasWaiting = isWaiting;
+      isWaiting = false;
+      timer?.cancel();
+      unwatch();
+      return wasWaiting;
+    };
+    const check = (): void => {
+      if (timer || !this.newProgress(task, knownAtMs)) return;
+      timer = this.clock.after(PROGRESS_DELAY_MS, () => {
+        cancel();
+        onProgress();
+      });
+    };
+    const unwatch = this.progress.watch(task.mailbox, task.id, check);
+    check();
+    return { cancel };
   }
 
   private readEnded(
@@ -179,16 +237,24 @@ export function readRecord(record: RecordParts, after: number): EventsRead {
   return { page: recordPage(record, after), requester: record.requester };
 }
 
-/** Request: `u32 after | u8 wait`. Response: `u32 first | u32 count | u8 last | u8 known | requester | page`. */
+/**
+ * Request: `u32 after | u8 wait`, and `f64 progressAtMs` if the reader asks for progress; release 0.2.0 ignores that part.
+ * Response: `u32 first | u32 count | u8 last | u8 known | requester | page`.
+ */
 const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
   name: 'ReadEvents',
   request: {
-    write({ after, wait }) {
-      const bytes = Buffer.alloc(5, wait ? 1 : 0);
+    write({ after, wait, progressAtMs }) {
+      const bytes = Buffer.alloc(progressAtMs === undefined ? 5 : 13, wait ? 1 : 0);
       bytes.writeUInt32LE(after);
+      if (progressAtMs !== undefined) bytes.writeDoubleLE(progressAtMs, 5);
       return bytes;
     },
-    read: (bytes) => ({ after: bytes.readUInt32LE(), wait: bytes[4] === 1 }),
+    read: (bytes) => ({
+      after: bytes.readUInt32LE(),
+      wait: bytes[4] === 1,
+      progressAtMs: bytes.length < 13 ? undefined : bytes.readDoubleLE(5),
+    }),
   },
   response: {
     write({ page, requester }) {

@@ -1,13 +1,8 @@
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../api/client.ts';
 import type { Clock } from '../../std/clock.ts';
-import { sleep } from '../../std/clock.ts';
 import { retryable } from '../../std/errors.ts';
-import {
-  GetTaskRequestSchema,
-  ReadEventsRequestSchema,
-  TaskState,
-} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { GetTaskRequestSchema, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 
 /** Identifies a task. */
@@ -23,35 +18,22 @@ export interface WaitOptions {
   readonly signal: AbortSignal;
 }
 
-/** The pause before the events are read again, for example while the shard moves, in milliseconds. */
-const RETRY_MS = 100;
-
 /** Waits for the end of a task. Resolves with `undefined` when the time is up, or when the task waits for input. */
 export async function waitForEnd(
-  client: Pick<Client, 'events' | 'getTask'>,
+  client: Pick<Client, 'follow' | 'getTask'>,
   task: TaskName,
   { ms, clock, signal: closed }: WaitOptions,
 ): Promise<Ended | undefined> {
   const timeout = new AbortController();
   const timer = clock.after(ms, () => timeout.abort());
-  const signal = AbortSignal.any([closed, timeout.signal]);
-  let after = 0;
+  const options = { signal: AbortSignal.any([closed, timeout.signal]), waitsForRoom: true };
   try {
-    while (!signal.aborted) {
-      try {
-        for await (const page of client.events(create(ReadEventsRequestSchema, { ...task, after }), signal)) {
-          const last = page.events.at(-1)?.event;
-          if (last === undefined) continue;
-          if (last.case === 'end') return last.value;
-          if (last.case === 'question' && (await isSuspended(client, task))) return undefined;
-          after = page.firstNumber + page.count - 1;
-        }
-        return undefined;
-      } catch (error) {
-        if (signal.aborted) break;
-        if (!retryable(error)) throw error;
-        await sleep(clock, RETRY_MS);
-      }
+    let isAsking = false;
+    for await (const { events } of client.follow({ mailbox: task.mailbox, id: task.taskId }, options)) {
+      const last = events.at(-1)?.event;
+      if (last?.case === 'end') return last.value;
+      if (last) isAsking = last.case === 'question';
+      if (isAsking && (await isSuspended(client, task))) break;
     }
     return undefined;
   } finally {
@@ -59,8 +41,13 @@ export async function waitForEnd(
   }
 }
 
-/** A page may end with a question that a later page answers. */
+/** A page may end with a question that a later page answers. After a temporary error, the next page checks again. */
 async function isSuspended(client: Pick<Client, 'getTask'>, task: TaskName): Promise<boolean> {
-  const { task: view } = await client.getTask(create(GetTaskRequestSchema, task));
-  return view?.state === TaskState.SUSPENDED;
+  try {
+    const { task: view } = await client.getTask(create(GetTaskRequestSchema, task));
+    return view?.state === TaskState.SUSPENDED;
+  } catch (error) {
+    if (!retryable(error)) throw error;
+    return false;
+  }
 }

@@ -1,8 +1,11 @@
-import { fromBinary } from '@bufbuild/protobuf';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { EventKind, TaskStream } from '../../core/shard/task-streams.ts';
 import { ByteWriter } from '../codec/bytes.ts';
+import type { ReadEventsResponse } from '../gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../gen/agenthub/v1/stream_pb.ts';
+import type { Progress, ProgressSchema } from '../gen/agenthub/v1/task_pb.ts';
 import { appendEvents, writeEvent, writeField } from './stream-events.ts';
 import type { RecordParts } from './task-record.ts';
 
@@ -24,7 +27,7 @@ export class EventPage {
   readonly isLast: boolean;
   /** A serialized `agenthub.v1.ReadEventsResponse`. */
   readonly bytes: Buffer;
-  #events: readonly StreamEvent[] | undefined;
+  #decoded: ReadEventsResponse | undefined;
   #encoded: { readonly encode: PageEncoder; readonly bytes: Buffer } | undefined;
 
   constructor(firstNumber: number, count: number, isLast: boolean, bytes: Buffer) {
@@ -36,13 +39,29 @@ export class EventPage {
 
   /** The events, decoded at the first use. */
   get events(): readonly StreamEvent[] {
-    return (this.#events ??= fromBinary(ReadEventsResponseSchema, this.bytes).events);
+    return this.#decode().events;
+  }
+
+  /** The task's latest progress, if the reader has asked for progress and does not have this report yet. */
+  get progress(): Progress | undefined {
+    const { progress } = this.#decode();
+    return progress?.updatedAtMs === 0n ? undefined : progress;
+  }
+
+  /** A copy of the page for a reader that has asked for progress. Without a report, the field is empty but present. */
+  withProgress(progress: MessageInitShape<typeof ProgressSchema> = {}): EventPage {
+    const field = toBinary(ReadEventsResponseSchema, create(ReadEventsResponseSchema, { progress }));
+    return new EventPage(this.firstNumber, this.count, this.isLast, Buffer.concat([this.bytes, field]));
   }
 
   /** Encodes the page once for all readers of one protocol. A WeakMap of pages would slow down garbage collection. */
   encodedBy(encode: PageEncoder): Buffer {
     if (this.#encoded?.encode !== encode) this.#encoded = { encode, bytes: encode(this) };
     return this.#encoded.bytes;
+  }
+
+  #decode(): ReadEventsResponse {
+    return (this.#decoded ??= fromBinary(ReadEventsResponseSchema, this.bytes));
   }
 }
 

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { finished } from 'node:stream/promises';
 import { status } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import type { RecordStore } from '../../../src/history/history.ts';
@@ -191,6 +192,74 @@ test('a namespace gets its share of limits.readers, and gets a closed reader bac
   await Promise.all(others.map((reader) => reader.close()));
 });
 
+describe('a reader of progress', () => {
+  const readProgress = (mailbox: string, metadata: Record<string, string> = ADMIN) =>
+    broker.subscribe(Broker.method.readEvents, { mailbox, taskId: 'a', progressOnly: true }, { metadata });
+  const report = ({ agent, lease }: Holder, message: string) =>
+    agent.send({ progress: [{ lease, message }] });
+
+  test('gets each new report instead of events, which a reader of events does not notice', async () => {
+    const holder = await lease('reporting');
+    const plain = broker.subscribe(
+      Broker.method.readEvents,
+      { mailbox: 'reporting', taskId: 'a' },
+      { metadata: ADMIN },
+    );
+    const pages = readProgress('reporting');
+    expect((await pages.next()).progress).toMatchObject({ updatedAtMs: 0n });
+    await plain.next();
+    for (const message of ['first', 'second']) {
+      report(holder, message);
+      let page = await pages.next();
+      while (page.progress!.message === '') page = await pages.next();
+      expect(page).toMatchObject({ events: [], progress: { message } });
+    }
+    await holder.emit('x');
+    await holder.complete();
+    await Promise.all([finished(pages.call), finished(plain.call)]);
+    expect(pages.pending.filter(({ events, progress }) => events.length > 0 || progress!.message)).toEqual(
+      [],
+    );
+    expect(plain.pending.filter(({ progress }) => progress)).toEqual([]);
+  });
+
+  test('needs permission to read the output of the task', async () => {
+    const agent = await Agent.connect(broker, {}, secretOf('admin'));
+    await agent.publish([{ id: 'a', to: 'searched', requester: 'app' }]);
+    expect((await readProgress('searched', as('reader')).status).code).toBe(status.PERMISSION_DENIED);
+    const allowed = readProgress('searched', as('backend'));
+    expect((await allowed.next()).progress).toBeDefined();
+    allowed.cancel();
+  });
+
+  test('gets names without its namespace', async () => {
+    const tenant = { ...ADMIN, 'agenthub-namespace': 'acme' };
+    await broker.call(Broker.method.publish, { tasks: [{ id: 'a', to: 'named', requester: 'app' }] }, tenant);
+    const progress = { taskId: 'a', executorAgentId: 'named', progressMessage: 'half' };
+    await broker.call(EventBus.method.publishTaskProgress, { progress }, tenant);
+    const pages = readProgress('named', tenant);
+    expect((await pages.next()).progress).toMatchObject({ to: 'named', requester: 'app', message: 'half' });
+    pages.cancel();
+  });
+
+  test('has its own limit, and leaves limits.readers to the readers of events', async () => {
+    const holder = await lease('crowded');
+    const open: ReturnType<typeof readProgress>[] = [];
+    // The readers of earlier tests may not have been released yet.
+    await until(async () => {
+      const pages = readProgress('crowded');
+      if (await Promise.race([pages.next(), pages.status.then(() => false)]).catch(() => false))
+        open.push(pages);
+      return open.length === READERS;
+    });
+    expect((await readProgress('crowded').status).code).toBe(status.RESOURCE_EXHAUSTED);
+    const reader = read('crowded');
+    await reader.opened();
+    await holder.complete();
+    expect(await reader.rest()).toEqual(['end SUCCEEDED done']);
+  });
+});
+
 describe('a record store that misbehaves', () => {
   function replaceGet(get: RecordStore['get']): void {
     jest.spyOn(broker.broker.history.records!, 'get').mockImplementation(get);
@@ -228,7 +297,11 @@ describe('a record store that misbehaves', () => {
     });
     let responses = 0;
     for (let id = 0; id < 100; id++)
-      broker.broker.events.read('slow', String(id), 0, false, () => responses++);
+      broker.broker.events.read(
+        { mailbox: 'slow', id: String(id) },
+        { after: 0, wait: false },
+        () => responses++,
+      );
     await until(() => {
       for (const respond of pending.splice(0)) respond();
       return responses === 100;

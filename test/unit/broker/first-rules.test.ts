@@ -19,7 +19,11 @@ test('a broker that lacks the first placement rules finds the events of a task t
 
   const found: string[] = [];
   for (const id of ids)
-    late.broker.events.read('type:ocr', id, 0, false, (_, read) => read && found.push(id));
+    late.broker.events.read(
+      { mailbox: 'type:ocr', id },
+      { after: 0, wait: false },
+      (_, read) => read && found.push(id),
+    );
   cluster.clock.advance(200);
   expect(late.broker.shardMap.neverHadRules).toBe(true);
   expect(found.sort()).toEqual(ids);

@@ -129,7 +129,7 @@ export class StreamTraffic {
     const { to, id } = stream.task.fields;
     const mustExist = stream.hasEvents;
     const read = (broker: Broker, done: Done<EventsRead | undefined>): void =>
-      broker.events.read(to, id, cursor, wait, done);
+      broker.events.read({ mailbox: to, id }, { after: cursor, wait }, done);
     this.call(read, (error, response) => {
       if (error) {
         if (error.code !== 'unavailable') throw stream.violation(`a reader fails: ${error.message}`);
