@@ -402,7 +402,7 @@ spec:
                             - rule: self in [1, 3, 5]
                               message: "must be 1, 3 or 5: an even number survives no more failures"
                             - rule: self == oldSelf
-                              message: "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/operating/kubernetes.md"
+                              message: "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/operating/migrating.md"
                           type: integer
                           minimum: 1
                           maximum: 5
@@ -997,7 +997,7 @@ spec:
                   type: object
                   properties:
                     http:
-                      description: Exposes the HTTP API, A2A, MCP and the console. Needs brokers of release 0.2.0 or later.
+                      description: Exposes the HTTP API, A2A, MCP and the console.
                       type: object
                       properties:
                         host:
@@ -1161,7 +1161,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                 backup:
-                  description: Scheduled backups to a volume. Needs brokers of release 0.2.0 or later.
+                  description: Scheduled backups to a volume.
                   type: object
                   properties:
                     schedule:
@@ -1431,7 +1431,7 @@ spec:
                             - secretName
                           description: "CAs that sign the certificate of jwksUrl. Default: the system root CAs."
                         requiredClaims:
-                          description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers of release 0.2.0 or later."
+                          description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`."
                           type: object
                           additionalProperties:
                             minItems: 1
@@ -1548,7 +1548,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: AgentHub namespaces with their members and limits, as in docs/operating/access.md. Changes need no restart.
+                      description: AgentHub namespaces with their members and limits, as in docs/operating/namespaces.md. Changes need no restart.
                 webhookSecrets:
                   type: object
                   properties:

@@ -90,9 +90,9 @@ async function connectAgent(): Promise<Hub> {
   return await connect({ address, token: hub.token, tls: hub.tls! });
 }
 
-/** The shell blocks below a heading of docs/operating/kubernetes.md. */
+/** The shell blocks below a heading of docs/operating/kubernetes-backup.md. */
 function documented(heading: string): string[] {
-  const sections = readFileSync('docs/operating/kubernetes.md', 'utf8').split(/^#+ /m);
+  const sections = readFileSync('docs/operating/kubernetes-backup.md', 'utf8').split(/^#+ /m);
   const section = sections.find((text) => text.startsWith(`${heading}\n`))!;
   return [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, commands]) => commands!);
 }
@@ -169,7 +169,7 @@ test('a failed backup has its error in the status until the next success, and th
   await hub.wait('bc/hub', '--for=condition=BackupFailed');
   expect(await hub.field('bc/hub', '.status.backup.lastFailure')).toMatch(/^Job broken failed: .*read-only/);
   await hub.wait('bc/hub', '--for=condition=Ready');
-  await run(...documented('Backups'));
+  await run(...documented('Scheduling backups'));
   await hub.wait('bc/hub', '--for=condition=BackupFailed=False');
 });
 

@@ -8,7 +8,7 @@ import { HUB, install, KubeHub } from '../support/kube/hub.ts';
 const TASKS = 1000;
 /** The section of the manual whose commands this test runs. */
 const MANUAL_SECTION = /## From one NATS server to three\n([\s\S]*?)\n## /.exec(
-  readFileSync('docs/operating/kubernetes.md', 'utf8'),
+  readFileSync('docs/operating/migrating.md', 'utf8'),
 )![1]!;
 const COMMANDS = [...MANUAL_SECTION.matchAll(/```sh\n([\s\S]*?)```/g)]
   .map(([, commands]) => commands)

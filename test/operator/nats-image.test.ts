@@ -18,6 +18,6 @@ test("the chart's default NATS image is the release series that the tests run", 
 });
 
 test('the documented NATS upgrade leads to the release series that the tests run', () => {
-  const images = read('docs/operating/kubernetes.md').match(/nats:\d+\.\d+-alpine/g);
+  const images = read('docs/operating/upgrading.md').match(/nats:\d+\.\d+-alpine/g);
   expect(new Set(images)).toEqual(new Set([testedImage]));
 });

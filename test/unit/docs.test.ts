@@ -97,7 +97,7 @@ describe('the documentation', () => {
 
   test('every metric recommended for monitoring is on a dashboard', () => {
     const dashboards = globSync('charts/agenthub/dashboards/*.json', { cwd: ROOT }).map(read).join();
-    const [, watched = ''] = read('docs/operating/operations.md').split('## Monitoring');
+    const [, watched = ''] = read('docs/operating/observability.md').split('## Key metrics');
     const metrics = watched.split('\n## ')[0]!.match(/agenthub_\w+/g)!;
     expect(metrics.filter((metric) => !dashboards.includes(metric))).toEqual([]);
   });

@@ -84,7 +84,7 @@ const jwt = withRules(
       .record(z.string(), z.array(z.string().min(1).max(512)).min(1).max(64))
       .optional()
       .describe(
-        'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers of release 0.2.0 or later.',
+        'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`.',
       ),
     nameClaim: claim('sub', 'Claim with the name of the agent.'),
     groupsClaim: claim(
@@ -175,7 +175,7 @@ export const auth = withRules(
       ).optional(),
       namespaces: secretKey(
         'namespaces.yaml',
-        'AgentHub namespaces with their members and limits, as in docs/operating/access.md. Changes need no restart.',
+        'AgentHub namespaces with their members and limits, as in docs/operating/namespaces.md. Changes need no restart.',
       ).optional(),
     },
     'Authentication and authorization.',

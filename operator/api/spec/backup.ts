@@ -31,7 +31,7 @@ export const backup = z
     ).optional(),
   })
   .optional()
-  .describe('Scheduled backups to a volume. Needs brokers of release 0.2.0 or later.');
+  .describe('Scheduled backups to a volume.');
 
 /** The settings of backups. */
 export type BackupSpec = Readonly<NonNullable<z.output<typeof backup>>>;

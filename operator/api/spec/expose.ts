@@ -59,9 +59,7 @@ const ingress = z.object({
 export const expose = withRules(
   z
     .object({
-      http: http
-        .optional()
-        .describe('Exposes the HTTP API, A2A, MCP and the console. Needs brokers of release 0.2.0 or later.'),
+      http: http.optional().describe('Exposes the HTTP API, A2A, MCP and the console.'),
       grpc: grpc.optional().describe('Exposes all gRPC services except `agenthub.v1.Admin`.'),
       gateway: gateway.optional().describe('Creates an HTTPRoute and a GRPCRoute of the Gateway API.'),
       ingress: ingress.optional().describe('Creates an Ingress for HTTP, and one for gRPC.'),

@@ -63,7 +63,7 @@ const managed = z.object({
     {
       rule: 'self == oldSelf',
       message:
-        "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/operating/kubernetes.md",
+        "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/operating/migrating.md",
     },
   ),
   volume: section(

@@ -64,9 +64,7 @@ test('the generated Secrets have the names and keys that the docs use to move a 
       (key) => `${secret.metadata.name} ${key}`,
     ),
   );
-  const read = readFileSync('docs/operating/kubernetes.md', 'utf8').matchAll(
-    /secret (hub)3?(-\S+ \w[\w-]+)/g,
-  );
+  const read = readFileSync('docs/operating/migrating.md', 'utf8').matchAll(/secret (hub)3?(-\S+ \w[\w-]+)/g);
   const names = [...read].map(([, name, rest]) => `${name}${rest}`);
   expect(names).toHaveLength(2);
   expect(made).toEqual(expect.arrayContaining(names));

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../../../operator/plan/nats/permissions.ts';
 
-const SECURITY_DOC = readFileSync(`${import.meta.dirname}/../../../../docs/operating/security.md`, 'utf8');
+const NATS_PAGE = readFileSync(`${import.meta.dirname}/../../../../docs/operating/nats.md`, 'utf8');
 
-test('docs/operating/security.md lists exactly the permissions that brokers need', () => {
-  expect(SECURITY_DOC).toContain(`permissions: ${natsPermissionsText(natsPermissions('agenthub'))}`);
+test('docs/operating/nats.md lists exactly the permissions that brokers need', () => {
+  expect(NATS_PAGE).toContain(`permissions: ${natsPermissionsText(natsPermissions('agenthub'))}`);
 });
 
 test("with a shard count, the permissions cover only the cluster's own streams and subjects", () => {
