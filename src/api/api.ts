@@ -1,6 +1,22 @@
 import type { AccessControl, Caller } from '../auth/access-control.ts';
 import { taskTokenIn } from '../auth/tokens.ts';
+import { BulkOperations } from '../broker/admin/bulk-operations.ts';
+import type { BrokerDrain, PodOptions } from '../broker/admin/drain.ts';
+import { PodDrain } from '../broker/admin/drain.ts';
 import type { Broker } from '../broker/broker.ts';
+import { AgentList } from '../broker/queries/cluster/agent-list.ts';
+import { ClusterInfo } from '../broker/queries/cluster/cluster-info.ts';
+import type { NatsStatusOptions } from '../broker/queries/cluster/nats-status.ts';
+import { NatsStatus } from '../broker/queries/cluster/nats-status.ts';
+import { ShardViews } from '../broker/queries/cluster/shards.ts';
+import { Stats } from '../broker/queries/cluster/stats.ts';
+import type { BrokerStatus } from '../broker/queries/cluster/status.ts';
+import { DeadLetterGroups } from '../broker/queries/dead-letters/groups.ts';
+import { MailboxCounts } from '../broker/queries/mailboxes/counts.ts';
+import { MailboxDemand } from '../broker/queries/mailboxes/demand.ts';
+import { MailboxList } from '../broker/queries/mailboxes/list.ts';
+import { TaskWatch } from '../broker/queries/mailboxes/watch.ts';
+import { ClusterOverview } from '../broker/queries/overview/overview.ts';
 import type { Store } from '../cluster/store.ts';
 import type { RecentLatencies } from '../obs/sliding-histogram.ts';
 import type { Clock, Random } from '../std/clock.ts';
@@ -8,26 +24,12 @@ import type { Done } from '../std/done.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import type { CallInfo } from '../transport/call-info.ts';
-import { AgentList } from './admin/agent-list.ts';
-import { BulkOperations } from './admin/bulk.ts';
-import { ClusterInfo } from './admin/cluster-info.ts';
-import type { PodOptions } from './admin/drain.ts';
-import { PodDrain } from './admin/drain.ts';
-import { MailboxList } from './admin/mailbox-list.ts';
-import type { NatsStatusOptions } from './admin/nats-status.ts';
-import { NatsStatus } from './admin/nats-status.ts';
-import { ShardViews } from './admin/shards.ts';
-import { Stats } from './admin/stats.ts';
-import type { BrokerStatus } from './admin/status.ts';
 import { Backups } from './backup/backups.ts';
 import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
 import type { ControlStore } from './controls/control-store.ts';
 import { MailboxControls } from './controls/mailbox-controls.ts';
-import { DeadLetterGroups } from './dead-letters/groups.ts';
-import { MailboxDemand } from './demand/mailbox-demand.ts';
 import { noticeServices } from './notices/client.ts';
-import { ClusterOverview } from './overview/overview.ts';
 import type { PayloadsOptions } from './payloads/payloads.ts';
 import { Payloads } from './payloads/payloads.ts';
 import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
@@ -35,21 +37,19 @@ import type { QuotaLimits } from './quotas/quotas.ts';
 import { Quotas } from './quotas/quotas.ts';
 import { CardStore } from './registry/card-store.ts';
 import { KnownMailboxes } from './registry/known-mailboxes.ts';
-import { MailboxCounts } from './registry/mailbox-counts.ts';
 import { SessionAcceptor } from './sessions/acceptor.ts';
 import { Backpressure } from './sessions/backpressure.ts';
 import type { SessionSettings } from './sessions/session.ts';
 import { Subscriptions } from './sessions/subscriptions.ts';
 import { TokenHolder } from './task-tokens/holder.ts';
 import { TaskTokens } from './task-tokens/task-tokens.ts';
+import { TaskEvents } from './tasks/events.ts';
+import { TaskHistory } from './tasks/history.ts';
 import { TaskList } from './tasks/list.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
 import { UnfinishedTasks } from './tasks/unfinished.ts';
-import { TaskWatch } from './tasks/watch.ts';
-import { TaskEvents } from './tasks/events.ts';
-import { TaskHistory } from './tasks/history.ts';
 import { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookSettings } from './webhooks/webhooks.ts';
 import { Webhooks } from './webhooks/webhooks.ts';
@@ -130,6 +130,7 @@ export interface ApiOptions {
   /** Returns the store for the cards of the registry, and opens it if necessary. */
   readonly openCards: () => Promise<Store>;
   readonly status: BrokerStatus;
+  readonly drain: BrokerDrain;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly latencies: RecentLatencies;
   readonly limits: QuotaLimits & PayloadsOptions['limits'] & { readonly readers: number };
@@ -170,13 +171,13 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     localHubs: { clock, random, logger },
     events: new TaskEvents(broker, clock, options.limits.readers),
     history,
-    trees: new TaskTrees({ broker, lookup, history, clock }),
+    trees: new TaskTrees({ broker, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
     taskList: new TaskList(broker, clock),
     deadLetterGroups: new DeadLetterGroups(broker, clock),
     demand: new MailboxDemand(broker),
     unfinished: new UnfinishedTasks(broker, clock),
-    watch: new TaskWatch(broker),
+    watch: new TaskWatch(broker.router, broker.shardMap),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
     cluster: new ClusterInfo(broker, status, options.logKind),
     registry: {
@@ -197,7 +198,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       bulk,
       controls,
       backups: new Backups({ ...options, bulk, controls, cards, payloads }),
-      pod: new PodDrain({ broker, status, ...options.pod }),
+      pod: new PodDrain({ broker, drain: options.drain, ...options.pod }),
       nats: new NatsStatus(options),
     },
   };

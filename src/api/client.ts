@@ -1,5 +1,11 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../auth/access-control.ts';
+import type { ClusterInfo } from '../broker/queries/cluster/cluster-info.ts';
+import type { ClusterGroupList, DeadLetterGroups } from '../broker/queries/dead-letters/groups.ts';
+import type { MailboxDemand } from '../broker/queries/mailboxes/demand.ts';
+import type { TaskWatch } from '../broker/queries/mailboxes/watch.ts';
+import type { ClusterOverview } from '../broker/queries/overview/overview.ts';
+import { taskNotFound } from '../broker/tasks/views.ts';
 import type { Hub } from '../client/hub.ts';
 import type { TaskName } from '../core/task-name.ts';
 import type { Clock } from '../std/clock.ts';
@@ -10,17 +16,15 @@ import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelTaskResponseSchema, ReadEventsRequestSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { AdminServices } from './admin/admin.ts';
-import { AdminClient } from './admin/admin.ts';
-import type { ClusterInfo } from './admin/cluster-info.ts';
-import type { ClusterGroupList, DeadLetterGroups } from './dead-letters/groups.ts';
-import type { MailboxDemand } from './demand/mailbox-demand.ts';
+import type { EventPage } from '../wire/native/event-page.ts';
+import type { AdminServices } from './admin.ts';
+import { AdminClient } from './admin.ts';
 import { CallerAccess } from './caller-access.ts';
 import type { NoticeServices } from './notices/client.ts';
 import { NoticeClient } from './notices/client.ts';
-import { OverviewClient } from './overview/client.ts';
-import type { ClusterOverview } from './overview/overview.ts';
+import { OverviewClient } from './overview.ts';
 import type { Download, Payloads, Upload } from './payloads/payloads.ts';
+import { describeCluster, getDemand, listDeadLetterGroups, locate, watchTasks } from './queries.ts';
 import type { RegistryServices } from './registry/registry.ts';
 import { RegistryClient } from './registry/registry.ts';
 import type { SessionAcceptor } from './sessions/acceptor.ts';
@@ -31,26 +35,23 @@ import type { SubscriptionRequest, Subscriptions } from './sessions/subscription
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
 import type { TaskAction } from './tasks/actions.ts';
 import { taskActions } from './tasks/actions.ts';
+import type { TaskEvents } from './tasks/events.ts';
+import type { FollowOptions } from './tasks/follow.ts';
+import { resuming } from './tasks/follow.ts';
+import type { TaskHistory } from './tasks/history.ts';
 import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
 import { requireOutputAccess } from './tasks/output-access.ts';
-import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
 import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts';
 import { publishTask } from './tasks/publish-task.ts';
+import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
 import type { KnownTask, RerunRequest } from './tasks/rerun.ts';
 import { rerunTask } from './tasks/rerun.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import { defaultRequesterOf } from './tasks/task-access.ts';
 import type { UnfinishedPage, UnfinishedTasks } from './tasks/unfinished.ts';
-import type { TaskWatch } from './tasks/watch.ts';
 import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
-import { taskNotFound } from '../broker/tasks/views.ts';
-import type { EventPage } from '../wire/native/event-page.ts';
-import type { TaskEvents } from './tasks/events.ts';
-import type { FollowOptions } from './tasks/follow.ts';
-import { resuming } from './tasks/follow.ts';
-import type { TaskHistory } from './tasks/history.ts';
 
 /**
  * The broker as one caller may use it. Every method authorizes the caller, charges its quotas and audits refusals.
@@ -181,12 +182,14 @@ export class Client {
 
   /** Returns the largest groups of dead letters of a mailbox, or of all if it is ''. Authorized like listing them. */
   listDeadLetterGroups(mailbox: string): Promise<ClusterGroupList> {
-    return this.#services.deadLetterGroups.list(mailbox, this.#caller).catch((error) => this.#rethrow(error));
+    return listDeadLetterGroups(this.#services.deadLetterGroups, mailbox, this.#caller).catch((error) =>
+      this.#rethrow(error),
+    );
   }
 
   /** Returns how many tasks of a mailbox run or could start now. Authorized like reading the mailbox's card. */
   getDemand(mailbox: string): Promise<number> {
-    return this.#services.demand.of(mailbox, this.#caller).catch((error) => this.#rethrow(error));
+    return getDemand(this.#services.demand, mailbox, this.#caller).catch((error) => this.#rethrow(error));
   }
 
   /** Cancels a task that the caller has requested, or whose mailbox the caller may manage. */
@@ -283,7 +286,7 @@ export class Client {
   /** Returns the task events of a mailbox after the request's cursor. */
   watchTasks(request: pb.WatchTasksRequest): Promise<pb.WatchTasksResponse> {
     return this.#caller.names.call(request, (qualified) =>
-      this.#services.watch.read(qualified, this.#caller),
+      watchTasks(this.#services.watch, qualified, this.#caller),
     );
   }
 
@@ -300,13 +303,13 @@ export class Client {
   /** Returns the shard and the owner of a mailbox. */
   locate(request: pb.LocateRequest): Promise<pb.LocateResponse> {
     return this.#caller.names.call(request, ({ mailbox }) =>
-      this.#services.cluster.locate(mailbox, this.#caller),
+      locate(this.#services.cluster, mailbox, this.#caller),
     );
   }
 
   /** Describes the log and the brokers of the cluster. */
   describeCluster(request: pb.DescribeClusterRequest): Promise<pb.DescribeClusterResponse> {
-    return this.#caller.names.call(request, () => this.#services.cluster.describe(this.#caller));
+    return this.#caller.names.call(request, () => describeCluster(this.#services.cluster, this.#caller));
   }
 
   #rethrow(error: unknown): never {

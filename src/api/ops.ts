@@ -5,8 +5,9 @@ import type { Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import type { CallInfo } from '../transport/call-info.ts';
 import type { Capacity } from '../wire/documents/capacity.ts';
 import { withoutMailboxNames } from '../wire/documents/capacity.ts';
+import type { DrainStatus, Health } from '../wire/documents/health.ts';
 import type { PlacementDocument } from '../wire/documents/placement-document.ts';
-import type { DrainStatus, Health, OpsTarget } from './admin/ops-target.ts';
+import type { OpsTarget } from './ops-target.ts';
 
 /**
  * The operational API of a pod: health, metrics, capacity, drain, placement and log level. It is separate from `Api`

@@ -53,6 +53,7 @@ import { Cancellations } from './tasks/cancel.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { DuplicateReporter } from './tasks/duplicate-report.ts';
 import { EventReader } from './tasks/events.ts';
+import { TaskFinder } from './tasks/finder.ts';
 import { Inputs } from './tasks/inputs.ts';
 import { RecordReader } from './tasks/records.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
@@ -153,7 +154,8 @@ export class Broker {
   readonly capacity: CapacityTracker;
   readonly history: History;
   readonly streamLimits: StreamLimits;
-  /** These four reach the tasks of all brokers. */
+  /** These five reach the tasks of all brokers. */
+  readonly finder: TaskFinder;
   readonly events: EventReader;
   readonly inputs: Inputs;
   readonly records: RecordReader;
@@ -341,6 +343,7 @@ export class Broker {
     this.rejectionCheck = new RejectionCheck(this.router);
     this.migrations = new Migrations(this.router, this.shardMap);
     this.cancellations = new Cancellations(this.router, this);
+    this.finder = new TaskFinder(this.router, this);
     this.records = new RecordReader(this.router, this, history);
     this.events = new EventReader(this.router, this, history, this.records);
     this.inputs = new Inputs(this.router, this, this.records, random);

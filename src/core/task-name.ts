@@ -3,3 +3,8 @@ export interface TaskName {
   readonly mailbox: string;
   readonly id: string;
 }
+
+/** Identifies a task in a map. A mailbox has no line breaks. */
+export function taskKey({ mailbox, id }: TaskName): string {
+  return `${mailbox}\n${id}`;
+}

@@ -11,6 +11,13 @@ export interface Latency {
   readonly count: number;
 }
 
+/** Merges the latencies of several brokers. Each percentile is that of the slowest broker. */
+export function slowest(latencies: readonly Latency[]): Latency {
+  const max = (name: keyof Latency): number => Math.max(0, ...latencies.map((latency) => latency[name]));
+  const count = latencies.reduce((sum, latency) => sum + latency.count, 0);
+  return { p50: max('p50'), p90: max('p90'), p99: max('p99'), max: max('max'), count };
+}
+
 const WINDOW_MS = 60_000;
 
 interface Sample {

@@ -1,9 +1,9 @@
-import type { BrokerStatus } from '../api/admin/status.ts';
+import type { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import type { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { Broker } from '../broker/broker.ts';
-import { mailboxSeries } from '../broker/queries/mailbox-series.ts';
-import type { MailboxTotals } from '../broker/queries/mailbox-totals.ts';
-import { attached } from '../broker/queries/mailbox-totals.ts';
+import { mailboxSeries } from '../broker/queries/mailboxes/series.ts';
+import type { MailboxTotals } from '../broker/queries/mailboxes/totals.ts';
+import { attached } from '../broker/queries/mailboxes/totals.ts';
 import type { StoreUsage } from '../log/log.ts';
 import type { NatsMetrics } from '../nats/metrics.ts';
 import type { GaugeName, GaugeSource, Samples } from '../obs/exposition.ts';

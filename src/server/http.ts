@@ -3,7 +3,7 @@ import type { Config } from '../config/schema.ts';
 import type { AccessControl } from '../auth/access-control.ts';
 import { isLoopbackHost } from '../auth/authenticator.ts';
 import type { Api } from '../api/api.ts';
-import type { OpsTarget } from '../api/admin/ops-target.ts';
+import type { OpsTarget } from '../api/ops-target.ts';
 import { OpsApi } from '../api/ops.ts';
 import { consolePages } from '../frontend/console/pages.ts';
 import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';

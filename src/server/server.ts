@@ -1,24 +1,20 @@
+import { Api } from '../api/api.ts';
+import { ControlStore } from '../api/controls/control-store.ts';
+import type { OpsTarget } from '../api/ops-target.ts';
+import { withLargeResults } from '../api/payloads/history-markers.ts';
+import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
+import type { SessionSettings } from '../api/sessions/session.ts';
+import { accessWarnings } from '../auth/warnings.ts';
+import type { BrokerDrain, PodOptions } from '../broker/admin/drain.ts';
+import { drainOf } from '../broker/admin/drain.ts';
+import { changePlacement, placementOf } from '../broker/admin/placement.ts';
 import { Broker } from '../broker/broker.ts';
+import { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import { SessionBalancer } from '../broker/session-balancer.ts';
 import type { Config } from '../config/schema.ts';
-import { accessWarnings } from '../auth/warnings.ts';
-import { logInternalErrors } from '../obs/internal-errors.ts';
-import type { OpsTarget } from '../api/admin/ops-target.ts';
-import { changePlacement, placementOf } from '../api/admin/placement.ts';
-import type { GrpcServer } from '../transport/grpc/server.ts';
-import { BrokerStatus } from '../api/admin/status.ts';
-import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
-import type { WatchedThrottles } from './throttles.ts';
-import { openThrottles, withControls } from './throttles.ts';
-import type { CertificateReloader } from '../transport/tls/reloader.ts';
-import type { AuthSetup } from './auth.ts';
-import { createAuth } from './auth.ts';
-import type { Backend } from './backend.ts';
-import { openBackend } from './backend.ts';
-import { gauges } from './gauges.ts';
-import { createGrpc } from './grpc.ts';
-import { apiHandler, openHttp, watchCertificates } from './http.ts';
+import type { History } from '../history/history.ts';
 import { Exposition } from '../obs/exposition.ts';
+import { logInternalErrors } from '../obs/internal-errors.ts';
 import { Metrics } from '../obs/metrics.ts';
 import { NodeProcess } from '../obs/process.ts';
 import { RecentLatencies } from '../obs/sliding-histogram.ts';
@@ -27,16 +23,21 @@ import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
-import { setV8Flags } from './v8-flags.ts';
-import { Api } from '../api/api.ts';
-import { ControlStore } from '../api/controls/control-store.ts';
-import { withRetry } from './retry.ts';
-import type { PodOptions } from '../api/admin/drain.ts';
-import type { SessionSettings } from '../api/sessions/session.ts';
-import type { History } from '../history/history.ts';
+import type { GrpcServer } from '../transport/grpc/server.ts';
+import type { CertificateReloader } from '../transport/tls/reloader.ts';
+import type { AuthSetup } from './auth.ts';
+import { createAuth } from './auth.ts';
+import type { Backend } from './backend.ts';
+import { openBackend } from './backend.ts';
+import { gauges } from './gauges.ts';
+import { createGrpc } from './grpc.ts';
 import { openHistory } from './history.ts';
+import { apiHandler, openHttp, watchCertificates } from './http.ts';
+import { withRetry } from './retry.ts';
+import type { WatchedThrottles } from './throttles.ts';
+import { openThrottles, withControls } from './throttles.ts';
+import { setV8Flags } from './v8-flags.ts';
 import { openWebhooks } from './webhooks.ts';
-import { withLargeResults } from '../api/payloads/history-markers.ts';
 
 /** The group commit window of busy owners, in milliseconds. */
 const GROUP_COMMIT_MS = 2;
@@ -185,8 +186,8 @@ export async function startBroker(
       tasksPerSecond: FULL_TASKS_PER_SECOND,
       memoryBytes: config.limits.memoryHighWaterBytes,
     },
-    drainMs: config.stop.deadlineMs,
   });
+  const drain = drainOf(broker, config.stop.deadlineMs);
   const latencies = new RecentLatencies(clock, metrics);
   const api = new Api({
     broker,
@@ -195,6 +196,7 @@ export async function startBroker(
     controls,
     openCards: backend.clusterHandle.openCards,
     status,
+    drain,
     latencies,
     clock,
     random,
@@ -247,7 +249,7 @@ export async function startBroker(
     failed,
     api,
     metrics,
-    opsTarget: opsTargetOf(broker, status, exposition),
+    opsTarget: opsTargetOf(broker, status, drain, exposition),
     auth,
     tls,
     stop: () => closing.disposeAsync(),
@@ -335,12 +337,17 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
   return broker;
 }
 
-function opsTargetOf(broker: Broker, status: BrokerStatus, metrics: Exposition): OpsTarget {
+function opsTargetOf(
+  broker: Broker,
+  status: BrokerStatus,
+  drain: BrokerDrain,
+  metrics: Exposition,
+): OpsTarget {
   return {
     health: () => status.health(),
     metrics,
     capacity: async () => status.capacity(await status.tasks()),
-    drain: status.drain,
+    drain,
     placement: {
       read: () => placementOf(broker),
       change: (rules) => changePlacement(broker, rules),

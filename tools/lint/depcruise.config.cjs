@@ -23,7 +23,7 @@ const ALLOWED = {
   transport: ['std', 'wire', 'obs', 'config'],
   auth: [...LOWER_LAYERS, 'obs', 'config', 'transport/call-info.ts', 'transport/local-caller.ts'],
   'auth/policy': ['std', 'core'],
-  broker: [...LOWER_LAYERS, 'log', 'cluster', 'history/history.ts', 'obs'],
+  broker: [...LOWER_LAYERS, 'log', 'cluster', 'history/history.ts', 'obs', 'config/throttle.ts'],
   api: [
     ...LOWER_LAYERS,
     'log',

@@ -1,19 +1,15 @@
 import { create } from '@bufbuild/protobuf';
 import { z } from 'zod';
-import type { Codec } from '../../broker/rpc/method.ts';
-import { json, message, nothing } from '../../broker/rpc/method.ts';
-import type { ShardRpc } from '../../broker/rpc/router.ts';
-import { promised, whenSettled } from '../../std/done.ts';
+import { firstPage, itemOf, PAGE_BYTES } from '../../broker/queries/backup/page.ts';
+import { ShardExports } from '../../broker/queries/backup/shard-exports.ts';
+import { json } from '../../broker/rpc/method.ts';
 import { HubError, invalid } from '../../std/errors.ts';
 import { writeCard } from '../../wire/documents/card-document.ts';
 import { writeControls } from '../../wire/documents/controls-document.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ExportBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import type { Cursor, ShardPosition } from './cursor.ts';
-import { CURSOR, SHARD_POSITION } from './cursor.ts';
-import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
-import type { ShardPage } from './shard-scanner.ts';
-import { ShardScanner } from './shard-scanner.ts';
+import type { Cursor } from './cursor.ts';
+import { CURSOR } from './cursor.ts';
 import type { BackupSources } from './sources.ts';
 
 /**
@@ -25,16 +21,6 @@ const PASSES = 4;
 const SKIP_MS = 500;
 
 const TOKEN = json('page token', z.object({ generation: z.string(), cursor: CURSOR }));
-const POSITION = json('position of a backup', SHARD_POSITION);
-const RESPONSE = message(ExportBackupResponseSchema);
-const SHARD_PAGE: Codec<ShardPage> = {
-  write: ({ items, next }) =>
-    RESPONSE.write(create(ExportBackupResponseSchema, { items, nextPageToken: JSON.stringify(next) })),
-  read(bytes) {
-    const { items, nextPageToken } = RESPONSE.read(bytes);
-    return { items, next: POSITION.read(Buffer.from(nextPageToken)) };
-  },
-};
 
 interface Page {
   readonly items: BackupItem[];
@@ -53,27 +39,11 @@ type Stage<Name> = Extract<Cursor, { stage: Name }>;
  */
 export class Exporter {
   readonly #sources: BackupSources;
-  readonly #scan: ShardRpc<ShardPosition, ShardPage>;
-  readonly #count: ShardRpc<undefined, number>;
+  readonly #shards: ShardExports;
 
   constructor(sources: BackupSources) {
-    const { router } = sources.broker;
-    const scanner = new ShardScanner(sources);
     this.#sources = sources;
-    this.#scan = router.defineShardRpc(
-      { name: 'ExportShard', request: POSITION, response: SHARD_PAGE },
-      true,
-      (position, [owner], done) => whenSettled(scanner.page(owner, position), done),
-    );
-    this.#count = router.defineShardRpc(
-      { name: 'CountBackupTasks', request: nothing, response: json('number of tasks', z.int()) },
-      true,
-      (_request, owners, done) =>
-        done(
-          undefined,
-          owners.reduce((sum, { state }) => sum + state.tasks.count, 0),
-        ),
-    );
+    this.#shards = new ShardExports(sources.broker, sources.clock);
   }
 
   /** See `ExportBackup`. */
@@ -108,8 +78,7 @@ export class Exporter {
       if (value !== undefined) items.push(itemOf({ case: keys, value }));
     }
     items.push(itemOf({ case: 'controls', value: writeControls(await controls.all()) }));
-    const counts = await promised<readonly number[]>((done) => this.#count.callAll(undefined, done));
-    const totalTasks = BigInt(counts.reduce((sum, count) => sum + count, 0));
+    const totalTasks = BigInt(await this.#shards.countTasks());
     return { items, totalTasks, next: { stage: 'cards', after: '' } };
   }
 
@@ -149,7 +118,7 @@ export class Exporter {
     if (shard === log.shards) return { items: [], next: { ...cursor, shard: 0, passesLeft: passesLeft - 1 } };
     // A root in the last pass is newer than the backup. It would wait forever for sub-tasks that no pass has seen.
     const start = { step: 'tasks', after: cursor.scanned[shard] ?? 0, omitsRoots: passesLeft === 1 } as const;
-    const { items, next } = await this.#shardPage(shard, cursor.position ?? start);
+    const { items, next } = await this.#shards.page(shard, cursor.position ?? start);
     if (next.step !== 'scanned') return { items, next: { ...cursor, position: next } };
     const scanned = cursor.scanned.toSpliced(shard, 1, next.until);
     return { items, next: { ...cursor, scanned, shard: shard + 1, position: undefined } };
@@ -158,7 +127,7 @@ export class Exporter {
   async #pending({ stage, shard, position }: Stage<'pending'>): Promise<Page> {
     const { log, history } = this.#sources.broker;
     if (shard === log.shards || !history.records) return { items: [], next: { stage: 'history' } };
-    const { items, next } = await this.#shardPage(shard, position ?? { step: 'records', after: '' });
+    const { items, next } = await this.#shards.page(shard, position ?? { step: 'records', after: '' });
     return {
       items,
       next: next.step === 'scanned' ? { stage, shard: shard + 1 } : { stage, shard, position: next },
@@ -170,9 +139,5 @@ export class Exporter {
       (await this.#sources.broker.history.records?.scan(range, PAGE_BYTES)) ?? {};
     const items = records.map((value) => itemOf({ case: 'record', value }));
     return { items, next: rest && { stage, range: rest } };
-  }
-
-  #shardPage(shard: number, position: ShardPosition): Promise<ShardPage> {
-    return promised((done) => this.#scan.call(shard, position, done));
   }
 }

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
-import { recordKey } from '../../core/shard/pending-records.ts';
 import { bareName } from '../../core/namespace.ts';
+import { taskKey } from '../../core/task-name.ts';
 import type { RecordStore } from '../../history/history.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import { promised, succeeded } from '../../std/done.ts';
@@ -93,7 +93,7 @@ export class Restorer {
     if (!store) throw new HubError('precondition', 'task records need history.enabled');
     const { to = '', taskId = '' } = decode(TaskRecordSchema, record).result ?? {};
     if (to === '' || taskId === '') throw invalid('record', 'must have a result with a mailbox and an id');
-    const key = recordKey(to, taskId);
+    const key = taskKey({ mailbox: to, id: taskId });
     const put = (): Promise<void> =>
       putIfNewer(store, to, taskId, history.storesPayloads(to) ? record : withoutPayloads(record));
     const write = writes.get(key)?.then(put) ?? put();

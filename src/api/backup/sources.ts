@@ -1,6 +1,6 @@
+import type { BulkOperations } from '../../broker/admin/bulk-operations.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Clock } from '../../std/clock.ts';
-import type { BulkOperations } from '../admin/bulk.ts';
 import type { MailboxControls } from '../controls/mailbox-controls.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 import type { CardStore } from '../registry/card-store.ts';
@@ -8,7 +8,7 @@ import type { SigningKeys } from '../task-tokens/signing-key.ts';
 
 /** What a backup reads, and a restore writes. */
 export interface BackupSources {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'router' | 'log' | 'history' | 'shardMap'>;
   readonly bulk: BulkOperations;
   readonly controls: MailboxControls;
   readonly payloads: Payloads;

@@ -13,6 +13,8 @@ import { withLimits, withPause } from './changes.ts';
 import { checkGlob, checkPausable, normalizeLimits } from './checks.ts';
 import type { ControlStore } from './control-store.ts';
 
+type ControlsBroker = Pick<Broker, 'router' | 'cluster'>;
+
 /** How long unconfirmed changes are announced again, in milliseconds. It lets the cluster notice a dead broker. */
 const CONFIRM_MS = 5000;
 const RETRY_MS = 200;
@@ -22,13 +24,13 @@ const RETRY_MS = 200;
  * broker has applied it, and rejects with `unavailable` if one does not confirm that.
  */
 export class MailboxControls {
-  readonly #broker: Broker;
+  readonly #broker: ControlsBroker;
   readonly #store: ControlStore;
   readonly #clock: Clock;
   /** Makes a broker apply the given revision, or a later one. */
   readonly #catchUp: BrokerRpc<string, undefined>;
 
-  constructor(broker: Broker, store: ControlStore, clock: Clock) {
+  constructor(broker: ControlsBroker, store: ControlStore, clock: Clock) {
     this.#broker = broker;
     this.#store = store;
     this.#clock = clock;

@@ -2,8 +2,8 @@ import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
 import type { Clock } from '../../std/clock.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { waitFor } from '../../std/wait-for.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { StreamSink } from '../sessions/subscription.ts';
 import type { Notice } from './audience.ts';
 import type { ListenRequest, NoticeBusOptions } from './bus.ts';
@@ -88,7 +88,7 @@ export class NoticeClient {
 
 /** What all notice clients of a broker share. */
 export interface NoticeServices {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'cluster'>;
   readonly clock: Clock;
   readonly bus: NoticeBus;
   readonly holders: Holders;

@@ -25,7 +25,13 @@ export class Holders {
   readonly #rpc: BrokerRpc<Report, Buffer | undefined>;
   readonly #taskBytes: number;
 
-  constructor({ broker, taskBytes }: { readonly broker: Broker; readonly taskBytes: number }) {
+  constructor({
+    broker,
+    taskBytes,
+  }: {
+    readonly broker: Pick<Broker, 'router'>;
+    readonly taskBytes: number;
+  }) {
     this.#taskBytes = taskBytes;
     this.#rpc = broker.router.defineBrokerRpc(
       { name: 'ReportToHolder', request: envelope<Report>(), response: optionalBytes },

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import { text } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
-import { callAll } from '../../broker/rpc/call-all.ts';
 import { NamespaceCache } from './namespace-cache.ts';
 
 const CAPACITY = 65_536;
@@ -16,7 +16,7 @@ export class RecentTasks {
   readonly #claims = new NamespaceCache<true>(CLAIMS);
   readonly #rpc: BrokerRpc<string, string>;
 
-  constructor({ router }: Broker) {
+  constructor({ router }: Pick<Broker, 'router'>) {
     this.#rpc = router.defineBrokerRpc({ name: 'RecentTask', request: text, response: text }, (key, done) => {
       const slash = key.indexOf('/');
       done(undefined, this.#mailboxes.get(key.slice(0, slash), key.slice(slash + 1)) ?? '');

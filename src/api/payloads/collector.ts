@@ -50,7 +50,7 @@ interface Term {
 
 /** The dependencies and settings of a {@link Collector}. */
 export interface CollectorOptions {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'router' | 'log' | 'shards' | 'phase' | 'watch'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** How long an upload stays after its last use or reference, in milliseconds. */

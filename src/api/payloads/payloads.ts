@@ -1,16 +1,17 @@
 import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
 import type { Random } from '../../std/clock.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkAddress } from '../../wire/native/task-scan.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import type { UploadId } from './upload-format.ts';
-import { nameHash, parseUploadId, uploadId } from './upload-format.ts';
 import { requireDownloadAccess, requireUploadAccess } from './access.ts';
 import type { CollectorOptions } from './collector.ts';
 import { Collector } from './collector.ts';
 import { chunksUnlessStalled, TransferSlots, unlessStalled } from './transfers.ts';
+import type { UploadId } from './upload-format.ts';
+import { nameHash, parseUploadId, uploadId } from './upload-format.ts';
 import type { UploadQuotaOptions } from './upload-quota.ts';
 import { UploadQuota } from './upload-quota.ts';
 import { payloadNotFound, UploadStore } from './upload-store.ts';
@@ -145,6 +146,9 @@ const RETRY_MS = 500;
 
 /** The dependencies and settings of {@link Payloads}. */
 export interface PayloadsOptions extends CollectorOptions, UploadQuotaOptions {
+  readonly broker: CollectorOptions['broker'] &
+    UploadQuotaOptions['broker'] &
+    Pick<Broker, 'cluster' | 'metrics'>;
   readonly limits: UploadQuotaOptions['limits'] & { readonly payloadTransfers: number };
   readonly random: Random;
 }

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
-import { RESERVED_SHARE } from '../../log/log.ts';
 import { namespaceOf } from '../../core/namespace.ts';
 import { SETTLING_BLOBS_FACTOR } from '../../log/blob-store.ts';
+import { RESERVED_SHARE } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 import { invalid, limitReached } from '../../std/errors.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
@@ -30,7 +30,7 @@ export interface NewUpload {
 
 /** The dependencies and limits of an {@link UploadQuota}. */
 export interface UploadQuotaOptions {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'log' | 'shardOf'>;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly limits: { readonly payloadBytes: number; readonly mailboxBytes: number };
 }

@@ -1,27 +1,26 @@
+import type { NamespaceLimits, NamespaceSettings } from '../../auth/policy/namespaces.ts';
+import { Namespaces } from '../../auth/policy/namespaces.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { PublishContext } from '../../broker/ingress/ingress.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import type { PublishContext } from '../../broker/ingress/ingress.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
+import type { Stored } from '../../broker/queries/mailboxes/totals.ts';
+import { storedByNamespace } from '../../broker/queries/mailboxes/totals.ts';
 import type { NamespaceLoad } from '../../cluster/cluster.ts';
-import {
-  DEFAULT_NAMESPACE,
-  DEFAULT_NAMESPACE_NAME,
-  namespaceOf,
-  TREE_MESSAGES_MAILBOX,
-} from '../../core/namespace.ts';
+import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME } from '../../core/namespace.ts';
 import { RESERVED_SHARE } from '../../log/log.ts';
-import type { NamespaceMetrics } from '../../obs/metrics.ts';
 import { Rate } from '../../obs/instruments.ts';
+import type { NamespaceMetrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import type { SharedUsage } from '../../std/fair-shares.ts';
 import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts';
-import { Namespaces } from '../../auth/policy/namespaces.ts';
-import type { NamespaceLimits, NamespaceSettings } from '../../auth/policy/namespaces.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Ranges } from '../../wire/native/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
+
+type QuotaBroker = Pick<Broker, 'cluster' | 'log' | 'intake' | 'owners' | 'sessions' | 'metrics'>;
 
 /**
  * Mailbox contents are recounted after `COUNT_MS`, or after `COUNT_TIME_FACTOR` times the duration of the last count if
@@ -47,7 +46,7 @@ interface Usage {
 
 /** The dependencies of {@link NamespaceQuotas}. */
 export interface NamespaceQuotasOptions {
-  readonly broker: Broker;
+  readonly broker: QuotaBroker;
   readonly clock: Clock;
   /** The current configuration of namespaces. By default, there is none. */
   readonly namespaces?: (() => Namespaces) | undefined;
@@ -59,7 +58,7 @@ export interface NamespaceQuotasOptions {
 
 /** Tracks the usage and the limits of every namespace that uses this broker. */
 export class NamespaceQuotas {
-  private readonly broker: Broker;
+  private readonly broker: QuotaBroker;
   private readonly clock: Clock;
   private readonly namespaces: () => Namespaces;
   /** See {@link NamespaceQuotasOptions.expected}. */
@@ -69,7 +68,7 @@ export class NamespaceQuotas {
   /** All namespaces except the default one. */
   private readonly quotas = new Map<string, NamespaceQuota>();
   private readonly defaultQuota: NamespaceQuota;
-  private mailboxUsage: ReadonlyMap<string, Usage> = new Map();
+  private mailboxUsage: ReadonlyMap<string, Stored> = new Map();
   private mailboxesCountedAt = -Infinity;
   /** How long the last count of the mailboxes stays valid, in milliseconds. */
   private mailboxCountValidMs = 0;
@@ -182,26 +181,16 @@ export class NamespaceQuotas {
   }
 
   /** Counts the contents of all mailboxes by namespace, or returns a recent count. */
-  private countMailboxes(): ReadonlyMap<string, Usage> {
+  private countMailboxes(): ReadonlyMap<string, Stored> {
     const { clock, broker } = this;
     const began = clock.now();
     // The clock may have been set back.
     if (Math.abs(began - this.mailboxesCountedAt) < this.mailboxCountValidMs) return this.mailboxUsage;
-    const mailboxUsage = new Map<string, Usage>();
-    for (const { state } of broker.owners) {
-      const { mailboxes } = state;
-      for (const [name, id] of mailboxes.entries()) {
-        if (name === TREE_MESSAGES_MAILBOX) continue;
-        const usage = usageOf(mailboxUsage, namespaceOf(name));
-        usage.queued += mailboxes.queued[id]!;
-        usage.queuedBytes += mailboxes.bytes[id]!;
-      }
-    }
-    this.mailboxUsage = mailboxUsage;
+    this.mailboxUsage = storedByNamespace(broker.owners);
     for (const quota of [this.defaultQuota, ...this.quotas.values()]) quota.mailboxesCounted();
     this.mailboxesCountedAt = clock.now();
     this.mailboxCountValidMs = Math.max(COUNT_MS, COUNT_TIME_FACTOR * (this.mailboxesCountedAt - began));
-    return mailboxUsage;
+    return this.mailboxUsage;
   }
 
   /** Counts sessions and agents by namespace, or returns a cached count. `force` accepts only a very recent one. */
@@ -230,7 +219,7 @@ export class NamespaceQuotas {
 /** The dependencies of a {@link NamespaceQuota}. */
 interface NamespaceQuotaOptions {
   readonly quotas: NamespaceQuotas;
-  readonly broker: Broker;
+  readonly broker: QuotaBroker;
   readonly clock: Clock;
   readonly names: NamespaceMapper;
 }
@@ -239,7 +228,7 @@ interface NamespaceQuotaOptions {
 export class NamespaceQuota {
   readonly names: NamespaceMapper;
   private readonly quotas: NamespaceQuotas;
-  private readonly broker: Broker;
+  private readonly broker: QuotaBroker;
   private readonly clock: Clock;
   private readonly metrics: NamespaceMetrics | undefined;
   private readonly accepted: Rate;

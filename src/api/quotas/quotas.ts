@@ -99,7 +99,7 @@ export interface QuotaLimits extends PrincipalLimits {
 
 /** The dependencies of {@link Quotas}. */
 export interface QuotasOptions {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'sessions' | 'metrics' | 'unwrittenBytes'>;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly limits: QuotaLimits;
   readonly clock: Clock;

@@ -1,10 +1,10 @@
+import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
+import type { MailboxCounts } from '../../broker/queries/mailboxes/counts.ts';
 import { namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { SearchTasksRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { MailboxCounts } from './mailbox-counts.ts';
-import { create } from '@bufbuild/protobuf';
 
 /** How long a mailbox counts as in use after it was found to be, in milliseconds. */
 const KNOWN_MS = 60_000;
@@ -12,12 +12,12 @@ const MAX_KNOWN = 10_000;
 
 /** Tells a mailbox without a card from a misspelt name. */
 export class KnownMailboxes {
-  readonly #broker: Broker;
+  readonly #broker: Pick<Broker, 'history'>;
   readonly #counts: MailboxCounts;
   readonly #clock: Clock;
   readonly #foundAt = new BoundedCache<number>(MAX_KNOWN);
 
-  constructor(broker: Broker, counts: MailboxCounts, clock: Clock) {
+  constructor(broker: Pick<Broker, 'history'>, counts: MailboxCounts, clock: Clock) {
     this.#broker = broker;
     this.#counts = counts;
     this.#clock = clock;

@@ -2,9 +2,12 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
+import type { MailboxCounts } from '../../broker/queries/mailboxes/counts.ts';
+import { Page } from '../../broker/queries/page.ts';
 import { bareName, namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
+import { waitFor } from '../../std/wait-for.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { StoredCard } from '../../wire/documents/card-document.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/registry_pb.ts';
@@ -16,12 +19,9 @@ import {
   PutCardResponseSchema,
 } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { Page } from '../../broker/queries/page.ts';
 import { checkCard, checkCardMailbox, maySeeCard } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
 import type { KnownMailboxes } from './known-mailboxes.ts';
-import type { MailboxCounts } from './mailbox-counts.ts';
-import { waitFor } from '../../std/wait-for.ts';
 
 /** A page ends when its cards have this many bytes. */
 const PAGE_BYTES = 1024 * 1024;
@@ -140,7 +140,7 @@ export class RegistryClient {
 
 /** What all registry clients of a broker share. */
 export interface RegistryServices {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'cluster'>;
   readonly clock: Clock;
   readonly cards: CardStore;
   readonly counts: MailboxCounts;

@@ -25,7 +25,7 @@ import type { LeaseId } from '../../wire/native/lease.ts';
 import { Attachments, FIRST_ASSIGNED_NUMBER } from './attachments.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { SessionAuth } from './session-auth.ts';
-import { durabilityOf } from '../tasks/durability.ts';
+import { durabilityOf } from '../../broker/ingress/durability.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { FramePool } from './frame-pool.ts';
 import type { LeaseTokens } from './lease-token.ts';

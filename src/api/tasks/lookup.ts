@@ -1,9 +1,11 @@
 import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { TaskFinder } from '../../broker/tasks/finder.ts';
+import type { NewSchedule } from '../../broker/ingress/ingress.ts';
 import { checkTaskId, taskNotFound } from '../../broker/tasks/views.ts';
-import { checkQualified } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
+import { checkQualified } from '../../core/namespace.ts';
 import type { Done } from '../../std/done.ts';
 import { promised } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
@@ -18,20 +20,17 @@ import type {
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Permissions } from '../../auth/policy/permissions.ts';
-import type { NewSchedule } from '../../broker/ingress/ingress.ts';
-import type { Caller } from '../../auth/access-control.ts';
 import { mayReadOutput } from './output-access.ts';
 import { isRequestedBy, mayChangeTask } from './task-access.ts';
 
+type LookupBroker = Pick<Broker, 'finder' | 'inputs' | 'cancel'>;
+
 /** Finds, cancels and answers single tasks anywhere in the cluster, within the caller's permissions. */
 export class TaskLookup {
-  private readonly broker: Broker;
-  private readonly finder: TaskFinder;
+  private readonly broker: LookupBroker;
 
-  constructor(broker: Broker) {
+  constructor(broker: LookupBroker) {
     this.broker = broker;
-    this.finder = new TaskFinder(broker.router, broker);
   }
 
   /** Audits and reports `permission` if a new schedule would replace that of another requester. `done` is asynchronous. */
@@ -42,7 +41,7 @@ export class TaskLookup {
   ): void {
     const request = create(GetTaskRequestSchema, { mailbox, taskId: id });
     const found = promised<GetTaskResponse>((respond) =>
-      this.finder.find(caller.names.namespace, request, undefined, respond),
+      this.broker.finder.find(caller.names.namespace, request, undefined, respond),
     );
     found
       .then(({ task }) => {
@@ -89,11 +88,6 @@ export class TaskLookup {
       done(undefined, response);
     };
     this.find(request, caller, (view) => maySee(permissions, view), respond);
-  }
-
-  /** Finds a task in a mailbox of the caller's namespace, whether or not the caller may see it. */
-  getUnchecked(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
-    this.find(request, caller, () => true, done);
   }
 
   /** Cancels a task. The caller must be its requester, or be allowed to manage its mailbox. */
@@ -159,7 +153,7 @@ export class TaskLookup {
       return done(toHubError(error), undefined);
     }
     const { limited } = caller.currentPermissions();
-    this.finder.find(caller.names.namespace, request, limited ? isAllowed : undefined, done);
+    this.broker.finder.find(caller.names.namespace, request, limited ? isAllowed : undefined, done);
   }
 }
 

@@ -3,23 +3,23 @@ import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Refused } from '../../broker/ingress/batch-ack.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import { durabilityOf, durabilityRefusal } from '../../broker/ingress/durability.ts';
 import type { CallMetadata, PublishContext } from '../../broker/ingress/ingress.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 import type { Quotas } from '../quotas/quotas.ts';
-import { durabilityOf, durabilityRefusal } from './durability.ts';
 import type { TaskLookup } from './lookup.ts';
 
 /** Publishes batches for all front ends, with the caller's permissions, namespace and quotas. */
 export class Publisher {
-  private readonly broker: Broker;
+  private readonly broker: Pick<Broker, 'log'>;
   private readonly quotas: Quotas;
   private readonly payloads: Pick<Payloads, 'claim'>;
   private readonly lookup: Pick<TaskLookup, 'checkScheduleChange'>;
 
   constructor(
-    broker: Broker,
+    broker: Pick<Broker, 'log'>,
     quotas: Quotas,
     payloads: Pick<Payloads, 'claim'>,
     lookup: Pick<TaskLookup, 'checkScheduleChange'>,

@@ -1,40 +1,16 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { PendingTransition } from '../../broker/owner/log/uncommitted.ts';
-import type { Owner } from '../../broker/owner/owner.ts';
-import { recipientOf } from '../../broker/owner/tasks/task-fields.ts';
 import type { Codec, Scoped } from '../../broker/rpc/method.ts';
-import { nothing, scoped, text } from '../../broker/rpc/method.ts';
-import type { BrokerRpc, ShardRpc } from '../../broker/rpc/router.ts';
-import type { DeliveryLocation } from '../../broker/tasks/settle-by-id.ts';
-import {
-  settleById,
-  findTarget,
-  endsTask,
-  findDelivery,
-  requesterOf,
-} from '../../broker/tasks/settle-by-id.ts';
-import type { TaskCall, TaskResponse } from '../../broker/tasks/task-rpc.ts';
-import { Presence, TaskRpc } from '../../broker/tasks/task-rpc.ts';
+import { nothing, scoped } from '../../broker/rpc/method.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { Reporter } from '../../broker/tasks/reports.ts';
+import { ReportStatus, TaskReports } from '../../broker/tasks/reports.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import { qualified } from '../../core/namespace.ts';
-import { Outcome } from '../../core/shard/state.ts';
 import type { Clock } from '../../std/clock.ts';
-import type { Done } from '../../std/done.ts';
-import { onValue, promised } from '../../std/done.ts';
-import { HubError, limitReached, toHubError } from '../../std/errors.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
-import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { HubError, limitReached } from '../../std/errors.ts';
 import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
-import {
-  resultPayloadOf,
-  nativeProgress,
-  nativeResult,
-  outcomeOf,
-  readProgress,
-  readResult,
-} from '../../wire/eventbus/reports.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import { nativeProgress, nativeResult, readResult } from '../../wire/eventbus/reports.ts';
 import type { Subscriptions } from '../sessions/subscriptions.ts';
 
 /** The timeout for broadcasting the result of an unknown task to the other brokers, in milliseconds. */
@@ -42,74 +18,27 @@ const BROADCAST_TIMEOUT_MS = 2000;
 
 /** The dependencies of {@link SettleById}. */
 export interface SettleByIdOptions {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'router' | 'progress' | 'shardMap' | 'shardOf' | 'mailboxOf' | 'servedHere'>;
   readonly clock: Clock;
   /** The maximum size of a report, in bytes. */
   readonly taskBytes: number;
   readonly subscriptions: Pick<Subscriptions, 'broadcastResult'>;
 }
 
-type Report = ResultReport | ProgressReport;
-
-/** A report, and the mailbox in which its task is expected. */
-interface Addressed<T extends Report> {
-  readonly mailbox: string;
-  readonly report: T;
-}
-
-/** What became of a report. `late` means that the task had already ended with another outcome, or has events. */
-const ReportStatus = { unknown: 0, accepted: 1, late: 2 } as const;
-type ReportStatus = (typeof ReportStatus)[keyof typeof ReportStatus];
-
-/** Submits a report to a task that is not in the shard of its mailbox. */
-type Follow = (mailbox: string) => Promise<ReportStatus>;
-
 /**
  * Handles results and progress that name a task id and an executor instead of a lease.
- *
- * A report refers to the task with that id in the executor's own mailbox. If there is none, it refers to a task in any
- * mailbox that was delivered without a lease, preferably one without a result. If there is none either, the report is
- * broadcast to all subscriptions of the namespace.
+ * If there is no such task, the report is broadcast to all subscriptions of the namespace.
  */
 export class SettleById {
   private readonly options: SettleByIdOptions;
-  private readonly resultRpc: ShardRpc<Addressed<ResultReport>, ReportStatus>;
-  private readonly movedResultRpc: TaskRpc<ResultReport, ReportStatus>;
-  private readonly progressRpc: ShardRpc<Addressed<ProgressReport>, ReportStatus>;
-  private readonly locateRpc: ShardRpc<Scoped<string>, DeliveryLocation | undefined>;
+  private readonly reports: TaskReports;
   private readonly broadcastRpc: BrokerRpc<Scoped<Buffer>, undefined>;
 
   constructor(options: SettleByIdOptions) {
     const { broker, clock, subscriptions } = options;
-    const { router } = broker;
     this.options = options;
-    this.resultRpc = router.defineShardRpc(
-      { name: 'ReportResult', request: reportCodec(readResult), response: statusCodec },
-      false,
-      (request, _owners, done) => this.applyResult(broker.servedHere(request.mailbox), request, done),
-    );
-    this.movedResultRpc = new TaskRpc(
-      router,
-      broker,
-      {
-        name: 'ReportMovedResult',
-        request: { write: ({ request }) => request, read: readResult },
-        response: statusCodec,
-      },
-      (call, done) => this.applyMovedResult(call, done),
-      { idempotent: false },
-    );
-    this.progressRpc = router.defineShardRpc(
-      { name: 'ReportProgress', request: reportCodec(readProgress), response: statusCodec },
-      false,
-      (request, _owners, done) => done(undefined, this.applyProgress(request)),
-    );
-    this.locateRpc = router.defineShardRpc(
-      { name: 'AwaitedIn', request: scoped(text), response: locationCodec },
-      true,
-      ({ namespace, request: id }, owners, done) => done(undefined, findDelivery(owners, namespace, id)),
-    );
-    this.broadcastRpc = router.defineBrokerRpc(
+    this.reports = new TaskReports(broker, clock);
+    this.broadcastRpc = broker.router.defineBrokerRpc(
       { name: 'ResultForAll', request: scoped(bytesCodec), response: nothing },
       ({ namespace, request }, done) => {
         const report = readResult(request);
@@ -123,9 +52,7 @@ export class SettleById {
   /** Ends a task with a result. Resolves with false if the task has already ended differently, or has events. */
   async result(report: ResultReport, caller: Caller): Promise<boolean> {
     this.checkSize(report.bytes, 'result');
-    const reportStatus = await this.submit(this.resultRpc, report, caller, (mailbox) =>
-      this.followTask(mailbox, report),
-    );
+    const reportStatus = await submit(report, caller, (reporter) => this.reports.result(report, reporter));
     const { namespace } = caller.names;
     if (reportStatus === ReportStatus.unknown)
       this.broadcastRpc.callEach({ namespace, request: report.request }, BROADCAST_TIMEOUT_MS, () => {});
@@ -136,147 +63,12 @@ export class SettleById {
   async progress(report: ProgressReport, caller: Caller): Promise<void> {
     const { broker, clock } = this.options;
     this.checkSize(report.bytes, 'progress');
-    if ((await this.submit(this.progressRpc, report, caller)) !== ReportStatus.unknown) return;
+    const reportStatus = await submit(report, caller, (reporter) => this.reports.progress(report, reporter));
+    if (reportStatus !== ReportStatus.unknown) return;
     const { namespace } = caller.names;
     // Carries the namespace, even if there is no executor.
     const to = qualified(namespace, report.message.executorAgentId);
     broker.progress.publishToAll(namespace, nativeProgress(report, { to, requester: '', now: clock.now() }));
-  }
-
-  /**
-   * Authorizes a report, and passes it to the owner of its task. Returns `unknown` if there is no such task.
-   *
-   * @throws HubError `permission` if the caller may not act as the executor, or `not_found` if the task is unknown and
-   * the caller may not broadcast.
-   */
-  private async submit<T extends Report>(
-    rpc: ShardRpc<Addressed<T>, ReportStatus>,
-    report: T,
-    caller: Caller,
-    follow?: Follow,
-  ): Promise<ReportStatus> {
-    const { taskId: id, executorAgentId } = report.message;
-    const executor = caller.names.qualify(executorAgentId, 'executor_agent_id');
-    const permissions = caller.currentPermissions();
-    if (permissions.limited) caller.require({ verb: 'be', resource: executor }, 'executor_agent_id');
-    const reportStatus = await this.forwardToOwner(rpc, report, caller, follow);
-    if (reportStatus !== ReportStatus.unknown || permissions.mayPublishTo(BROADCAST)) return reportStatus;
-    throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
-      field: 'task_id',
-    });
-  }
-
-  private async forwardToOwner<T extends Report>(
-    rpc: ShardRpc<Addressed<T>, ReportStatus>,
-    report: T,
-    caller: Caller,
-    follow: Follow | undefined,
-  ): Promise<ReportStatus> {
-    const { broker } = this.options;
-    const { names } = caller;
-    const permissions = caller.currentPermissions();
-    const { taskId: id, executorAgentId: executor } = report.message;
-    if (Buffer.byteLength(id) > MAX_ID_BYTES) return ReportStatus.unknown;
-    const callOwner = (mailbox: string): Promise<ReportStatus> =>
-      promised((done) => rpc.call(broker.shardOf(mailbox), { mailbox, report }, done));
-    const ownMailbox = isAgentId(executor) ? names.qualify(executor, 'executor_agent_id') : undefined;
-    if (ownMailbox !== undefined) {
-      const reportStatus = await callOwner(ownMailbox);
-      if (reportStatus !== ReportStatus.unknown) return reportStatus;
-    }
-    const awaits = (one: DeliveryLocation | undefined): boolean =>
-      one?.hasResult === false && permissions.owns(one.mailbox);
-    const scopedId = { namespace: names.namespace, request: id };
-    const locations = await promised<readonly (DeliveryLocation | undefined)[]>((done) =>
-      this.locateRpc.callAll(scopedId, done, awaits),
-    );
-    const found = locations.find(awaits) ?? locations.find((one) => one && permissions.owns(one.mailbox));
-    const reportStatus = found ? await callOwner(found.mailbox) : ReportStatus.unknown;
-    const mailbox = found?.mailbox ?? ownMailbox;
-    if (reportStatus !== ReportStatus.unknown || mailbox === undefined || !follow) return reportStatus;
-    return follow(mailbox);
-  }
-
-  /** After a change of the placement rules, a task or its pending reply may be outside the shard of its mailbox. */
-  private async followTask(mailbox: string, report: ResultReport): Promise<ReportStatus> {
-    const { taskId: id } = report.message;
-    if (this.options.broker.shardMap.neverHadRules) return ReportStatus.unknown;
-    try {
-      const { value } = await promised<TaskResponse<ReportStatus>>((done) =>
-        this.movedResultRpc.call({ mailbox, id }, report, done),
-      );
-      return value ?? ReportStatus.unknown;
-    } catch (error) {
-      // Some brokers are too old for this RPC.
-      const { code } = toHubError(error);
-      if (code === 'unimplemented' || code === 'precondition') return ReportStatus.unknown;
-      throw error;
-    }
-  }
-
-  private applyMovedResult(call: TaskCall<ResultReport>, done: Done<TaskResponse<ReportStatus>>): void {
-    const { mailbox, id, argument: report } = call;
-    const found = call.find();
-    if (
-      found &&
-      'slot' in found &&
-      found.owner.uncommitted.transition[found.slot] === PendingTransition.migrating
-    )
-      return done(undefined, { presence: Presence.moving });
-    const owner = call.owners.find((one) => findTarget(one, mailbox, id));
-    if (!owner) return done(undefined, { presence: Presence.unknown });
-    this.applyResult(
-      owner,
-      { mailbox, report },
-      onValue(done, (value) => done(undefined, { presence: Presence.here, value })),
-    );
-  }
-
-  private applyResult(
-    owner: Owner,
-    { mailbox, report: result }: Addressed<ResultReport>,
-    done: Done<ReportStatus>,
-  ): void {
-    const { clock } = this.options;
-    const { taskId, executorAgentId: executor, status, errorMessage } = result.message;
-    const target = findTarget(owner, mailbox, taskId);
-    const outcome = outcomeOf(status);
-    if (!target) return done(undefined, ReportStatus.unknown);
-    // Repeating the same outcome is idempotent.
-    const isRepeat = target.state === 'ended' && target.outcome === outcome && outcome !== 0;
-    if (target.state === 'ended')
-      return done(undefined, isRepeat ? ReportStatus.accepted : ReportStatus.late);
-    const { requester, ...task } = requesterOf(target)!;
-    const durable = (): void => done(undefined, ReportStatus.accepted);
-    if (target.state === 'awaited' || outcome === 0) {
-      if (requester === '') return durable();
-      const awaited =
-        target.state === 'awaited'
-          ? target.awaited
-          : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, target.slot) };
-      const native = nativeResult(result, { ...task, requester, now: clock.now() });
-      const ends = endsTask(owner, mailbox, taskId, executor);
-      owner.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
-      return owner.settled(durable);
-    }
-    // Only the holder of the lease may end a task with events, with any outcome.
-    if (owner.events.count(target.slot) > 0) return done(undefined, ReportStatus.late);
-    const by = { executor, payload: resultPayloadOf(result.bytes) };
-    const inTime =
-      outcome === Outcome.cancelled
-        ? owner.transitions.cancel(target.slot, errorMessage, clock.now())
-        : settleById(owner, target.slot, outcome === Outcome.succeeded, errorMessage, by, clock.now());
-    if (inTime) owner.settled(durable);
-    else done(undefined, ReportStatus.late);
-  }
-
-  private applyProgress({ mailbox, report: progress }: Addressed<ProgressReport>): ReportStatus {
-    const { broker, clock } = this.options;
-    const target = findTarget(broker.servedHere(mailbox), mailbox, progress.message.taskId);
-    if (!target) return ReportStatus.unknown;
-    const by = requesterOf(target);
-    if (by) broker.progress.publish(nativeProgress(progress, { ...by, now: clock.now() }), by.origin);
-    return ReportStatus.accepted;
   }
 
   private checkSize(serialized: Buffer, name: string): void {
@@ -289,6 +81,32 @@ export class SettleById {
   }
 }
 
+/**
+ * Authorizes a report, and calls `send`. Resolves with `unknown` if there is no such task.
+ *
+ * @throws HubError `permission` if the caller may not act as the executor, or `not_found` if the task is unknown and the
+ * caller may not broadcast.
+ */
+async function submit(
+  report: ResultReport | ProgressReport,
+  caller: Caller,
+  send: (reporter: Reporter) => Promise<ReportStatus>,
+): Promise<ReportStatus> {
+  const { taskId: id, executorAgentId } = report.message;
+  const executor = caller.names.qualify(executorAgentId, 'executor_agent_id');
+  const permissions = caller.currentPermissions();
+  if (permissions.limited) caller.require({ verb: 'be', resource: executor }, 'executor_agent_id');
+  const reportStatus = await send({
+    namespace: caller.names.namespace,
+    ownMailbox: isAgentId(executorAgentId) ? executor : undefined,
+    owns: (mailbox) => permissions.owns(mailbox),
+  });
+  if (reportStatus !== ReportStatus.unknown || permissions.mayPublishTo(BROADCAST)) return reportStatus;
+  throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
+    field: 'task_id',
+  });
+}
+
 function isAgentId(name: string): boolean {
   try {
     checkAgentId(name, 'executor');
@@ -298,35 +116,4 @@ function isAgentId(name: string): boolean {
   }
 }
 
-function reportCodec<T extends Report>(read: (request: Buffer) => T): Codec<Addressed<T>> {
-  return {
-    write({ mailbox, report: { request } }) {
-      const writer = new ByteWriter(mailbox.length + request.length + 16);
-      writer.longText(mailbox);
-      writer.bytes(request);
-      return writer.take();
-    },
-    read(written) {
-      const reader = new BoundedReader('a report from another broker');
-      reader.open(written, 0, written.length);
-      const mailbox = reader.longText();
-      return { mailbox, report: read(written.subarray(reader.at)) };
-    },
-  };
-}
-
-const statusCodec: Codec<ReportStatus> = {
-  write: (value) => Buffer.of(value),
-  read: ([value]) =>
-    value === ReportStatus.accepted || value === ReportStatus.late ? value : ReportStatus.unknown,
-};
-/** The mailbox, preceded by a line feed if the task already has a result. Mailbox names can't contain line feeds. */
-const locationCodec: Codec<DeliveryLocation | undefined> = {
-  write: (one) => Buffer.from(one ? `${one.hasResult ? '\n' : ''}${one.mailbox}` : ''),
-  read(written) {
-    const decoded = written.toString();
-    const hasResult = decoded.startsWith('\n');
-    return decoded === '' ? undefined : { mailbox: hasResult ? decoded.slice(1) : decoded, hasResult };
-  },
-};
 const bytesCodec: Codec<Buffer> = { write: (value) => value, read: (written) => written };

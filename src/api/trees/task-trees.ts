@@ -1,6 +1,11 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
+import { TreeInspector } from '../../broker/queries/trees/inspector.ts';
+import { statusOf } from '../../broker/queries/trees/status.ts';
+import type { TaskStatus } from '../../broker/queries/trees/tree.ts';
+import { buildTree, descendantsOf, isOpen, recordedStatus } from '../../broker/queries/trees/tree.ts';
+import { findWaitChain } from '../../broker/queries/trees/wait-chain.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
@@ -17,13 +22,7 @@ import {
 import type { TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { isUnfinished } from '../../wire/native/task-state.ts';
 import type { TaskHistory } from '../tasks/history.ts';
-import type { TaskLookup } from '../tasks/lookup.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
-import { TreeInspector } from './inspector.ts';
-import { statusOf } from './status.ts';
-import type { TaskStatus } from './tree.ts';
-import { buildTree, descendantsOf, isOpen, recordedStatus } from './tree.ts';
-import { findWaitChain } from './wait-chain.ts';
 import { VisibleWaitGraph } from './wait-graph.ts';
 
 /** How many tasks of a tree are looked up at a time. */
@@ -39,7 +38,7 @@ export class TaskTrees {
 
   /** Returns a task and its descendants. Rejects like `GetTask` unless the caller may see the task. */
   async get(request: pb.GetTaskTreeRequest, caller: Caller): Promise<pb.GetTaskTreeResponse> {
-    const { broker, lookup, history } = this.deps;
+    const { broker, history } = this.deps;
     const { taskId: id } = request;
     const parts = { includeTask: true, includeHistory: true, explain: true };
     const found = await history.get(
@@ -57,7 +56,7 @@ export class TaskTrees {
     // The response lacks the record if the caller may not read the task's output.
     const record = found.record ?? (view.task ? undefined : await history.find(mailbox, id));
     const task = view.task ?? record?.task;
-    const inspector = new TreeInspector(broker, lookup, caller);
+    const inspector = new TreeInspector(broker, caller.names);
     const { ledger, node, number } = await inspector.positionOf({ mailbox, id }, task?.parent);
     const reportedCost = node ? (node.costReported ? node.cost : undefined) : ledger?.reportedCost;
     const top = {
@@ -88,12 +87,12 @@ export class TaskTrees {
 
   /** Adds `chain` and `cycle` to the wait of a visible task, and hides a holder of its key that is not visible. */
   async explain(id: string, wait: pb.TaskWait, caller: Caller): Promise<void> {
-    const { broker, lookup } = this.deps;
+    const { broker } = this.deps;
     const { mailbox, cause, blockedBy } = wait;
     // Older brokers don't report the mailbox.
     if (mailbox === '') return;
     const permissions = caller.currentPermissions();
-    const graph = new VisibleWaitGraph(new TreeInspector(broker, lookup, caller), permissions);
+    const graph = new VisibleWaitGraph(new TreeInspector(broker, caller.names), permissions);
     const task = { mailbox, id, cause, blockedBy };
     const mayHideHolder = blockedBy !== '' && !permissions.may({ verb: 'read', resource: mailbox });
     if (mayHideHolder) wait.blockedBy = '';
@@ -136,8 +135,7 @@ export class TaskTrees {
 
 /** The dependencies of {@link TaskTrees}. */
 export interface TaskTreesDependencies {
-  readonly broker: Broker;
-  readonly lookup: TaskLookup;
+  readonly broker: Pick<Broker, 'finder' | 'trees' | 'history'>;
   readonly history: TaskHistory;
   readonly clock: Clock;
 }

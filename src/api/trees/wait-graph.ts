@@ -1,12 +1,12 @@
 import type { Permissions } from '../../auth/policy/permissions.ts';
+import type { TreeInspector } from '../../broker/queries/trees/inspector.ts';
+import { awaitedChildren } from '../../broker/queries/trees/tree.ts';
+import type { WaitGraph, WaitingTask } from '../../broker/queries/trees/wait-chain.ts';
 import type { TaskName } from '../../core/task-name.ts';
+import { taskKey } from '../../core/task-name.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { isUnfinished } from '../../wire/native/task-state.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
-import type { TreeInspector } from './inspector.ts';
-import { taskKey } from './inspector.ts';
-import { awaitedChildren } from './tree.ts';
-import type { WaitGraph, WaitingTask } from './wait-chain.ts';
 
 /** The waiting tasks of the cluster. A serial key leads into another tree only if the caller may see its holder. */
 export class VisibleWaitGraph implements WaitGraph {

@@ -18,9 +18,9 @@ import { mayReadOutput, refuseOutput } from '../tasks/output-access.ts';
 import type { PublishedTask, PublishTaskOptions } from '../tasks/publish-task.ts';
 import type { AllowList } from './allow-list.ts';
 import { urlProblem } from './allow-list.ts';
+import type { ListedSubscription, SubscriptionStore } from './subscription-store.ts';
 import type { Subscription, Target } from './subscription.ts';
 import { isTarget, SUBSCRIPTION_HEADER } from './subscription.ts';
-import type { ListedSubscription, SubscriptionStore } from './subscription-store.ts';
 import type { NamedWebhook, TaskName, Webhook, WebhookClient, WebhookView } from './webhook-client.ts';
 
 /** Registers, lists and deletes webhooks for one caller. */
@@ -204,7 +204,7 @@ export class Registrar implements WebhookClient {
 
 /** What the registrars of a broker share. */
 export interface RegistrarServices {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'cluster'>;
   readonly store: SubscriptionStore;
   readonly allowList: AllowList;
   readonly maxPerTask: number;

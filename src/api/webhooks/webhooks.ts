@@ -93,7 +93,7 @@ export class Webhooks {
 export interface WebhooksOptions {
   /** `undefined` while webhooks are off. */
   readonly webhooks?: WebhookSettings | undefined;
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'router' | 'cluster' | 'history' | 'shardMap' | 'metrics' | 'watch'>;
   readonly access: AccessControl;
   readonly store: Store;
   readonly clientOf: (caller: Caller) => Client;

@@ -1,7 +1,7 @@
+import type { Broker } from '../../broker/broker.ts';
 import { PermanentError, RetryLater } from '../../client/failures.ts';
 import type { Hub } from '../../client/hub.ts';
 import type { TaskContext } from '../../client/job.ts';
-import type { Broker } from '../../broker/broker.ts';
 import type { Timer } from '../../std/clock.ts';
 import { messageOf, retryable } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
@@ -82,7 +82,7 @@ export class WebhookWorker {
 
 /** The dependencies of a {@link WebhookWorker}. */
 export interface WebhookWorkerOptions extends FollowerServices {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'history'>;
   /** An administrator in the namespace of webhooks. */
   readonly client: Client;
   /** Returns an administrator in a namespace. */

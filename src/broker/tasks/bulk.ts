@@ -29,7 +29,7 @@ export interface BulkOperation {
  * number of deletions once they are committed.
  */
 export function purge(
-  broker: Broker,
+  broker: Pick<Broker, 'servedHere'>,
   clock: Clock,
   operation: BulkOperation,
   done: (count: number) => void,
@@ -73,7 +73,7 @@ export function purgeHeldBack(
  * number once that is committed, and the number of those that must not be replayed.
  */
 export function replay(
-  broker: Broker,
+  broker: Pick<Broker, 'servedHere'>,
   clock: Clock,
   operation: BulkOperation,
   done: (count: number, skipped: number) => void,
@@ -98,7 +98,7 @@ export function replay(
 }
 
 function applyToMatching(
-  broker: Broker,
+  broker: Pick<Broker, 'servedHere'>,
   clock: Clock,
   operation: BulkOperation,
   action: (owner: Owner, slot: number) => boolean,

@@ -1,4 +1,4 @@
-import { itemOf } from '../../api/backup/page.ts';
+import { itemOf } from '../../broker/queries/backup/page.ts';
 import { referenceIn } from '../../api/backup/references.ts';
 import { damaged } from '../../broker/ingress/import-export.ts';
 import { toHubError } from '../../std/errors.ts';

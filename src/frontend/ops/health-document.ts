@@ -1,4 +1,4 @@
-import type { Health, HealthCheck } from '../../api/admin/ops-target.ts';
+import type { Health, HealthCheck } from '../../wire/documents/health.ts';
 
 /** The response of `/health` and `/ready`. Probes written for the Go AgentHub read this format. */
 export interface HealthDocument {

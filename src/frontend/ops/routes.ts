@@ -1,4 +1,3 @@
-import type { HealthCheck } from '../../api/admin/ops-target.ts';
 import type { OpsApi } from '../../api/ops.ts';
 import { logLevel } from '../../config/kinds.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
@@ -9,6 +8,7 @@ import type { HttpRequest, Route, Routes } from '../../transport/http/route.ts';
 import { json } from '../../transport/http/route.ts';
 import { writeCapacity } from '../../wire/documents/capacity.ts';
 import { readPlacement } from '../../wire/documents/cluster-documents.ts';
+import type { HealthCheck } from '../../wire/documents/health.ts';
 import { writePlacementDocument } from '../../wire/documents/placement-document.ts';
 import { healthDocument } from './health-document.ts';
 

@@ -1,6 +1,5 @@
-import type { Health, HealthCheck } from '../../api/admin/ops-target.ts';
-import type { DrainStatus } from '../../api/admin/ops-target.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
+import type { Health, HealthCheck, DrainStatus } from '../../wire/documents/health.ts';
 
 /** The reply of each child process, with its index. */
 export type ChildReplies<T> = readonly (readonly [index: number, said: T])[];

@@ -4,7 +4,7 @@ import { createLogger } from '../logger.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { BrokerProcess } from '../server.ts';
 import { startBroker } from '../server.ts';
-import type { OpsTarget } from '../../api/admin/ops-target.ts';
+import type { OpsTarget } from '../../api/ops-target.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';

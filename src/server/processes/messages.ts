@@ -1,12 +1,11 @@
 import type { Config } from '../../config/schema.ts';
-import type { DrainStatus } from '../../api/admin/ops-target.ts';
-import type { Health } from '../../api/admin/ops-target.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError } from '../../std/errors.ts';
 import type { LogLevel } from '../../std/logger.ts';
 import type { ForwardingTarget } from '../../transport/http/api/forwarding.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
+import type { DrainStatus, Health } from '../../wire/documents/health.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 
 /** The response type of each method that the primary process can call on a child. */

@@ -1,6 +1,6 @@
 import type { Config } from '../../config/schema.ts';
 import { accessWarnings } from '../../auth/warnings.ts';
-import type { OpsTarget } from '../../api/admin/ops-target.ts';
+import type { OpsTarget } from '../../api/ops-target.ts';
 import { createAuth } from '../auth.ts';
 import type { HttpPorts } from '../http.ts';
 import { openHttp, watchCertificates } from '../http.ts';

@@ -1,26 +1,27 @@
 import { Agent, request } from 'node:http';
 import { request as tlsRequest } from 'node:https';
-import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import { connect } from 'node:net';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import type { DrainStatus, HealthCheck, OpsTarget } from '../../../src/api/admin/ops-target.ts';
+import type { OpsTarget } from '../../../src/api/ops-target.ts';
 import { OpsApi } from '../../../src/api/ops.ts';
 import { opsRoutes } from '../../../src/frontend/ops/routes.ts';
-import { HttpServer } from '../../../src/transport/http/server.ts';
-import type { HttpOptions, HttpParts } from '../../../src/transport/http/server.ts';
-import type { TlsSource } from '../../../src/transport/tls/reloader.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import type { Logger, LogThreshold } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
-import { readCapacity } from '../../../src/wire/documents/capacity.ts';
-import { readPlacementDocument } from '../../../src/wire/documents/placement-document.ts';
-import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
+import type { HttpOptions, HttpParts } from '../../../src/transport/http/server.ts';
+import { HttpServer } from '../../../src/transport/http/server.ts';
+import type { TlsSource } from '../../../src/transport/tls/reloader.ts';
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
-import { SeededRandom } from '../../support/random.ts';
-import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
+import { readCapacity } from '../../../src/wire/documents/capacity.ts';
+import type { DrainStatus, HealthCheck } from '../../../src/wire/documents/health.ts';
+import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
+import { readPlacementDocument } from '../../../src/wire/documents/placement-document.ts';
 import type { AuthenticatorSettings } from '../../support/access/access-control.ts';
 import { accessControlOf } from '../../support/access/access-control.ts';
+import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
+import { SeededRandom } from '../../support/random.ts';
 
 const CAPACITY: Capacity = {
   broker: 'hub-0',

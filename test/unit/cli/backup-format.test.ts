@@ -1,6 +1,6 @@
 import { crc32, gzipSync } from 'node:zlib';
 import { expect, test } from '@jest/globals';
-import { itemOf } from '../../../src/api/backup/page.ts';
+import { itemOf } from '../../../src/broker/queries/backup/page.ts';
 import { encodeBackup } from '../../../src/cli/backup/format.ts';
 import { itemsOf } from '../../support/clients/backup.ts';
 

@@ -1,5 +1,5 @@
 import { z } from '@hono/zod-openapi';
-import type { DeadLetterGroup } from '../../../api/dead-letters/group-list.ts';
+import type { DeadLetterGroup } from '../../../api/queries.ts';
 import { formatTime, timeSchema } from './time.ts';
 
 /** The dead letters of one mailbox that have the same reason and the same kind of error. */

@@ -1,5 +1,5 @@
 import { z } from '@hono/zod-openapi';
-import type { Overview } from '../../../api/overview/overview.ts';
+import type { Overview } from '../../../api/overview.ts';
 import { missingPools } from '../responses.ts';
 import { formatTime, timeSchema } from './time.ts';
 

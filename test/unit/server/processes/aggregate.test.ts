@@ -1,14 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
-import type { Health } from '../../../../src/api/admin/ops-target.ts';
 import { healthDocument } from '../../../../src/frontend/ops/health-document.ts';
-import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
-import { readCapacity, writeCapacity } from '../../../../src/wire/documents/capacity.ts';
+import type { ChildHealth } from '../../../../src/server/processes/aggregate.ts';
 import {
   aggregateCapacity,
   aggregateDrain,
   aggregateHealth,
 } from '../../../../src/server/processes/aggregate.ts';
-import type { ChildHealth } from '../../../../src/server/processes/aggregate.ts';
+import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
+import { readCapacity, writeCapacity } from '../../../../src/wire/documents/capacity.ts';
+import type { Health } from '../../../../src/wire/documents/health.ts';
 
 function capacity(value: number, shards: readonly number[]): Capacity {
   return {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Owner } from '../../../../../src/broker/owner/owner.ts';
-import { mailboxTotals } from '../../../../../src/broker/queries/mailbox-totals.ts';
+import { mailboxTotals } from '../../../../../src/broker/queries/mailboxes/totals.ts';
 import { qualified, WEBHOOKS_NAMESPACE } from '../../../../../src/core/namespace.ts';
 import { State } from '../../../../../src/core/shard/task-table.ts';
 import {

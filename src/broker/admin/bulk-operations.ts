@@ -1,0 +1,145 @@
+import { create } from '@bufbuild/protobuf';
+import { checkGroupKey } from '../../core/dead-letter-group.ts';
+import { deadMailbox } from '../../core/mailbox-name.ts';
+import { refusalOf } from '../../obs/internal-errors.ts';
+import type { Clock } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { invalid, toHubError } from '../../std/errors.ts';
+import { idKey } from '../../std/hash/id-hash.ts';
+import { RETURN_LEVEL } from '../../wire/feature-level.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import {
+  Admin,
+  ImportTasksResponseSchema,
+  PurgeMailboxResponseSchema,
+  ReplayDeadLettersResponseSchema,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import type { Broker } from '../broker.ts';
+import { requireFeature } from '../feature-gate.ts';
+import { BatchAck } from '../ingress/batch-ack.ts';
+import { TaskImporter } from '../ingress/import-export.ts';
+import { rpcMethodOf } from '../rpc/method.ts';
+import type { PartialResponses, ShardRpc } from '../rpc/router.ts';
+import type { BulkOperation } from '../tasks/bulk.ts';
+import { purge, purgeHeldBack, replay } from '../tasks/bulk.ts';
+
+type BulkBroker = Pick<
+  Broker,
+  'router' | 'cluster' | 'log' | 'ingress' | 'migrations' | 'shardMap' | 'servedHere'
+>;
+
+/** Replays, purges and imports many tasks at once, on whichever brokers own them. */
+export class BulkOperations {
+  private readonly broker: BulkBroker;
+  private readonly replayRpc: ShardRpc<pb.ReplayDeadLettersRequest, pb.ReplayDeadLettersResponse>;
+  private readonly purgeRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
+  private readonly purgeHeldBackRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
+
+  constructor(broker: BulkBroker, clock: Clock) {
+    const { router } = broker;
+    this.broker = broker;
+    this.replayRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.replayDeadLetters),
+      false,
+      (request, _owners, done) =>
+        replay(broker, clock, request, (replayed, skipped) =>
+          done(
+            undefined,
+            create(ReplayDeadLettersResponseSchema, { replayed: BigInt(replayed), skipped: BigInt(skipped) }),
+          ),
+        ),
+    );
+    this.purgeRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.purgeMailbox),
+      false,
+      (request, _owners, done) =>
+        purge(broker, clock, request, (purged) =>
+          done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
+        ),
+    );
+    this.purgeHeldBackRpc = router.defineShardRpc(
+      { ...rpcMethodOf(Admin.method.purgeMailbox), name: 'PurgeHeldBack' },
+      false,
+      (request, owners, done) =>
+        purgeHeldBack(owners, clock, request, (purged) =>
+          done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
+        ),
+    );
+  }
+
+  /** Requeues dead letters in their source mailbox. */
+  async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
+    this.checkFilters(request);
+    const responses = await this.callPartitions(this.replayRpc, request);
+    const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
+    const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
+    return create(ReplayDeadLettersResponseSchema, { replayed, skipped });
+  }
+
+  /** Removes tasks from a mailbox. */
+  async purge(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {
+    if (hasFilters(request) && !request.mailbox.startsWith(deadMailbox('')))
+      throw invalid('mailbox', 'group and until_ms select only dead letters; name "dead:<mailbox>"');
+    this.checkFilters(request);
+    const responses = [
+      ...(await this.purgeFormerShards(request)),
+      ...(await this.callPartitions(this.purgeRpc, request)),
+    ];
+    const purged = responses.reduce((sum, response) => sum + response.purged, 0n);
+    return create(PurgeMailboxResponseSchema, { purged });
+  }
+
+  /** Appends tasks that were exported from another cluster. */
+  import({ tasks }: Pick<pb.ImportTasksRequest, 'tasks'>): Promise<pb.ImportTasksResponse> {
+    const { broker } = this;
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+    return new Promise((resolve) => {
+      const ack = new BatchAck(tasks.length, ({ refused }) => {
+        const refusals = refused.map(({ index, error }) => refusalOf(index, error));
+        resolve(create(ImportTasksResponseSchema, { refused: refusals }));
+      });
+      for (const [index, task] of tasks.entries()) {
+        try {
+          broker.ingress.import(importer.convert(task), index, ack);
+        } catch (error) {
+          ack.refuse(index, toHubError(error));
+        }
+      }
+    });
+  }
+
+  private async purgeFormerShards(
+    request: pb.PurgeMailboxRequest,
+  ): Promise<readonly pb.PurgeMailboxResponse[]> {
+    const { broker } = this;
+    if (broker.shardMap.neverHadRules || broker.cluster.level < RETURN_LEVEL) return [];
+    await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
+    const { responses } = await promised<PartialResponses<pb.PurgeMailboxResponse>>((done) =>
+      this.purgeHeldBackRpc.callAvailable(request, done),
+    );
+    return responses;
+  }
+
+  private checkFilters(operation: BulkOperation): void {
+    if (operation.group !== '') checkGroupKey(operation.group);
+    // An older broker would ignore the filters, and change all dead letters.
+    if (hasFilters(operation)) requireFeature(this.broker.cluster.level, STREAMS_VERSION);
+  }
+
+  /** Calls the owner of each partition of the mailbox, once all its tasks have arrived there. */
+  private async callPartitions<Request extends { readonly mailbox: string }, Response>(
+    rpc: ShardRpc<Request, Response>,
+    request: Request,
+  ): Promise<readonly Response[]> {
+    const { broker } = this;
+    await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
+    const call = (mailbox: string): Promise<Response> =>
+      promised((done) => rpc.call(broker.shardMap.shardOf(mailbox), { ...request, mailbox }, done));
+    return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
+  }
+}
+
+function hasFilters({ group, untilMs }: BulkOperation): boolean {
+  return group !== '' || untilMs !== 0n;
+}

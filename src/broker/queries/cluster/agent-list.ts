@@ -1,0 +1,86 @@
+import { create } from '@bufbuild/protobuf';
+import { bareName, isIn } from '../../../core/namespace.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import type {
+  AgentView,
+  ListAgentsRequest,
+  ListAgentsResponse,
+} from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import { Admin, AgentViewSchema, ListAgentsResponseSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { Broker } from '../../broker.ts';
+import { callAll } from '../../rpc/call-all.ts';
+import type { Scoped } from '../../rpc/method.ts';
+import { scopedRpcMethodOf } from '../../rpc/method.ts';
+import type { BrokerRpc } from '../../rpc/router.ts';
+import type { Binding } from '../../sessions/binding.ts';
+import type { LocalSession } from '../../sessions/registry.ts';
+import { mergedPage, Page } from '../page.ts';
+
+type AgentsBroker = Pick<Broker, 'router' | 'sessions'>;
+
+/** Lists the agents of the whole cluster, once for each of their attachments. */
+export class AgentList {
+  private readonly broker: AgentsBroker;
+  private readonly rpc: BrokerRpc<Scoped<ListAgentsRequest>, ListAgentsResponse>;
+
+  constructor(broker: AgentsBroker) {
+    this.broker = broker;
+    this.rpc = broker.router.defineBrokerRpc(scopedRpcMethodOf(Admin.method.listAgents), (scoped, done) =>
+      done(undefined, this.listLocal(scoped)),
+    );
+  }
+
+  /** Returns one page. */
+  async list(scoped: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
+    const responses = await callAll(this.rpc, scoped);
+    const pages = responses.map(({ response, error }) => {
+      if (!response) throw error!;
+      return { items: response.agents, nextPageToken: response.nextPageToken };
+    });
+    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, scoped.request);
+    return create(ListAgentsResponseSchema, { agents, nextPageToken });
+  }
+
+  private listLocal({ namespace, request }: Scoped<ListAgentsRequest>): ListAgentsResponse {
+    const page = new Page<AgentView>(request);
+    for (const session of this.broker.sessions.values()) {
+      for (const binding of session.bindings()) {
+        const { agent, number: attachment } = binding.spec;
+        if (page.endsBefore(agent)) continue;
+        if (!isIn(namespace, agent) || !bareName(agent).startsWith(request.prefix)) continue;
+        page.offer(agentKey({ agent, sessionId: session.session, attachment }), () =>
+          agentView(session, binding),
+        );
+      }
+    }
+    const { items: agents, nextPageToken } = page.finish();
+    return create(ListAgentsResponseSchema, { agents, nextPageToken });
+  }
+}
+
+function agentView(session: LocalSession, binding: Binding): AgentView {
+  const { spec, mailbox, consumers, relayed } = binding;
+  return create(AgentViewSchema, {
+    agent: spec.agent,
+    sessionId: session.session,
+    client: session.client,
+    mailbox,
+    listener: spec.listener,
+    window: consumers[0]?.window ?? binding.window,
+    // The two consumers of a `reply:` mailbox share their count.
+    inFlight: consumers[0]?.inFlight ?? relayed,
+    types: [...spec.types],
+    peer: session.peer,
+    connected: session.connected,
+    attachedAtMs: milliseconds(spec.attachedAt),
+    attachment: spec.number,
+  });
+}
+
+function agentKey({
+  agent,
+  sessionId,
+  attachment,
+}: Pick<AgentView, 'agent' | 'sessionId' | 'attachment'>): string {
+  return `${agent}\n${sessionId}\n${attachment}`;
+}

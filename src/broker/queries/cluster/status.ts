@@ -1,0 +1,221 @@
+import type { LoadReport } from '../../../cluster/cluster.ts';
+import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../../core/namespace.ts';
+import type { LoadMetrics } from '../../../core/placement/load.ts';
+import { loadScore } from '../../../core/placement/load.ts';
+import { Rate } from '../../../obs/instruments.ts';
+import type { ProcessProbe } from '../../../obs/process.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import type { Capacity } from '../../../wire/documents/capacity.ts';
+import type { Health } from '../../../wire/documents/health.ts';
+import { FEATURE_LEVEL } from '../../../wire/feature-level.ts';
+import type { BrokerView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Broker } from '../../broker.ts';
+import { memoryOf } from '../../ingress/memory-watermark.ts';
+import type { Owner } from '../../owner/owner.ts';
+import type { MailboxTotals } from '../mailboxes/totals.ts';
+import { mailboxTotals, oldestHeld } from '../mailboxes/totals.ts';
+import { MailboxTraffic } from '../mailboxes/traffic.ts';
+
+/** A broker's description of itself. The pool is taken from the membership instead. */
+export type BrokerDescription = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
+
+/** The values at which a broker counts as fully loaded. */
+export interface FullLoad {
+  readonly agents: number;
+  readonly tasksPerSecond: number;
+  readonly memoryBytes: number;
+}
+
+/** The dependencies of a {@link BrokerStatus}. */
+export interface StatusOptions {
+  readonly broker: Broker;
+  readonly process: ProcessProbe;
+  readonly clock: Clock;
+  /** The number of open gRPC connections. */
+  readonly connections: () => number;
+  readonly version: string;
+  readonly full: FullLoad;
+  /** The NATS user that the broker is logged in as on all its connections, if any. */
+  readonly natsUser: () => string | undefined;
+}
+
+/** The state of a broker, as shown by `/capacity`, the gauges and the gRPC services. */
+export class BrokerStatus {
+  private readonly options: StatusOptions;
+  private readonly shardRates = new Map<number, Rate>();
+  private readonly traffic = new WeakMap<Owner, MailboxTraffic>();
+
+  constructor(options: StatusOptions) {
+    this.options = options;
+  }
+
+  get version(): string {
+    return this.options.version;
+  }
+
+  get activeAgents(): number {
+    return this.options.broker.sessions.agents;
+  }
+
+  /** Computes the current totals over all mailboxes. */
+  tasks(): Promise<MailboxTotals> {
+    return mailboxTotals(this.options.broker.owners, this.options.clock);
+  }
+
+  /** The longest time that a worker has held a task, in seconds, for each task type. */
+  oldestHeld(): Promise<ReadonlyMap<string, number>> {
+    const { broker, clock } = this.options;
+    return oldestHeld(broker.owners, clock, (type) => broker.metrics.taskTypes.label(type));
+  }
+
+  /** The number of tasks and results that arrive in that shard per second. */
+  shardRate(shard: number): number {
+    const { broker, clock } = this.options;
+    let rate = this.shardRates.get(shard);
+    if (!rate) {
+      rate = new Rate(clock, () => broker.shards.owner(shard)?.arrivals ?? 0);
+      this.shardRates.set(shard, rate);
+    }
+    return rate.perSecond();
+  }
+
+  /** The `/capacity` document, for the totals from {@link tasks}. */
+  capacity(tasks: MailboxTotals): Capacity {
+    const { broker, clock, connections, version, full } = this.options;
+    const natsUser = this.options.natsUser();
+    const rates = broker.metrics.rates();
+    const loadMetrics = this.loadMetrics();
+    return {
+      broker: broker.id,
+      version,
+      featureLevel: FEATURE_LEVEL,
+      time: Math.floor(clock.now()),
+      ...loadMetrics,
+      ...rates,
+      activeTasks: tasks.active,
+      memoryHighWater: full.memoryBytes,
+      ...(broker.cache.isEnabled && { cacheBytes: broker.cache.limit }),
+      openConnections: connections(),
+      backlog: tasks.backlog,
+      oldestTaskAgeSeconds: tasks.oldestSeconds,
+      draining: broker.phase === 'draining',
+      loadScore: this.score(loadMetrics),
+      ...(natsUser === undefined ? {} : { natsUser }),
+      shards: broker.owners.map((owner) => this.shardCapacity(owner)),
+    };
+  }
+
+  private shardCapacity(owner: Owner): Capacity['shards'][number] {
+    const { shard, state } = owner;
+    const fields = {
+      shard,
+      queued: state.tasks.count,
+      outbox: state.outbox.size,
+      bytes: state.bytes,
+      ...memoryOf(state),
+      offloadedBytes: state.offloaded.bytes,
+      tasksPerSecond: this.shardRate(shard),
+    };
+    const busiest = this.sampleTraffic(owner).busiest();
+    if (busiest === undefined) return fields;
+    const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
+    return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
+  }
+
+  private sampleTraffic(owner: Owner): MailboxTraffic {
+    const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
+    this.traffic.set(owner, traffic);
+    traffic.sample(owner, this.options.clock.elapsed());
+    return traffic;
+  }
+
+  /** The load of this broker, for the other brokers. */
+  load(): Pick<LoadReport, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
+    // The load is read for every heartbeat, which gives many samples between two capacity reports.
+    for (const owner of this.options.broker.owners) this.sampleTraffic(owner);
+    const loadMetrics = this.loadMetrics();
+    return {
+      ...(this.options.broker.phase === 'draining' ? { draining: true } : {}),
+      loadScore: this.score(loadMetrics),
+      agents: loadMetrics.activeAgents,
+      sessions: this.options.broker.sessions.size,
+      tasksPerSecond: loadMetrics.tasksPerSecond,
+    };
+  }
+
+  private loadMetrics(): LoadMetrics {
+    const { broker, process } = this.options;
+    return {
+      activeAgents: this.activeAgents,
+      tasksPerSecond: broker.metrics.rates().tasksPerSecond,
+      cpu: process.cpu(),
+      memory: broker.memory.needed,
+      eventLoopUtilization: Math.min(1, process.eventLoopUtilization()),
+    };
+  }
+
+  private score(loadMetrics: LoadMetrics): number {
+    const { agents, tasksPerSecond, memoryBytes } = this.options.full;
+    return loadScore(loadMetrics, { activeAgents: agents, tasksPerSecond, cpu: 1, memory: memoryBytes });
+  }
+
+  /** The description of this broker for `DescribeCluster`. */
+  view(): BrokerDescription {
+    const { broker, version } = this.options;
+    const { cluster } = broker;
+    return {
+      id: broker.id,
+      address: cluster.members().find(({ id }) => id === cluster.self)?.address ?? '',
+      version,
+      level: FEATURE_LEVEL,
+      shards: broker.owners.length,
+      sessions: broker.sessions.size,
+      agents: this.activeAgents,
+      tasksPerSecond: broker.metrics.rates().tasksPerSecond,
+      load: this.score(this.loadMetrics()),
+      draining: broker.phase === 'draining',
+      cutOff: broker.isIsolated,
+      stalledShards: broker.stalledShards,
+      startedAtMs: milliseconds(broker.startedAt),
+    };
+  }
+
+  /** The checks behind `/healthz` and `/readyz`. */
+  health(): Health {
+    const { broker, clock, version } = this.options;
+    const now = clock.now();
+    const check = { checkedAt: now, durationMs: 0 };
+    return {
+      version,
+      uptimeMs: now - broker.startedAt,
+      checks: [
+        {
+          ...check,
+          name: 'broker',
+          concerns: 'life',
+          healthy: broker.phase !== 'stopped',
+          message: broker.phase,
+        },
+        {
+          ...check,
+          name: 'accepting',
+          concerns: 'readiness',
+          healthy: broker.phase === 'ready',
+          // A broker without NATS stays ready, so that it keeps its sessions. Other brokers are likely to be cut off
+          // too, and the sessions continue as soon as NATS is back.
+          message: [broker.phase, this.natsProblem()].filter(Boolean).join(', but '),
+        },
+      ],
+    };
+  }
+
+  /** The reason why the broker can't accept tasks although it is ready, or '' if there is none. */
+  private natsProblem(): string {
+    const { isIsolated, stalledShards } = this.options.broker;
+    if (isIsolated) return 'NATS is unreachable: no task is accepted';
+    return stalledShards > 0
+      ? `NATS does not respond for ${stalledShards} of its shards: no task is accepted there`
+      : '';
+  }
+}

@@ -1,0 +1,68 @@
+import { create } from '@bufbuild/protobuf';
+import type { Sliced } from '../../../std/slices.ts';
+import { runSliced } from '../../../std/slices.ts';
+import type { CardView, ListCardsResponse } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import { ListCardsResponseSchema } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import type { Broker } from '../../broker.ts';
+import type { Owner } from '../../owner/owner.ts';
+import { message } from '../../rpc/method.ts';
+import type { ShardRpc } from '../../rpc/router.ts';
+import { readParts } from '../scan.ts';
+import type { MailboxLoad } from '../shard-load.ts';
+import { mergeLoads, ShardLoad } from '../shard-load.ts';
+
+type CountsBroker = Pick<Broker, 'router' | 'migrations' | 'shardMap'>;
+
+/** How many mailboxes are counted per slice. Each may have hundreds of partitions in each shard. */
+const SLICE = 100;
+
+/** Counts the workers and tasks of some mailboxes, in the whole cluster and over all partitions. */
+export class MailboxCounts {
+  readonly #broker: CountsBroker;
+  /** The response has the views of the request, with the counts of the responding broker's shards. */
+  readonly #rpc: ShardRpc<ListCardsResponse, ListCardsResponse>;
+
+  constructor(broker: CountsBroker) {
+    this.#broker = broker;
+    const codec = message(ListCardsResponseSchema);
+    const method = { name: 'CountMailboxes', request: codec, response: codec };
+    this.#rpc = broker.router.defineShardRpc(method, true, ({ views }, owners, done) =>
+      runSliced(broker.router.options.clock, this.#countLocally(views, owners), done),
+    );
+  }
+
+  /** Returns a view without a card for each mailbox, in the same order. */
+  async of(mailboxes: readonly string[]): Promise<Pick<ListCardsResponse, 'views' | 'missingPools'>> {
+    if (mailboxes.length === 0) return { views: [], missingPools: [] };
+    const request = create(ListCardsResponseSchema, { views: mailboxes.map((mailbox) => ({ mailbox })) });
+    const { responses, missingPools } = await this.#broker.migrations.countAtOwners(this.#rpc, request);
+    const views = request.views.map((view, index) =>
+      withLoads(
+        view,
+        responses.map((response) => response.views[index]!),
+      ),
+    );
+    return { views, missingPools };
+  }
+
+  *#countLocally(views: readonly CardView[], owners: readonly Owner[]): Sliced<ListCardsResponse> {
+    const { shardMap } = this.#broker;
+    const counted: CardView[] = [];
+    for (let from = 0; from < views.length; from += SLICE) {
+      if (from > 0) yield;
+      const loads = owners.map((owner) => new ShardLoad(owner));
+      for (const view of views.slice(from, from + SLICE))
+        counted.push(
+          withLoads(
+            view,
+            readParts(loads, shardMap, view.mailbox, (load, id) => load.of(id)),
+          ),
+        );
+    }
+    return create(ListCardsResponseSchema, { views: counted });
+  }
+}
+
+function withLoads(view: CardView, parts: readonly MailboxLoad[]): CardView {
+  return { ...view, ...parts.reduce(mergeLoads, view) };
+}

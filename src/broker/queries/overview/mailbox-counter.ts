@@ -1,0 +1,66 @@
+import type { Broker } from '../../broker.ts';
+import { scanMailboxes } from '../scan.ts';
+import type { ShardLoad } from '../shard-load.ts';
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import { bareName } from '../../../core/namespace.ts';
+import { parsePartition } from '../../../core/placement/rules.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { awaitSliced } from '../../../std/slices.ts';
+import { addAffected, emptyCounts } from './counts.ts';
+import type { Counts } from './messages.ts';
+
+/** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
+export async function countMailboxes(
+  { owners, shardMap }: Pick<Broker, 'owners' | 'shardMap'>,
+  clock: Clock,
+): Promise<ReadonlyMap<string, Counts>> {
+  const byNamespace = new Map<string, Counts>();
+  const now = clock.now();
+  const scan = scanMailboxes(owners, (load, id) => {
+    const { mailboxes } = load;
+    if (!mailboxes.isForTasks(id) && !mailboxes.isForDeadLetters(id)) return;
+    const namespace = mailboxes.namespace(id);
+    let counts = byNamespace.get(namespace);
+    if (!counts) byNamespace.set(namespace, (counts = emptyCounts()));
+    if (mailboxes.isForDeadLetters(id)) return addDeadLetters(counts, load, id);
+    addTasks(counts, load, id, now);
+    const workers = load.workers(id);
+    if (workers > 0 && (shardMap.neverHadRules || !isLaterPartition(mailboxes.name(id))))
+      counts.totals.workers += workers;
+  });
+  await awaitSliced(clock, scan);
+  return byNamespace;
+}
+
+function addDeadLetters({ totals, attention }: Counts, load: ShardLoad, id: number): void {
+  const count = load.queued(id);
+  totals.deadLetters += count;
+  if (count > 0)
+    addAffected(attention.deadLetters, count, () => ({
+      mailbox: bareName(sourceMailbox(load.mailboxes.name(id))),
+    }));
+}
+
+function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, now: number): void {
+  const suspended = load.suspended(id);
+  const unserved = load.unserved(id);
+  totals.mailboxes++;
+  totals.queued += load.queued(id);
+  totals.running += load.running(id);
+  totals.suspended += suspended;
+  if (unserved > 0)
+    addAffected(attention.unserved, unserved, () => ({
+      mailbox: bareName(load.mailboxes.name(id)),
+      oldestMs: load.oldestMs(id, now),
+    }));
+  if (suspended > 0)
+    addAffected(attention.questions, suspended, () => ({
+      mailbox: bareName(load.mailboxes.name(id)),
+      oldestMs: load.oldestQuestionMs(id, now),
+    }));
+}
+
+/** A worker of a split capability is attached to every partition, and counts only in the first. */
+function isLaterPartition(mailbox: string): boolean {
+  return mailbox.includes('~') && (parsePartition(mailbox)?.number ?? 0) > 0;
+}

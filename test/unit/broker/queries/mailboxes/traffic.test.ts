@@ -1,0 +1,73 @@
+import { beforeEach, expect, test } from '@jest/globals';
+import { Mailboxes } from '../../../../../src/core/shard/mailboxes.ts';
+import { orderOf, TaskTable } from '../../../../../src/core/shard/task-table.ts';
+import { MailboxTraffic } from '../../../../../src/broker/queries/mailboxes/traffic.ts';
+import { SeededRandom } from '../../../../support/random.ts';
+
+const HEARTBEAT_MS = 500;
+
+let shard: { state: { tasks: TaskTable; mailboxes: Mailboxes; sequence: number }; arrivals: number };
+let traffic: MailboxTraffic;
+let now: number;
+
+beforeEach(() => {
+  shard = { state: { tasks: new TaskTable(), mailboxes: new Mailboxes(), sequence: 0 }, arrivals: 0 };
+  traffic = new MailboxTraffic();
+  now = 0;
+});
+
+/** Adds one record with a task for each name, and returns their slots. */
+function publish(names: readonly string[]): readonly number[] {
+  const { tasks, mailboxes } = shard.state;
+  const sequence = ++shard.state.sequence;
+  shard.arrivals += names.length;
+  return names.map((name, index) => {
+    const slot = tasks.allocate(orderOf(sequence, index));
+    tasks.mailbox[slot] = mailboxes.acquire(name);
+    return slot;
+  });
+}
+
+/** For so many seconds, publishes 200 tasks before each sample, and finishes them at once. */
+function run(seconds: number, nextName: () => string): void {
+  for (const end = now + seconds * 1000; now < end;) {
+    for (const slot of publish(Array.from({ length: 200 }, nextName))) shard.state.tasks.free(slot);
+    traffic.sample(shard, (now += HEARTBEAT_MS));
+  }
+}
+
+test.each([1, 2, 3])('the busiest mailbox is the one with 40 %% of the arrivals (seed %i)', (seed) => {
+  const random = new SeededRandom(seed);
+  run(10, () => (random.chance(0.4) ? 'hot' : `agent-${random.below(5)}`));
+  expect(traffic.busiest()).toBe('hot');
+});
+
+test('a large backlog without new tasks is not the busiest mailbox', () => {
+  publish(Array<string>(5000).fill('backlog'));
+  traffic.sample(shard, now);
+  run(20, () => 'hot');
+  expect(traffic.busiest()).toBe('hot');
+});
+
+test('no mailbox is the busiest if the arrivals are spread over many', () => {
+  const random = new SeededRandom(1);
+  run(10, () => `agent-${random.below(100)}`);
+  expect(traffic.busiest()).toBeUndefined();
+});
+
+test('no mailbox is the busiest in a shard that is new, or has been idle for minutes', () => {
+  traffic.sample(shard, now);
+  expect(traffic.busiest()).toBeUndefined();
+  run(10, () => 'hot');
+  traffic.sample(shard, now + 300_000);
+  expect(traffic.busiest()).toBeUndefined();
+});
+
+test('a sample skips ended tasks whose mailbox no longer exists', () => {
+  const { tasks, mailboxes } = shard.state;
+  const [slot] = publish(['gone', 'hot']);
+  tasks.free(slot!);
+  mailboxes.release(mailboxes.find('gone'));
+  traffic.sample(shard, now);
+  expect(traffic.busiest()).toBe('hot');
+});
