@@ -81,24 +81,14 @@ e2e-types: .tools/python/linters $(FRAMEWORKS:%=.tools/%/installed)
 
 # The seeds that follow those of `make test`.
 e2e-sim:
-	@$(MAKE) sim SIM=clusters SEEDS=1201-2000
-	@$(MAKE) sim SIM='.*streams.test' SEEDS=31-400
-	@$(MAKE) sim SIM=keys SEEDS=61-1000
-	@$(MAKE) sim SIM=cluster-keys SEEDS=25-400
-	@$(MAKE) sim SIM=shared-limits SEEDS=21-200
-	@$(MAKE) sim SIM=trees SEEDS=41-300
-	@$(MAKE) sim SIM=cluster-trees SEEDS=21-200
-	@$(MAKE) sim SIM=offloading SEEDS=21-700
-	@$(MAKE) sim SIM=cluster-offloading SEEDS=11-200
-	@$(MAKE) sim SIM=mixed.test SEEDS=21-250
-	@$(MAKE) sim SIM=cluster-mixed SEEDS=11-170
+	@$(MAKE) sim SEEDS=long
 
 check: install lint-tools console-packages ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go workflows
 	@echo 'All checks pass.'
 
 sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000 SIM=clusters
-	@$(OWN) exec $(JEST) 'test/sim/$(SIM)'
+	@$(OWN) exec $(JEST) --verbose --maxConcurrency="$$(node -p 'os.availableParallelism()')" test/sim/seeds
 
 chaos: install nats-server ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
 	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} \

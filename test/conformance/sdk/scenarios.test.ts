@@ -460,7 +460,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
   });
 
   describe('behind nginx', () => {
-    const SIZE_LIMIT = /a proxy cut the session .*client_max_body_size\); see docs\/proxies\.md/;
+    const SIZE_LIMIT = /a proxy cut the session .*client_max_body_size\); see docs\/operating\/proxies\.md/;
     const cleanups: (() => Promise<void>)[] = [];
     const taskOf = (bytes: number): TaskSpec => ({ mailbox: own('idle'), steps: [emit('x'.repeat(bytes))] });
     const cutWarnings = ({ stderr }: Driver): string[] => stderr.match(/a proxy cut.*/g) ?? [];

@@ -1,4 +1,4 @@
-import type { Fault } from './worlds/cluster-plan.ts';
+import type { ClusterPlan, Fault } from './worlds/cluster-plan.ts';
 import { FAULTS } from './worlds/cluster-plan.ts';
 import type { ClusterWorldOptions } from './worlds/cluster-world.ts';
 
@@ -9,19 +9,17 @@ export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
 export interface Simulation {
   /** The title of its tests. */
   readonly title: string;
-  /** How many seeds are run by default. */
-  readonly defaultSeeds: number;
-  /** How many seeds make up one test: few enough to show progress, and enough to keep the list short. */
-  readonly chunk: number;
-  readonly load: () => Promise<RunSeed>;
+  /** The last seed of `make test`, and of `make e2e`, which continues from there. */
+  readonly seeds: { readonly short: number; readonly long: number };
+  /** Only `clusters` takes a `plan`, which overrides what a seed would draw. */
+  readonly load: (plan?: Partial<ClusterPlan>) => Promise<RunSeed>;
 }
 
-/** All simulations. The names of their test files begin with these names. */
+/** All simulations, by the name that `make sim SIM=…` takes. */
 export const SIMULATIONS = {
   worlds: {
     title: 'one broker with faults of its process, disk and clients',
-    defaultSeeds: 2000,
-    chunk: 2000,
+    seeds: { short: 150, long: 2000 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, trace && { trace }).run();
@@ -29,32 +27,27 @@ export const SIMULATIONS = {
   },
   clusters: {
     title: 'a cluster with faults of every kind',
-    defaultSeeds: 1200,
-    chunk: 2000,
-    load: () => clusters({}),
+    seeds: { short: 100, long: 2000 },
+    load: (plan = {}) => clusters({ plan }),
   },
   'full-logs': {
     title: 'a cluster whose logs fill up before any worker attaches',
-    defaultSeeds: 50,
-    chunk: 50,
+    seeds: { short: 15, long: 50 },
     load: () => clusters({ fullLogs: true }),
   },
   'lost-tails': {
     title: 'a cluster whose NATS servers lose unflushed records',
-    defaultSeeds: 50,
-    chunk: 50,
+    seeds: { short: 15, long: 50 },
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
   duplicates: {
     title: 'a cluster with faults, whose acks report duplicates',
-    defaultSeeds: 50,
-    chunk: 50,
+    seeds: { short: 15, long: 50 },
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
-    defaultSeeds: 30,
-    chunk: 100,
+    seeds: { short: 40, long: 400 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { streams: true, ...(trace && { trace }) }).run();
@@ -62,14 +55,12 @@ export const SIMULATIONS = {
   },
   'cluster-streams': {
     title: 'a cluster with faults, whose tasks stream and ask questions',
-    defaultSeeds: 30,
-    chunk: 100,
+    seeds: { short: 20, long: 400 },
     load: () => clusters({ streams: true }),
   },
   broadcasts: {
     title: 'a shard that changes owners and is compacted between the slices of broadcasts',
-    defaultSeeds: 50,
-    chunk: 1000,
+    seeds: { short: 50, long: 200 },
     load: async () => {
       const { BroadcastWorld } = await import('./worlds/broadcast-world.ts');
       return (seed, trace) => new BroadcastWorld(seed, trace).run();
@@ -77,8 +68,7 @@ export const SIMULATIONS = {
   },
   'sliced-broadcasts': {
     title: 'one broker with faults, whose broadcasts have one copy per slice',
-    defaultSeeds: 12,
-    chunk: 100,
+    seeds: { short: 12, long: 50 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { slices: true, ...(trace && { trace }) }).run();
@@ -86,14 +76,12 @@ export const SIMULATIONS = {
   },
   'cluster-broadcasts': {
     title: 'a cluster with faults, whose broadcasts have one copy per slice',
-    defaultSeeds: 8,
-    chunk: 100,
+    seeds: { short: 8, long: 50 },
     load: () => clusters({ slices: true }),
   },
   throttles: {
     title: 'a throttled broker whose workers are slow to stop after an abort',
-    defaultSeeds: 100,
-    chunk: 100,
+    seeds: { short: 40, long: 200 },
     load: async () => {
       const { ThrottleWorld } = await import('./worlds/throttle-world.ts');
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
@@ -101,68 +89,57 @@ export const SIMULATIONS = {
   },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
-    defaultSeeds: 20,
-    chunk: 200,
+    seeds: { short: 20, long: 200 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedLimits,
   },
   'shared-overload': {
     title: 'an overloaded cluster without faults, whose mailboxes share limits',
-    defaultSeeds: 4,
-    chunk: 200,
+    seeds: { short: 4, long: 10 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedOverload,
   },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
-    defaultSeeds: 60,
-    chunk: 500,
+    seeds: { short: 60, long: 1000 },
     load: async () => (await import('./worlds/key-worlds.ts')).runKeys,
   },
   'cluster-keys': {
     title: 'a cluster with faults, whose tasks have serial and fairness keys',
-    defaultSeeds: 24,
-    chunk: 200,
+    seeds: { short: 24, long: 400 },
     load: async () => (await import('./worlds/key-worlds.ts')).runClusterKeys,
   },
   trees: {
     title: 'one broker with faults, whose tasks have sub-tasks',
-    defaultSeeds: 40,
-    chunk: 500,
+    seeds: { short: 50, long: 300 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runTrees,
   },
   'cluster-trees': {
     title: 'a cluster with faults, whose tasks have sub-tasks',
-    defaultSeeds: 20,
-    chunk: 200,
+    seeds: { short: 20, long: 200 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runClusterTrees,
   },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
-    defaultSeeds: 20,
-    chunk: 500,
+    seeds: { short: 30, long: 700 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runOffloading,
   },
   'cluster-offloading': {
     title: 'a cluster with faults, which offloads to a blob store with faults',
-    defaultSeeds: 10,
-    chunk: 200,
+    seeds: { short: 15, long: 200 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runClusterOffloading,
   },
   mixed: {
     title: 'one broker with faults, whose tasks mix all features',
-    defaultSeeds: 20,
-    chunk: 200,
+    seeds: { short: 30, long: 250 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runMixed,
   },
   'cluster-mixed': {
     title: 'a cluster with faults, whose tasks mix all features',
-    defaultSeeds: 10,
-    chunk: 100,
+    seeds: { short: 15, long: 170 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runClusterMixed,
   },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
-    defaultSeeds: 100,
-    chunk: 100,
+    seeds: { short: 40, long: 200 },
     load: async () => {
       const { PoisonWorld } = await import('./worlds/poison-world.ts');
       return (seed, trace) => new PoisonWorld(seed, trace).run();
@@ -170,14 +147,12 @@ export const SIMULATIONS = {
   },
   watched: {
     title: 'a broker with faults that must behave the same when its mailboxes are watched',
-    defaultSeeds: 50,
-    chunk: 50,
+    seeds: { short: 15, long: 50 },
     load: async () => (await import('./worlds/watched-world.ts')).runWatched,
   },
   schedules: {
     title: 'a broker with schedules that crashes repeatedly',
-    defaultSeeds: 50,
-    chunk: 50,
+    seeds: { short: 15, long: 50 },
     load: async () => {
       const { ScheduleWorld } = await import('./worlds/schedule-world.ts');
       return (seed, trace) => new ScheduleWorld(seed, trace).run();

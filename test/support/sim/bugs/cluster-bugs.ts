@@ -32,20 +32,13 @@ import type { RelayedSession } from '../../../../src/wire/peer/gateway-ops.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
 import type { ClusterPlan, Fault } from '../worlds/cluster-plan.ts';
 import { FAULTS, MANY_IDS } from '../worlds/cluster-plan.ts';
+import type { PlantedBug } from './planted-bug.ts';
 import type { Remove } from './planted.ts';
 import { replace, together } from './planted.ts';
 import { ReplicatedLogEnd } from '../fakes/replicated-log.ts';
 
 type Claims = Map<string, { readonly id: string; readonly claims: ReadonlyMap<number, Epoch> }>;
 type SealedRecord = { waiters: { batches: { ack: BatchAck; indexes: number[] }[] } };
-
-/** A planted bug for the cluster simulation. */
-export interface ClusterBug {
-  readonly plant: () => Remove;
-  /** A seed that detects the bug, and a plan that makes it likely to show. */
-  readonly hint: number;
-  readonly plan?: Partial<ClusterPlan>;
-}
 
 const NO_FAULTS = Object.fromEntries(FAULTS.map((fault) => [fault, 0])) as Record<Fault, number>;
 
@@ -74,12 +67,13 @@ const EAGER_COMPACTION: Partial<ClusterPlan> = {
 const LOST_TAILS = only({ 'lost tail': 1 }, { ...EAGER_COMPACTION, faultPhaseMs: 4000, faultMs: 1500 });
 
 /** The bugs, by description. */
-export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
+export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'appends are not fenced': {
     plant: () =>
       replace(FencedAppends, 'send', (_, original, [bytes, , ...rest]) =>
         original(bytes, undefined, ...rest),
       ),
+    simulation: 'clusters',
     hint: 1,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20 }),
   },
@@ -97,7 +91,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         }),
       );
     },
-    hint: 8,
+    simulation: 'clusters',
+    hint: 4,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -108,7 +103,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       replace(TakeoverBarrier, 'raise', (_, __, [, , , passed]: [unknown, unknown, unknown, () => void]) =>
         passed(),
       ),
-    hint: 12,
+    simulation: 'clusters',
+    hint: 2,
     plan: only(
       { crash: 1 },
       {
@@ -127,6 +123,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       replace(PendingLeases, 'drain', (_, original, [until, max, visit]: unknown[]) =>
         original(until, max, until === Infinity ? () => {} : visit),
       ),
+    simulation: 'clusters',
     hint: 2,
     plan: only({ move: 1 }, { busMs: 0.5, logMs: 0.5 }),
   },
@@ -146,15 +143,18 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           return original(shard, from, skipping);
         },
       ),
+    simulation: 'clusters',
     hint: 1,
   },
   'leases are forgotten when their shard moves': {
     plant: () => replace(RelayedLeases, 'inShard', () => []),
+    simulation: 'clusters',
     hint: 5,
   },
   'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'adoptLease', () => undefined),
-    hint: 2,
+    simulation: 'clusters',
+    hint: 1,
   },
   'a replaced incarnation is accepted, and the current one is not reintroduced': {
     plant: () =>
@@ -176,7 +176,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         ),
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
-    hint: 4,
+    simulation: 'clusters',
+    hint: 9,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -184,18 +185,21 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   },
   'a task is identified without its tag after the log has lost its tail': {
     plant: () => replace(ShardState, 'find', (self: ShardState, _, [order]: [number]) => self.at(order)),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 2,
     plan: LOST_TAILS,
   },
   'outbox numbers continue from a log that has lost its tail': {
     plant: () =>
       replace(OutboxWriter, 'nextNumber', (_, original, [destination]) => original(destination, 0)),
+    simulation: 'clusters',
     hint: 30,
     plan: LOST_TAILS,
   },
   'the log is truncated before the records that replace it are flushed': {
     plant: () => replace(ReplicatedLogEnd, 'flushedMs', () => 0),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 2,
     plan: LOST_TAILS,
   },
   'the claim with the lowest epoch wins': {
@@ -218,7 +222,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           self.options.claimChanged(shard);
         },
       ),
-    hint: 3,
+    simulation: 'clusters',
+    hint: 1,
     plan: only({ partition: 1, pause: 1 }),
   },
   'a gap in the frames of a link is not detected': {
@@ -235,7 +240,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           original(head, message);
         },
       ),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 9,
   },
   'a settlement is not sent again after its link broke': {
     plant: () => {
@@ -250,6 +256,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         },
       );
     },
+    simulation: 'clusters',
     hint: 1,
   },
   'a publish is acknowledged before the log has stored it': {
@@ -267,7 +274,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           original(queue, { ...record, waiters: { ...waiters, batches: [] } }, id, since, attempt);
         },
       ),
-    hint: 16,
+    simulation: 'clusters',
+    hint: 18,
   },
   'a result is in the log before the end of its task': {
     plant: () =>
@@ -285,14 +293,17 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         OwnerRecordWriter.prototype.finish = finish;
         journal.after(() => held.forEach((end) => end()));
       }),
-    hint: 16,
+    simulation: 'clusters',
+    hint: 1,
   },
   'the log is truncated past a live task': {
     plant: () => replace(RetainedRecords, 'oldest', () => NONE),
+    simulation: 'clusters',
     hint: 2,
   },
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
+    simulation: 'clusters',
     hint: 1,
     plan: only(
       {},
@@ -314,7 +325,8 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           answer();
         },
       ),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 14,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
@@ -325,16 +337,19 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         (self: { options: { shardMap: ShardMap; cluster: Cluster } }, original) =>
           (self.options.cluster.self.startsWith('b1') && !self.options.shardMap.neverHadRules) || original(),
       ),
-    hint: 5,
+    simulation: 'clusters',
+    hint: 7,
     plan: only({ rules: 1 }, { faultPhaseMs: 3000 }),
   },
   'tasks are not migrated when the placement rules change': {
     plant: () => replace(Migrator, 'scanAll', () => undefined),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 2,
     plan: only({ rules: 1 }),
   },
   'a schedule starts a run while the previous one is live': {
     plant: () => replace(Schedules, 'isLive', () => false),
+    simulation: 'clusters',
     hint: 22,
   },
   'a duplicate frame on a link is processed twice': {
@@ -351,11 +366,13 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           original(head, message);
         },
       ),
+    simulation: 'clusters',
     hint: 1,
     plan: only({ repeats: 1 }),
   },
   'an owner forgets which tasks it has dropped as duplicates': {
     plant: () => replace(RecentDuplicates, 'add', () => undefined),
+    simulation: 'clusters',
     hint: 1,
     plan: { checksDuplicates: true },
   },
@@ -364,12 +381,14 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       replace(RecentDuplicates, 'statusOf', (_, original, [order, tag]: [number, number]) =>
         original(order + 1, tag),
       ),
+    simulation: 'clusters',
     hint: 1,
     plan: { checksDuplicates: true },
   },
   'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
-    hint: 1,
+    simulation: 'clusters',
+    hint: 6,
     plan: only({ pause: 1 }),
   },
 };

@@ -18,7 +18,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a chunk from a stale lease is stored': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan),
     simulation: 'streams',
-    hint: 15,
+    hint: 14,
     symptom: /after its lease had ended|from a former lease/,
   },
   'a late completion wins over a suspension or a later attempt': {
@@ -27,7 +27,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         (request) => request instanceof SettlementScan && request.verdict === Verdict.completed,
       ),
     simulation: 'streams',
-    hint: 3,
+    hint: 2,
     symptom: /follows a question without an answer|from a former lease/,
   },
   'a chunk that is sent again is stored twice': {
@@ -68,7 +68,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a migration leaves a gap in the events': {
     plant: () => loseFirstEventIn(Migrator, 'step'),
     simulation: 'cluster-streams',
-    hint: 1,
+    hint: 3,
     symptom: /event \d+ is|lost/,
   },
   'an acknowledged input is not stored': {
@@ -87,7 +87,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'readers keep the output of an earlier attempt if the last one emits nothing': {
     plant: () => replace(EventWriter, 'supersedeOutput', () => undefined),
     simulation: 'streams',
-    hint: 2,
+    hint: 1,
     symptom: /readers keep/,
   },
   'a record leaves its shard before it is stored': {

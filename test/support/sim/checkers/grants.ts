@@ -49,6 +49,11 @@ export function watchGrants(
   beforeFanOut = beforeBroadcast;
 }
 
+/** Removes the observers, which would otherwise see the next simulation in the same thread. */
+export function unwatchGrants(): void {
+  [watcher, readPack, beforeFanOut] = [];
+}
+
 // Lease tokens stay unsealed, because the simulation compares the leases of clients with those of owners.
 LeaseTokens.prototype.maskLease = (lease) => lease;
 LeaseTokens.prototype.unmask = () => {};

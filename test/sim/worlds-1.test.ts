@@ -1,3 +1,0 @@
-import { simulate } from '../support/sim/seeds.ts';
-
-simulate('worlds', 1, 4);

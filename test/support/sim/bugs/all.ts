@@ -1,0 +1,20 @@
+import { BROKER_BUGS } from './broker-bugs.ts';
+import { CLUSTER_BUGS } from './cluster-bugs.ts';
+import { KEY_BUGS } from './key-bugs.ts';
+import { MIXED_BUGS } from './mixed-bugs.ts';
+import { OFFLOAD_BUGS } from './offload-bugs.ts';
+import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
+import { STREAM_BUGS } from './stream-bugs.ts';
+import { TREE_BUGS } from './tree-bugs.ts';
+
+/** All planted bugs, by subject and description. */
+export const BUGS = {
+  'one broker': BROKER_BUGS,
+  'a cluster': CLUSTER_BUGS,
+  streams: STREAM_BUGS,
+  keys: KEY_BUGS,
+  'shared limits': SHARED_LIMIT_BUGS,
+  'sub-tasks': TREE_BUGS,
+  offloading: OFFLOAD_BUGS,
+  'mixed features': MIXED_BUGS,
+};

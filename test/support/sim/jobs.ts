@@ -1,0 +1,74 @@
+/** What a simulation thread can do. */
+import { BUGS } from './bugs/all.ts';
+import { unwatchGrants } from './checkers/grants.ts';
+import { InvariantViolation } from './checkers/ledger.ts';
+import type { RunSeed, Simulation } from './simulations.ts';
+import { SIMULATIONS } from './simulations.ts';
+import type { ClusterPlan } from './worlds/cluster-plan.ts';
+
+/** How many of the events before a violation are shown. */
+const TRACE_LINES = 120;
+/** A planted bug must be detected by its hint, or by one of this many seeds. */
+const SEEDS_PER_BUG = 100;
+
+/** Runs seeds. Throws the first violation, with the events that led to it and the command to replay it. */
+export async function runSeeds(name: keyof typeof SIMULATIONS, first: number, last: number): Promise<void> {
+  const runSeed = await load(name);
+  for (let seed = first; seed <= last; seed++) {
+    try {
+      runSeed(seed);
+    } catch (error) {
+      const replay = `seed ${seed}: replay it with make sim SEED=${seed} SIM=${name}`;
+      throw new Error(`${replay}\n${(error as Error).message}\n${lastEvents(runSeed, seed)}`, {
+        cause: error,
+      });
+    }
+  }
+}
+
+/** Plants a bug, and returns the first seed that shows its symptom. Throws if that seed also fails without the bug. */
+export async function detectBug(
+  subject: keyof typeof BUGS,
+  description: string,
+): Promise<number | undefined> {
+  const { simulation, plan, plant, hint, symptom = /./ } = BUGS[subject][description];
+  const runSeed = await load(simulation, plan);
+  const seeds = new Set([hint, ...Array.from({ length: SEEDS_PER_BUG }, (_, index) => index + 1)]);
+  const remove = plant();
+  let found: number | undefined;
+  try {
+    found = [...seeds].find((seed) => symptom.test(violationOf(runSeed, seed)));
+  } finally {
+    remove();
+  }
+  if (found !== undefined) runSeed(found);
+  return found;
+}
+
+function load(name: keyof typeof SIMULATIONS, plan?: Partial<ClusterPlan>): Promise<RunSeed> {
+  unwatchGrants();
+  return (SIMULATIONS[name] as Simulation).load(plan);
+}
+
+/** The message of the invariant that a seed violates; empty if the seed passes. */
+function violationOf(runSeed: RunSeed, seed: number): string {
+  try {
+    runSeed(seed);
+    return '';
+  } catch (error) {
+    // Other errors come from the planted code itself, which may be outdated.
+    if (error instanceof InvariantViolation) return error.message;
+    throw error;
+  }
+}
+
+/** The last events before the failure, from a second run of the same seed. */
+function lastEvents(runSeed: RunSeed, seed: number): string {
+  const lines: string[] = [];
+  try {
+    runSeed(seed, (line) => lines.push(line));
+    return 'a second run passed: the simulation is not deterministic';
+  } catch {
+    return lines.slice(-TRACE_LINES).join('\n');
+  }
+}
