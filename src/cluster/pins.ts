@@ -3,9 +3,7 @@ import { poolOf, shardsOf } from '../core/placement/pools.ts';
 import { HubError } from '../std/errors.ts';
 import type { Member } from './cluster.ts';
 import type { MetadataCache } from './metadata-cache.ts';
-
-/** Attempts to write a change when there are concurrent writers. */
-const ATTEMPTS = 5;
+import { retryConflicts } from './update.ts';
 
 type Done = (error: HubError | undefined) => void;
 
@@ -26,58 +24,43 @@ export class Pins {
 
   /** See `Membership.move`. */
   move(shard: number, broker: string, done: Done): void {
-    this.change(
-      (assignment) => {
-        this.checkShard(shard);
-        this.checkBroker(broker, shard);
-        if (assignment.pins[shard] === broker && assignment.owners[shard] === broker) return undefined;
-        return {
-          owners: assignment.owners.map((owner, index) => (index === shard ? broker : owner)),
-          pins: { ...assignment.pins, [shard]: broker },
-        };
-      },
-      ATTEMPTS,
-      done,
-    );
+    this.change((assignment) => {
+      this.checkShard(shard);
+      this.checkBroker(broker, shard);
+      if (assignment.pins[shard] === broker && assignment.owners[shard] === broker) return undefined;
+      return {
+        owners: assignment.owners.map((owner, index) => (index === shard ? broker : owner)),
+        pins: { ...assignment.pins, [shard]: broker },
+      };
+    }, done);
   }
 
   /** See `Membership.unpin`. */
   unpin(shard: number, done: Done): void {
-    this.change(
-      ({ owners, pins }) => {
-        this.checkShard(shard);
-        if (pins[shard] === undefined) return undefined;
-        const others = Object.entries(pins).filter(([pinned]) => Number(pinned) !== shard);
-        return { owners, pins: Object.fromEntries(others) };
-      },
-      ATTEMPTS,
-      done,
-    );
+    this.change(({ owners, pins }) => {
+      this.checkShard(shard);
+      if (pins[shard] === undefined) return undefined;
+      const others = Object.entries(pins).filter(([pinned]) => Number(pinned) !== shard);
+      return { owners, pins: Object.fromEntries(others) };
+    }, done);
   }
 
-  /** Applies `next` to the assignment and writes the result. Starts over after a concurrent write. */
-  private change(next: (now: Assignment) => Assignment | undefined, attempts: number, done: Done): void {
+  /** Applies `next` to the current assignment, and writes the result unless it is `undefined`. */
+  private change(next: (now: Assignment) => Assignment | undefined, done: Done): void {
     const { documents } = this.options;
-    documents.refresh((readError) => {
-      if (readError) return done(readError);
-      let assignment: Assignment | undefined;
-      try {
-        assignment = next(documents.assignment);
-      } catch (error) {
-        return done(error as HubError);
-      }
-      if (!assignment) return done(undefined);
-      documents.propose(assignment, (error) => {
-        if (error?.code !== 'conflict') return done(error);
-        if (attempts > 1) return this.change(next, attempts - 1, done);
-        done(
-          new HubError('aborted', 'the assignment keeps changing concurrently; try again', {
-            retryAfterMs: 1000,
-            cause: error,
-          }),
-        );
+    const attempt = (attempted: Done): void =>
+      documents.refresh((readError) => {
+        if (readError) return attempted(readError);
+        let assignment: Assignment | undefined;
+        try {
+          assignment = next(documents.assignment);
+        } catch (error) {
+          return attempted(error as HubError);
+        }
+        if (assignment) documents.propose(assignment, attempted);
+        else attempted(undefined);
       });
-    });
+    retryConflicts(attempt, done);
   }
 
   private checkShard(shard: number): void {

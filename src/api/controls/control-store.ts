@@ -1,15 +1,13 @@
 import type { Store, StoredDocument } from '../../cluster/store.ts';
+import { read, update } from '../../cluster/update.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
-import { promised } from '../../std/done.ts';
-import { HubError, messageOf, toHubError } from '../../std/errors.ts';
+import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Controls } from '../../wire/documents/controls-document.ts';
 import { readControls, writeControls } from '../../wire/documents/controls-document.ts';
 
 const KEY = 'controls';
-/** How often a change is attempted while other brokers change the document too. */
-const MAX_ATTEMPTS = 50;
 /** The pause before a failed read is repeated, in milliseconds. */
 const RETRY_MS = 200;
 
@@ -61,9 +59,7 @@ export class ControlStore {
   /** Updates the copy from the store, and returns the revision that was read. Rejects with the errors of the store. */
   async refresh(): Promise<number> {
     const before = this.#revision;
-    const stored = await promised<StoredDocument | undefined>((done) =>
-      this.#store.get(KEY, (error, found) => (error ? done(error, undefined) : done(undefined, found))),
-    );
+    const stored = await read(this.#store, KEY);
     const revision = stored?.revision ?? 0;
     // A watch may lag, and a read may come from a former leader. If both report an older revision, it is the real one.
     const isLost = revision < before && before === this.#revision && revision === this.#watched;
@@ -90,11 +86,11 @@ export class ControlStore {
   }
 
   /**
-   * Changes the document by compare-and-set. `change` may be called several times, and returns its argument if there is
+   * Changes the document. `change` may be called several times, and returns its argument if there is
    * nothing to change. Rejects with the errors of `change` and of the store.
    */
   update(change: (controls: Controls) => Controls): Promise<Update> {
-    const result = this.#updates.then(() => this.#compareAndSet(change));
+    const result = this.#updates.then(() => this.#update(change));
     this.#updates = result.catch(() => {});
     return result;
   }
@@ -105,28 +101,19 @@ export class ControlStore {
     this.#watch.stop();
   }
 
-  async #compareAndSet(change: (controls: Controls) => Controls): Promise<Update> {
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      await this.refresh();
+  async #update(change: (controls: Controls) => Controls): Promise<Update> {
+    const { before, after } = await update(this.#store, KEY, (stored) => {
+      // The change applies to the copy, so that neither a stale read nor an unreadable document can end a pause.
+      this.#advanceTo(stored);
       const controls = change(this.#current);
-      if (controls === this.#current) return { changed: false, revision: this.#revision };
-      try {
-        return { changed: true, revision: await this.#put(writeControls(controls)) };
-      } catch (error) {
-        if (toHubError(error).code !== 'conflict') throw error;
-      }
-    }
-    throw new HubError('aborted', 'too many pauses and throttles are being changed at once; try again');
+      return controls === this.#current ? undefined : writeControls(controls);
+    });
+    this.#advanceTo(after);
+    return { changed: after !== before, revision: this.#revision };
   }
 
-  async #put(value: string): Promise<number> {
-    const revision = await promised<number>((done) =>
-      this.#store.put(KEY, value, this.#revision, (error, written) =>
-        error ? done(error, undefined) : done(undefined, written),
-      ),
-    );
-    if (revision > this.#revision) this.#apply({ value, revision });
-    return revision;
+  #advanceTo(stored: StoredDocument | undefined): void {
+    if (stored && stored.revision > this.#revision) this.#apply(stored);
   }
 
   #apply(stored: StoredDocument | undefined): void {

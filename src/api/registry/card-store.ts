@@ -1,18 +1,18 @@
 import { hash } from 'node:crypto';
 import { equals } from '@bufbuild/protobuf';
 import type { Store, StoredDocument } from '../../cluster/store.ts';
+import { read, update } from '../../cluster/update.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
-import { promised, succeeded } from '../../std/done.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Tenant } from '../../std/fair-shares.ts';
 import { isWithinShare, shareMessage } from '../../std/fair-shares.ts';
 import type { Logger } from '../../std/logger.ts';
+import { waitFor } from '../../std/wait-for.ts';
 import type { StoredCard } from '../../wire/documents/card-document.ts';
 import { readCard, writeCard } from '../../wire/documents/card-document.ts';
 import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
-import { waitFor } from '../../std/wait-for.ts';
 
 const MIB = 2 ** 20;
 /** The size of all cards, and of those in one namespace other than the default one. */
@@ -20,7 +20,6 @@ const MAX_TOTAL_BYTES = 16 * MIB;
 const MAX_TENANT_BYTES = MIB;
 /** A smaller card counts as this size, which bounds the number of cards. */
 const MIN_CARD_BYTES = 1024;
-const MAX_TRIES = 10;
 
 /**
  * The cards of a cluster, by qualified mailbox, with a cache for listing. The store is opened at the first use, so a
@@ -41,7 +40,7 @@ export class CardStore {
 
   /** Reads the current card from the store. */
   async get(mailbox: string): Promise<StoredCard | undefined> {
-    const document = await this.#read(keyOf(mailbox));
+    const document = await read(await this.#store(), keyOf(mailbox));
     return document && readCard(document.value);
   }
 
@@ -80,12 +79,7 @@ export class CardStore {
   /** Deletes a card. Resolves with whether there was one. */
   async delete(mailbox: string): Promise<boolean> {
     const key = keyOf(mailbox);
-    const store = await this.#store();
-    const removed = await retryingConflicts(async () => {
-      const before = await this.#read(key);
-      if (before) await succeeded((done) => store.remove(key, before.revision, done));
-      return before;
-    });
+    const { before: removed } = await update(await this.#store(), key, () => null);
     if (removed)
       await waitFor(
         this.#options.clock,
@@ -101,23 +95,12 @@ export class CardStore {
   }
 
   async #write(key: string, value: string, card: Card): Promise<void> {
-    const store = await this.#store();
-    const written = await retryingConflicts(async () => {
-      const before = await this.#read(key);
+    const { after } = await update(await this.#store(), key, (stored) => {
       // Replicas that start together all put the same card.
-      const current = before && readCard(before.value);
-      if (current && equals(CardSchema, current.card, card)) return before.revision;
-      return promised<number>((done) =>
-        store.put(key, value, before?.revision ?? 0, (error, revision) =>
-          error ? done(error, undefined) : done(undefined, revision),
-        ),
-      );
+      const current = stored && readCard(stored.value);
+      return current && equals(CardSchema, current.card, card) ? undefined : value;
     });
-    await waitFor(this.#options.clock, () => (this.#cache.get(key)?.revision ?? 0) >= written);
-  }
-
-  async #read(key: string): Promise<StoredDocument | undefined> {
-    return read(await this.#store(), key);
+    await waitFor(this.#options.clock, () => (this.#cache.get(key)?.revision ?? 0) >= after!.revision);
   }
 
   /** After a failure, the next call opens the store again. */
@@ -174,12 +157,6 @@ function sizeOf(document: string): number {
   return Math.max(MIN_CARD_BYTES, Buffer.byteLength(document));
 }
 
-function read(store: Store, key: string): Promise<StoredDocument | undefined> {
-  return promised((done) =>
-    store.get(key, (error, found) => (error ? done(error, undefined) : done(undefined, found))),
-  );
-}
-
 /** A card that does not grow is always accepted. Of several versions of a card, the largest counts. */
 function checkRoom(versions: readonly CardSize[], { mailbox, bytes }: CardSize, tenant: Tenant): void {
   const largest = new Map<string, CardSize>();
@@ -203,15 +180,4 @@ function checkRoom(versions: readonly CardSize[], { mailbox, bytes }: CardSize, 
 
 function bytesOf(cards: readonly CardSize[]): number {
   return cards.reduce((sum, card) => sum + card.bytes, 0);
-}
-
-async function retryingConflicts<T>(change: () => Promise<T>): Promise<T> {
-  for (let tries = 0; tries < MAX_TRIES; tries++) {
-    try {
-      return await change();
-    } catch (error) {
-      if (toHubError(error).code !== 'conflict') throw error;
-    }
-  }
-  throw new HubError('unavailable', 'others keep changing the card; try again', { retryAfterMs: 500 });
 }

@@ -1,8 +1,8 @@
 import { webcrypto } from 'node:crypto';
 import type { Store, StoredDocument } from '../../cluster/store.ts';
+import { read, update } from '../../cluster/update.ts';
 import type { Clock, Random } from '../../std/clock.ts';
-import { promised, succeeded } from '../../std/done.ts';
-import { HubError, invalid, toHubError } from '../../std/errors.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 
 /** The document with the key that seals webhooks. Revoking all task tokens must not affect it. */
 export const WEBHOOK_KEY_DOCUMENT = 'webhook-key';
@@ -16,7 +16,7 @@ const FORMAT = /^([0-9a-f]{16})\.([0-9a-f]{64})$/;
 const CACHE_MS = 10_000;
 
 /**
- * A secret key of a cluster, by default that of task tokens. The first broker that needs it creates it, by compare-and-set.
+ * A secret key of a cluster, by default that of task tokens. The first broker that needs it creates it.
  * All methods reject with the errors of the store.
  */
 export class SigningKeys {
@@ -36,12 +36,12 @@ export class SigningKeys {
 
   /** Returns the key, and creates it if there is none. */
   async current(): Promise<SigningKey> {
-    for (;;) {
-      const key = this.#fresh()[0] ?? (await this.#read())[0];
-      if (key) return key;
-      // After a conflict, the key of the faster broker applies.
-      await this.#put(`${this.#random.token(8)}.${this.#random.token(32)}`, 0);
-    }
+    const key = this.#fresh()[0] ?? (await this.#read())[0];
+    if (key) return key;
+    const { after } = await update(this.#store, this.#document, (stored) =>
+      stored ? undefined : `${this.#random.token(8)}.${this.#random.token(32)}`,
+    );
+    return (await this.#cache(after))[0]!;
   }
 
   /** Returns the key with this id. Never writes, because the caller is not authenticated yet. */
@@ -60,7 +60,7 @@ export class SigningKeys {
   async export(): Promise<string | undefined> {
     // A store that can't be read fails the next call too.
     await this.#ensureKey().catch(() => {});
-    return (await this.#get())?.value;
+    return (await read(this.#store, this.#document))?.value;
   }
 
   /** Adds the keys that {@link export} has returned. Rejects with `invalid` for any other text. */
@@ -69,12 +69,10 @@ export class SigningKeys {
     if (!added.every((key) => FORMAT.test(key))) throw invalid(this.#document, 'is not a list of keys');
     // With a key of its own, a restored copy of a cluster signs nothing that the original accepts.
     await this.#ensureKey();
-    for (;;) {
-      const stored = await this.#get();
+    await update(this.#store, this.#document, (stored) => {
       const value = [...new Set([...(stored?.value.split(' ') ?? []), ...added])].join(' ');
-      if (value === stored?.value) return;
-      await this.#put(value, stored?.revision ?? 0);
-    }
+      return value === stored?.value ? undefined : value;
+    });
   }
 
   async #ensureKey(): Promise<void> {
@@ -88,31 +86,17 @@ export class SigningKeys {
 
   /** Concurrent callers share one read, so that a flood of forged tokens does not reach the store. */
   #read(): Promise<readonly SigningKey[]> {
-    return (this.#reading ??= this.#load().finally(() => (this.#reading = undefined)));
+    return (this.#reading ??= read(this.#store, this.#document)
+      .then((stored) => this.#cache(stored))
+      .finally(() => (this.#reading = undefined)));
   }
 
-  async #load(): Promise<readonly SigningKey[]> {
-    const stored = (await this.#get())?.value.split(' ') ?? [];
-    const keys = await Promise.all(stored.map((key) => importKey(this.#document, key)));
+  async #cache(stored: StoredDocument | undefined): Promise<readonly SigningKey[]> {
+    const keys = await Promise.all(
+      stored?.value.split(' ').map((key) => importKey(this.#document, key)) ?? [],
+    );
     this.#cached = { keys, until: this.#clock.elapsed() + CACHE_MS };
     return keys;
-  }
-
-  #get(): Promise<StoredDocument | undefined> {
-    return promised((done) =>
-      this.#store.get(this.#document, (error, found) =>
-        error ? done(error, undefined) : done(undefined, found),
-      ),
-    );
-  }
-
-  /** Does nothing if the document has another revision. */
-  async #put(value: string, revision: number): Promise<void> {
-    try {
-      await succeeded((done) => this.#store.put(this.#document, value, revision, done));
-    } catch (error) {
-      if (toHubError(error).code !== 'conflict') throw error;
-    }
   }
 }
 

@@ -57,6 +57,17 @@ test('a stale read does not end a pause', async () => {
   expect(pausedIn(stale)).toEqual(['a']);
 });
 
+test('a change after a stale read applies to the latest document', async () => {
+  const store = new LocalStore();
+  let staleReads = 1;
+  const controls = open(store, {
+    get: (key, done) => (staleReads-- > 0 ? done(undefined, undefined) : store.get(key, done)),
+  });
+  await pause(open(store), 'a');
+  const { changed } = await controls.update((current) => withPause(current, '', 'a', false));
+  expect([changed, pausedIn(controls)]).toEqual([true, []]);
+});
+
 test('an unreadable document keeps the pauses, and a removed one ends them', async () => {
   const store = new LocalStore();
   const controls = open(store);
