@@ -236,7 +236,7 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  packages/python/agenthub examples/python examples/kubernetes
+	  packages/python/agenthub packages/python/tests/static_types.py examples/python examples/kubernetes
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'

@@ -6,7 +6,7 @@ import socket
 import time
 from collections.abc import Iterator
 
-from agenthub import Hub, Job, Message
+from agenthub import Hub, Job, Task
 
 # Longer than the longest task, and shorter than the pod's terminationGracePeriodSeconds.
 GRACE_S = 570
@@ -21,7 +21,7 @@ def call_model(text: str) -> Iterator[str]:
         time.sleep(MODEL_S / len(words))
 
 
-def summarize(task: Message, job: Job) -> str:
+def summarize(task: Task, job: Job) -> str:
     """Streams the summary, and returns all of it as the result."""
     summary = ""
     for chunk in call_model(task.text()):

@@ -14,7 +14,7 @@ import uuid
 import grpc
 from google.protobuf import struct_pb2
 
-from agenthub import Hub, Job, Message, PermanentError
+from agenthub import Hub, Job, PermanentError, Task
 from eventbus import eventbus_pb2, eventbus_pb2_grpc
 
 DEADLINE_S = 20
@@ -64,7 +64,7 @@ def event_bus(channel: grpc.Channel) -> object:
 def native(address: str) -> object:
     """A worker with the capability `count-words` counts the words of a text for `author`."""
 
-    def count(task: Message, job: Job) -> int:
+    def count(task: Task, job: Job) -> int:
         job.progress(50, "counting")
         try:
             return len(task.text().split())

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from agenthub import Hub, Job, Message
+from agenthub import Hub, Job, Task
 
 # Continues a conversation, whose messages have a `role` and a `content`, and yields the answer in pieces.
 Model = Callable[[list[Any]], Iterator[str]]
@@ -18,7 +18,7 @@ def main(address: str, agent: str) -> None:
     url = os.environ.get("LLM_URL")
     model = remote_model(url) if url else local_model()
 
-    def answer(task: Message, job: Job) -> Iterator[str]:
+    def answer(task: Task, job: Job) -> Iterator[str]:
         yield from model(task.json())
 
     hub = Hub(address, agent)

@@ -7,7 +7,7 @@ import onnxruntime
 from huggingface_hub import hf_hub_download
 from tokenizers import Tokenizer
 
-from agenthub import Hub, Job, Message
+from agenthub import Hub, Job, Task
 
 MODEL = "Xenova/all-MiniLM-L6-v2"
 
@@ -21,7 +21,7 @@ def main(address: str, agent: str) -> None:
     options.intra_op_num_threads = 1
     network = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model_quantized.onnx"), options)
 
-    def embed(task: Message, job: Job) -> object:
+    def embed(task: Task, job: Job) -> object:
         texts = tokenizer.encode_batch(task.json())
         mask = numpy.array([text.attention_mask for text in texts])
         tokens = numpy.array([text.ids for text in texts])

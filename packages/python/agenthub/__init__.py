@@ -1,69 +1,88 @@
 """The Python SDK of AgentHub, a message broker for AI agents.
 
-`Hub` is the entry point. The other exports are its arguments, return values and exceptions.
+`Hub` is the entry point. The other exports are its arguments, return values and exceptions. `agenthub.v1` has the
+generated protobuf modules. All other modules are private.
 """
 
-from agenthub.browse import AgentInfo, Listing, SearchResults, TaskInfo
-from agenthub.cards import Card
-from agenthub.content import Content
-from agenthub.controls import Throttle
-from agenthub.errors import HubError, LargePayloadError, PermanentError, RetryLater, Suspended, TaskFailedError
-from agenthub.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
-from agenthub.futures import Answer
-from agenthub.history import HistoryGap, TaskRecord
-from agenthub.hub import Hub
-from agenthub.job import Job
-from agenthub.keys import BusyPolicy
-from agenthub.messages import Message, Repeat, TaskFields, TaskParent, task
-from agenthub.payload_reader import PayloadReader
-from agenthub.publishing import PublishAck
-from agenthub.questions import InputAck
-from agenthub.request import Request
-from agenthub.stream import Stream
-from agenthub.trees import TaskTree, TreeTask
-from agenthub.upload import Upload
-from agenthub.watch import Watch
-from agenthub.worker import Worker
+from agenthub import _released
+from agenthub._base.enums import BusyPolicy, CancelOutcome, Outcome, Priority, TaskState, WaitCause
+from agenthub._base.errors import HubError, LargePayloadError, PermanentError, RetryLater, Suspended
+from agenthub._base.futures import Answer, HubFuture
+from agenthub._hub import Hub
+from agenthub._payloads.payload_reader import PayloadReader
+from agenthub._payloads.upload import Upload
+from agenthub._queries.browse import AgentInfo, Listing, SearchResults, TaskInfo
+from agenthub._queries.cards import Card
+from agenthub._queries.controls import Throttle
+from agenthub._queries.history import HistoryGap, TaskRecord
+from agenthub._queries.stream import Stream
+from agenthub._queries.trees import TaskTree, TreeTask
+from agenthub._queries.watch import Watch
+from agenthub._requests.publishing import PublishAck
+from agenthub._requests.questions import InputAck
+from agenthub._requests.request import Request
+from agenthub._tasks.content import Content
+from agenthub._tasks.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
+from agenthub._tasks.fields import Repeat, TaskFields, task
+from agenthub._tasks.messages import Message, Progress, Result, Task, TaskEvent, TaskFailedError, TaskParent
+from agenthub._workers.job import Job
+from agenthub._workers.worker import Worker
 
 __all__ = [
     "AgentInfo",
     "Answer",
     "AttemptEvent",
     "BusyPolicy",
+    "CancelOutcome",
     "Card",
     "Content",
     "EndEvent",
     "HistoryGap",
     "Hub",
     "HubError",
+    "HubFuture",
     "InputAck",
     "InputEvent",
     "Job",
     "LargePayloadError",
     "Listing",
     "Message",
+    "Outcome",
     "OutputEvent",
     "PayloadReader",
     "PermanentError",
+    "Priority",
+    "Progress",
     "PublishAck",
     "QuestionEvent",
     "Repeat",
     "Request",
+    "Result",
     "RetryLater",
     "SearchResults",
     "Stream",
     "StreamEvent",
     "Suspended",
+    "Task",
+    "TaskEvent",
     "TaskFailedError",
     "TaskFields",
     "TaskInfo",
     "TaskParent",
     "TaskRecord",
+    "TaskState",
     "TaskTree",
     "Throttle",
     "TreeTask",
     "Upload",
+    "WaitCause",
     "Watch",
     "Worker",
     "task",
 ]
+
+# Tracebacks, and the error of a failed task, show the public name.
+for _error in HubError, LargePayloadError, PermanentError, RetryLater, Suspended, TaskFailedError:
+    _error.__module__ = __name__
+
+globals().update(_released.register_modules({name: globals()[name] for name in __all__}))

@@ -89,7 +89,8 @@ print([type(error).__name__ for error in kept])
       const proxy = await startProxy(grpcPort);
       const program = python.evaluate(`
 import sys
-from agenthub import Hub, reader
+from agenthub import Hub
+from agenthub._queries import reader
 
 reader.SILENCE_S = 1
 

@@ -180,19 +180,6 @@ with Hub("${address}", "parent") as hub:
     expect(stdout).toBe('0\n');
   });
 
-  test('a message has exactly the fields of its type', async () => {
-    const { stdout } = await python.evaluate(`
-from agenthub import Message
-from agenthub.v1.broker_pb2 import TaskEvent
-from agenthub.v1.task_pb2 import Progress, Result, Task
-
-there = {name for kind in (Task, Result, Progress, TaskEvent) for name in kind.DESCRIPTOR.fields_by_name}
-typed = Message.__annotations__.keys() - {"unreadable"}
-print(typed >= {"id", "executor", "percent"}, typed - there)
-`);
-    expect(stdout).toBe('True set()\n');
-  });
-
   test('publish_batch accepts a batch above the message size limit', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
@@ -210,24 +197,6 @@ with Hub("${address}", "reader") as hub:
     for await (const _ of hub.listTasks({ mailbox: 'notebook' })) pages++;
     expect(pages).toBe(1000);
     await hub.close();
-  });
-
-  test('a handler can pass its task to another process, with the same results and errors', async () => {
-    const { stdout } = await python.evaluate(`
-import pickle
-from agenthub import Message, PermanentError, RetryLater, TaskFailedError
-from agenthub.v1.task_pb2 import Result
-
-failed = TaskFailedError(Message(Result(error="no idea")))
-for error in RetryLater(seconds=30), PermanentError("no such tool"), failed:
-    copy = pickle.loads(pickle.dumps(error))
-    print(type(copy).__name__, copy, getattr(copy, "ms", ""))
-`);
-    expect(stdout.trimEnd().split('\n')).toEqual([
-      "RetryLater (30, 'busy') 30000",
-      'PermanentError no such tool ',
-      'TaskFailedError no idea',
-    ]);
   });
 
   test('a second work() for the same mailbox replaces the handler', async () => {
@@ -615,7 +584,8 @@ hub.close()
     const hub = await connect({ address, agent: 'tool' });
     await hub.work('tool', () => 'done');
     const { stdout } = await python.evaluate(`
-from agenthub import Hub, requester
+from agenthub import Hub
+from agenthub._requests import requester
 
 requester.GRACE_S = 1
 hub = Hub("${address}", "asker")
@@ -638,7 +608,8 @@ hub.close()
       return `done ${++done}`;
     });
     const { stdout } = await python.evaluate(`
-from agenthub import Hub, requester
+from agenthub import Hub
+from agenthub._requests import requester
 
 requester.MAX_REMEMBERED = 1
 for _ in range(2):
@@ -646,7 +617,7 @@ for _ in range(2):
     for _ in range(2):
         print(hub.request("tool", id="order-17", keep_result=True).result(timeout=20).payload)
         print(hub.request("tool", "nonsense", id="order-18", keep_result=True).exception(timeout=20))
-    print(len(hub._requester._kept), "remembered")
+    print(len(hub._sender.requester._kept), "remembered")
     hub.close()
 `);
     expect(stdout).toBe(`${"b'done 1'\nno way\n".repeat(2)}1 remembered\n`.repeat(2));
@@ -658,7 +629,7 @@ for _ in range(2):
     const { stdout } = await python.evaluate(`
 import threading
 from agenthub import Hub, task
-from agenthub.requester import Requester
+from agenthub._requests.requester import Requester
 
 looks = threading.Semaphore(0)
 look_up = Requester._look_up
@@ -682,9 +653,10 @@ with Hub("${address}", "asker") as hub:
     const { stdout } = await python.evaluate(`
 import threading
 import time
-from agenthub import Hub, handling
+from agenthub import Hub
+from agenthub._base import threads
 
-handling.IDLE_S = 0.5
+threads.IDLE_S = 0.5
 with Hub("${address}", "tool") as hub:
     hub.work("tool", lambda task, job: threading.current_thread().name)
     print(len({hub.request("tool").result(timeout=20).text() for _ in range(100)}) < 20)
@@ -771,18 +743,15 @@ hub.close()
     await hub.close();
     const { stdout } = await python.evaluate(`
 import threading
-import agenthub
-from agenthub import requester
+from agenthub import Hub
+from agenthub._requests import requester
 
 requester.GRACE_S = 1
 returned = threading.Semaphore(0)
 
-class Hub(agenthub.Hub):
-    def _settle(self, settlement):
-        super()._settle(settlement)
-        returned.release()
-
 hub = Hub("${address}", "asker")
+settle = hub._session.settle
+hub._session.settle = lambda settlement: settle(settlement) or returned.release()
 hub.request("nobody")
 for _ in range(4):
     returned.acquire()
@@ -908,7 +877,7 @@ def write(task, job):
     return "half a text"
 
 hub.work("type:write", write)
-while not hub._held:
+while not hub._session.held:
     pass
 hub.close(grace_s=1)
 `);

@@ -33,7 +33,7 @@ def handle(received, job):
         job.progress(2, data=b"x" * 200_000)
         refusal = hub.publish("notebook", b"x" * 200_000).exception(timeout=20)
         hub.publish("notebook").result(timeout=20)
-        return f"{refusal}; connections: {hub._incarnation}"
+        return f"{refusal}; connections: {hub._link.incarnation}"
     if order == "wait for the end":
         job.aborted.wait()
         print("aborted", flush=True)

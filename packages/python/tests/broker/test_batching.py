@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import queue
 import signal
 import sys
@@ -12,27 +13,29 @@ import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
 from agenthub import Hub, HubError, task
+from agenthub._connection import session
+from agenthub._connection.link import Link
 from agenthub.v1.session_pb2 import ClientFrame, ServerFrame
 
 
-class Observed(Hub):
+class ObservedLink(Link):
     """Records the frames that it sends, and lets a test decide which calls and deliveries share a frame."""
 
-    def __init__(self, address):
+    def __init__(self, settings, durability, greet, handle_frame):
+        super().__init__(settings, durability, greet, lambda frame: handle_frame(self._altered(frame)))
         self.sent = []
         self.may_send = threading.Event()
         self.may_send.set()
         self.loses_next_ack = False
         self.deliveries_per_frame, self.deliveries = 1, []
-        super().__init__(address, connect_timeout_s=TIMEOUT_S)
 
     @contextlib.contextmanager
     def busy(self):
         """Keeps the connection busy with an empty frame."""
         self.may_send.clear()
-        self._send_frame()
+        self.send_frame()
         # The lock keeps heartbeats out.
-        with self._lock:
+        with self.lock:
             yield
         self.may_send.set()
 
@@ -50,7 +53,7 @@ class Observed(Hub):
             self.sent.append(ClientFrame.FromString(frame))
             yield frame
 
-    def _handle_frame(self, frame):
+    def _altered(self, frame):
         if self.loses_next_ack and frame.publish_ack:
             self.loses_next_ack = False
             frame.ClearField("publish_ack")
@@ -59,13 +62,24 @@ class Observed(Hub):
         if len(self.deliveries) >= self.deliveries_per_frame:
             frame.delivery.extend(self.deliveries)
             self.deliveries = []
-        super()._handle_frame(frame)
+        return frame
 
 
 @pytest.fixture
-def hub(address):
-    with Observed(address) as hub:
+def hub(address, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(session, "Link", ObservedLink)
+        hub = Hub(address, connect_timeout_s=TIMEOUT_S)
+    with hub:
         yield hub
+
+
+def after_each_delivery(hub, call):
+    def delivered(delivery):
+        hub._deliver(delivery)
+        call()
+
+    hub._session._hooks = dataclasses.replace(hub._session._hooks, delivered=delivered)
 
 
 def count_wake_ups(loop):
@@ -76,31 +90,31 @@ def count_wake_ups(loop):
 
 
 def test_publishes_share_a_batch_and_keep_their_order(hub, mailbox):
-    with hub.busy():
+    with hub._link.busy():
         acks = [hub.publish(mailbox, number) for number in range(50)]
     assert [ack.result(TIMEOUT_S).duplicate for ack in acks] == [False] * 50
-    assert hub.batch_sizes() == [50]
+    assert hub._link.batch_sizes() == [50]
     numbers = queue.Queue()
     hub.work(mailbox, lambda task, job: numbers.put(task.json()), concurrency=1)
     assert [numbers.get(timeout=TIMEOUT_S) for _ in acks] == list(range(50))
 
 
 def test_each_publish_of_a_shared_batch_gets_its_own_answer(hub, mailbox):
-    with hub.busy():
+    with hub._link.busy():
         first = hub.publish(mailbox, id="a")
         invalid = hub.publish("type:")
-        oversized = hub.publish(mailbox, bytes(hub._limits.frame_bytes))
+        oversized = hub.publish(mailbox, bytes(hub._link.limits.frame_bytes))
         again = hub.publish(mailbox, id="a")
         broadcast = hub.publish("*")
     assert [each.result(TIMEOUT_S).duplicate for each in (first, again)] == [False, True]
     assert invalid.exception(TIMEOUT_S).field == "task.to"
     assert "grpc.maxMessageBytes" in str(oversized.exception(TIMEOUT_S))
     assert [[each.index for each in ack.result(TIMEOUT_S).recipients] for ack in (first, broadcast)] == [[], [0]]
-    assert hub.batch_sizes() == [4]
+    assert hub._link.batch_sizes() == [4]
 
 
 def test_a_publish_batch_raises_all_its_refusals_and_the_other_tasks_are_accepted(hub, mailbox):
-    tasks = task("type:"), task(mailbox, id="good"), task(mailbox, bytes(hub._limits.task_bytes))
+    tasks = task("type:"), task(mailbox, id="good"), task(mailbox, bytes(hub._link.limits.task_bytes))
     with pytest.raises(HubError, match="capability.*; the task has"):
         hub.publish_batch(tasks).result(TIMEOUT_S)
     assert state_of(hub, mailbox, "good")
@@ -119,32 +133,32 @@ def test_an_empty_publish_batch_fails_on_a_closed_hub(hub):
 def test_a_publish_batch_is_split_only_after_256_kib_of_its_own_tasks(hub, mailbox):
     size = task(mailbox, bytes(200)).ByteSize()
     fitting = 256 * 1024 // size
-    with hub.busy():
+    with hub._link.busy():
         hub.publish(mailbox, bytes(200_000))
         ack = hub.publish_batch([task(mailbox, bytes(200))] * (fitting + 5))
     assert len(ack.result(TIMEOUT_S).created) == fitting + 5
-    assert hub.batch_sizes() == [1, fitting, 5]
+    assert hub._link.batch_sizes() == [1, fitting, 5]
 
 
 def test_a_batch_whose_ack_is_lost_is_resent_and_stored_once(hub, mailbox):
-    hub.loses_next_ack = True
-    with hub.busy():
+    hub._link.loses_next_ack = True
+    with hub._link.busy():
         acks = [hub.publish(mailbox), hub.publish(mailbox, id="chosen")]
-    until(lambda: not hub.loses_next_ack)
-    hub._channel.close()
+    until(lambda: not hub._link.loses_next_ack)
+    hub._link.disconnect()
     assert [ack.result(TIMEOUT_S).duplicate for ack in acks] == [False, None]
     assert len(list(hub.list_tasks(mailbox))) == 2
 
 
 def test_a_cancel_finds_a_task_that_was_still_queued_for_sending(hub, mailbox):
-    with hub.busy():
+    with hub._link.busy():
         hub.publish(mailbox, id="a")
         cancelled = hub.cancel(mailbox, "a")
     assert cancelled.result(TIMEOUT_S) == "cancelled"
 
 
 def test_close_sends_the_publishes_that_are_still_queued(hub, other, mailbox):
-    with hub.busy():
+    with hub._link.busy():
         acks = [hub.publish(mailbox) for _ in range(20)]
     hub.close()
     assert not any(ack.exception(0) for ack in acks)
@@ -153,7 +167,7 @@ def test_close_sends_the_publishes_that_are_still_queued(hub, other, mailbox):
 
 def test_a_frame_of_results_wakes_the_loop_once_and_needs_no_thread(hub, other, mailbox):
     other.work(mailbox, lambda task, job: task.payload)
-    hub.deliveries_per_frame, hub._threads.run = 30, None
+    hub._link.deliveries_per_frame, hub._threads.run = 30, None
 
     async def main():
         wake_ups = count_wake_ups(asyncio.get_running_loop())
@@ -168,7 +182,7 @@ def test_a_frame_of_results_wakes_the_loop_once_and_needs_no_thread(hub, other, 
 
 
 def test_a_frame_of_tasks_for_an_async_handler_wakes_the_loop_once_and_needs_no_thread(hub, other, mailbox):
-    hub.deliveries_per_frame, hub._threads.run = 30, None
+    hub._link.deliveries_per_frame, hub._threads.run = 30, None
 
     async def echo(task, job):
         return task.payload
@@ -208,7 +222,7 @@ def test_the_session_goes_on_while_an_async_handler_blocks_its_loop(hub, mailbox
 
 def test_the_task_of_an_async_handler_is_settled_only_after_its_output_is_stored(hub, other, mailbox):
     async def handler(task, job):
-        with hub.busy():
+        with hub._link.busy():
             for chunk in "abc":
                 job.emit(chunk)
 
@@ -217,7 +231,7 @@ def test_the_task_of_an_async_handler_is_settled_only_after_its_output_is_stored
         await other.request(mailbox)
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
-    kinds = [kind for frame in hub.sent for kind in ("settle", "write") if getattr(frame, kind)]
+    kinds = [kind for frame in hub._link.sent for kind in ("settle", "write") if getattr(frame, kind)]
     assert kinds == ["write", "write", "settle"]
 
 
@@ -242,7 +256,7 @@ def test_a_done_callback_may_wait_for_a_loop_on_which_a_handler_ends(hub, other,
         worker = hub.work(mailbox, handler)
         other.publish(mailbox)
         await started.wait()
-        with hub.busy():
+        with hub._link.busy():
             call(hub, f"{mailbox}-other", "a").add_done_callback(callback)
         await waited.wait()
 
@@ -251,7 +265,7 @@ def test_a_done_callback_may_wait_for_a_loop_on_which_a_handler_ends(hub, other,
 
 def test_done_callbacks_of_publishes_run_in_order_unless_removed_and_also_after_one_has_raised(hub, mailbox):
     called = []
-    with hub.busy():
+    with hub._link.busy():
         acks = [hub.publish(mailbox) for _ in range(3)]
         for ack in acks:
             ack.add_done_callback(lambda _: 1 / 0)
@@ -280,19 +294,15 @@ def test_a_signal_while_a_result_is_encoded_ends_the_loop_and_requeues_the_task(
         await other.request(mailbox, max_attempts=1)
 
     # Keeps the task from being delivered again.
-    def deliver_once(delivery):
-        Hub._delivered(hub, delivery)
-        workers[0]._stop()
-
-    hub._delivered = deliver_once
+    after_each_delivery(hub, lambda: workers[0].stop())
     previous = signal.signal(signal.SIGUSR1, interrupt)
     try:
         with pytest.raises(error):
             asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
     finally:
         signal.signal(signal.SIGUSR1, previous)
-    assert until(hub.verdicts) == ["released"]
-    assert (workers[0]._running, hub._held) == (set(), {})
+    assert until(hub._link.verdicts) == ["released"]
+    assert (workers[0]._running, hub._session.held) == (set(), {})
 
 
 def test_an_async_handler_that_exits_fails_its_task(hub, other, mailbox):
@@ -306,7 +316,7 @@ def test_an_async_handler_that_exits_fails_its_task(hub, other, mailbox):
 
     with pytest.raises(SystemExit):
         asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
-    assert until(hub.verdicts) == ["failed"]
+    assert until(hub._link.verdicts) == ["failed"]
 
 
 def test_a_task_is_requeued_if_the_loop_of_its_handler_closes_before_the_wake_up(hub, other, mailbox):
@@ -316,8 +326,7 @@ def test_a_task_is_requeued_if_the_loop_of_its_handler_closes_before_the_wake_up
     async def work():
         return hub.work(mailbox, handler)
 
-    def deliver_and_close_loop(delivery):
-        Hub._delivered(hub, delivery)
+    def close_loop():
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
@@ -326,26 +335,26 @@ def test_a_task_is_requeued_if_the_loop_of_its_handler_closes_before_the_wake_up
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     worker = asyncio.run_coroutine_threadsafe(work(), loop).result(TIMEOUT_S)
-    hub._delivered = deliver_and_close_loop
+    after_each_delivery(hub, close_loop)
     other.publish(mailbox)
-    assert until(hub.verdicts) == ["released"]
-    with hub._lock:
-        assert (worker._running, hub._held) == (set(), {})
+    assert until(hub._link.verdicts) == ["released"]
+    with hub._session.lock:
+        assert (worker._running, hub._session.held) == (set(), {})
 
 
 def test_hubs_with_the_same_random_state_generate_different_ids_at_different_times(hub, other, monkeypatch):
     round_trip(other)
-    other._publisher._random.setstate(hub._publisher._random.getstate())
+    other._sender.publisher._random.setstate(hub._sender.publisher._random.getstate())
     monkeypatch.setattr(time, "time_ns", lambda: 1)
-    first = hub._publisher.new_id()
+    first = hub._sender.publisher.new_id()
     monkeypatch.setattr(time, "time_ns", lambda: 2)
-    assert other._publisher.new_id() != first
+    assert other._sender.publisher.new_id() != first
 
 
 def test_hubs_with_the_same_random_state_and_clock_generate_different_ids_after_a_reconnect(hub, other, monkeypatch):
     round_trip(other)
-    other._publisher._random.setstate(hub._publisher._random.getstate())
-    hub._channel.close()
+    other._sender.publisher._random.setstate(hub._sender.publisher._random.getstate())
+    hub._link.disconnect()
     round_trip(hub)
     monkeypatch.setattr(time, "time_ns", lambda: 1)
-    assert hub._publisher.new_id() != other._publisher.new_id()
+    assert hub._sender.publisher.new_id() != other._sender.publisher.new_id()

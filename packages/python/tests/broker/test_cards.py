@@ -7,7 +7,8 @@ import grpc
 import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
-from agenthub import Card, Hub, HubError, cards
+from agenthub import Card, Hub, HubError
+from agenthub._queries import cards
 from agenthub.v1 import registry_pb2
 
 
@@ -24,10 +25,10 @@ def first_put(monkeypatch):
     """Delays the first card on its way to the broker, until the event is set."""
     released, put_card = threading.Event(), cards.put_card
 
-    def delayed(session, mailbox, card):
+    def delayed(link, mailbox, card):
         if card.description == "first":
             assert released.wait(TIMEOUT_S)
-        put_card(session, mailbox, card)
+        put_card(link, mailbox, card)
 
     monkeypatch.setattr(cards, "put_card", delayed)
     return released
@@ -94,7 +95,7 @@ def test_cards_reads_all_pages_of_a_prefix_with_and_without_asyncio(hub, mailbox
 def test_a_schema_that_python_cannot_parse_does_not_end_a_listing(hub, mailbox, caplog, request):
     request.addfinalizer(partial(sys.set_int_max_str_digits, sys.get_int_max_str_digits()))
     sys.set_int_max_str_digits(640)
-    cards.put_card(hub, mailbox, registry_pb2.Card(input_schema=f'{{"const": 0.5, "maximum": {"9" * 700}}}'))
+    cards.put_card(hub._link, mailbox, registry_pb2.Card(input_schema=f'{{"const": 0.5, "maximum": {"9" * 700}}}'))
     assert [card.input_schema for card in hub.cards(mailbox)] == [None]
     assert f"a schema in the card of {mailbox} can't be read" in caplog.text
 
@@ -151,7 +152,7 @@ def test_a_card_waits_for_a_connection_longer_than_other_calls(address, mailbox,
     async def main():
         async with Hub(address, token=lambda: connect.wait(TIMEOUT_S) and "") as hub:
             with monkeypatch.context() as patch:
-                patch.setattr("agenthub.link.CALL_S", 0.05)
+                patch.setattr("agenthub._connection.link.CALL_S", 0.05)
                 hub.work(mailbox, echo, description="Echoes.")
                 with pytest.raises(HubError, match="no broker"):
                     await hub.get_card(mailbox)

@@ -7,7 +7,7 @@ import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
 from agenthub import HubError, TaskFailedError, task
-from agenthub.send_queue import FRAME_BYTES
+from agenthub._connection.send_queue import FRAME_BYTES
 
 
 class Turns:
@@ -84,13 +84,13 @@ def test_replace_cancels_the_waiting_task_and_waits_for_the_running_one(hub, mai
 @pytest.fixture
 def released(hub, monkeypatch):
     """The leases that the hub has released. Without a release, the broker frees a key only after its grace time."""
-    leases, release = [], hub._release
+    leases, release = [], hub._session.release
 
     def record(lease, cost=None):
         leases.append(lease)
         release(lease, cost)
 
-    monkeypatch.setattr(hub, "_release", record)
+    monkeypatch.setattr(hub._session, "release", record)
     return leases
 
 
@@ -223,7 +223,7 @@ def test_the_refusal_of_a_long_key_names_its_field(hub, mailbox, name):
 @pytest.mark.parametrize(("name", "feature"), [("serial_key", "serial keys"), ("fairness_key", "fairness keys")])
 def test_a_broker_below_level_3_gets_only_affinity_keys(hub, mailbox, name, feature):
     round_trip(hub)
-    hub._level = 2
+    hub._link.level = 2
     key = {name: "ann"}
     split_batch = [task(mailbox, bytes(FRAME_BYTES)), task(mailbox, **key)]
     for answer in hub.publish(mailbox, **key), hub.request(mailbox, **key), hub.publish_batch(split_batch):

@@ -15,8 +15,8 @@ import pytest
 from grpc import StatusCode
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import HubError, LargePayloadError, TaskFailedError, Upload, task, transfers
-from agenthub.upload import SourceReader
+from agenthub import HubError, LargePayloadError, TaskFailedError, Upload, task
+from agenthub._connection import transfers
 
 ROOT = Path(__file__).parents[4]
 MIB = 1 << 20
@@ -172,7 +172,7 @@ def test_a_generator_that_its_event_loop_has_closed_is_not_taken_for_complete():
         yield b"second"
 
     async def main():
-        chunks = SourceReader(Upload(source())).chunks()
+        chunks = Upload(source()).reader().chunks()
         assert await asyncio.to_thread(next, chunks) == b"first"
         # The steps of `asyncio.run` when it shuts down.
         for other in asyncio.all_tasks() - {asyncio.current_task()}:
@@ -248,8 +248,8 @@ def test_misuse_is_refused_with_its_cause(hub, mailbox):
 
 
 def test_a_broker_without_uploads_is_named_as_the_cause(hub, mailbox):
-    hub._wait_connected(TIMEOUT_S)
-    hub._limits.payload_bytes = 0
+    hub._link.wait_connected(TIMEOUT_S)
+    hub._link.limits.payload_bytes = 0
     with pytest.raises(HubError, match="upgrade the broker"):
         hub.publish(mailbox, Upload(DATA)).result(TIMEOUT_S)
 
@@ -280,7 +280,7 @@ def test_a_wrong_checksum_withholds_the_last_bytes_from_every_read(hub, mailbox)
 def test_a_download_resumes_after_a_lost_connection(hub, mailbox):
     with stored(hub, mailbox, Upload(DATA * 7)).open() as reader:
         head = reader.read(MIB)
-        hub._channel.close()
+        hub._link.disconnect()
         assert head + reader.read() == DATA * 7
 
 
@@ -294,7 +294,7 @@ def test_an_interrupted_upload_starts_again_only_if_its_source_can_seek(hub, mai
 
         def read(self, size):
             if next(reads) == 2:
-                hub._channel.close()
+                hub._link.disconnect()
             return super().read(size)
 
     source = Source(DATA)

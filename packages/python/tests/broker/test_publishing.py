@@ -5,7 +5,7 @@ from pathlib import Path
 from waiting import TIMEOUT_S
 
 from agenthub import task
-from agenthub.send_queue import FRAME_BYTES
+from agenthub._connection.send_queue import FRAME_BYTES
 from agenthub.v1 import session_pb2
 
 

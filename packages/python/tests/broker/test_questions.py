@@ -128,7 +128,7 @@ def test_a_hub_that_closes_still_sends_its_answer(hub, address, mailbox):
 def test_a_worker_that_is_shutting_down_still_suspends_its_task(hub, other, mailbox):
     def handler(task, job):
         threading.Thread(target=other.close).start()
-        until(lambda: other._closing)
+        until(lambda: other._session.closing)
         job.suspend("name?")
 
     other.work(mailbox, handler)

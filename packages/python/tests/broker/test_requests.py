@@ -6,7 +6,7 @@ import pytest
 from waiting import TIMEOUT_S, round_trip, until
 
 from agenthub import Hub, TaskFailedError
-from agenthub.requester import Requester
+from agenthub._requests.requester import Requester
 
 
 def count_to_three(task, job):
@@ -77,7 +77,7 @@ def test_a_second_requester_gets_progress_and_the_kept_result(hub, address, mail
 
 def test_requests_that_have_created_their_task_do_not_poll(hub, mailbox):
     polls = []
-    hub._requester._poller.add = polls.append
+    hub._sender.requester._poller.add = polls.append
     requests = [hub.request(mailbox), hub.request(mailbox, id="new", keep_result=True)]
     until(lambda: all(request.accepted for request in requests))
     round_trip(hub)

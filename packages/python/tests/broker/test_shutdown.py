@@ -5,7 +5,8 @@ import threading
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import PermanentError, RetryLater, session
+from agenthub import PermanentError, RetryLater
+from agenthub._connection import session
 
 
 def begin_close(closable, grace_s):

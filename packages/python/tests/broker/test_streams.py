@@ -8,7 +8,8 @@ import grpc
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import Hub, HubError, reader_pool
+from agenthub import Hub, HubError
+from agenthub._queries import reader_pool
 
 
 def spell(task, job):
@@ -16,7 +17,7 @@ def spell(task, job):
 
 
 def open_calls(hub):
-    return sum(len(connection.calls) for connection in hub._readers._connections)
+    return sum(len(connection.calls) for connection in hub._sender.readers._connections)
 
 
 def test_a_second_loop_and_another_hub_continue_after_the_last_event_that_was_read(hub, other, mailbox):
@@ -70,7 +71,7 @@ def test_more_streams_than_a_connection_allows_are_read_at_once_without_a_thread
         assert not any(each.done() for each in others)
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
-    until(lambda: (open_calls(hub), len(hub._readers._connections)) == (0, 1))
+    until(lambda: (open_calls(hub), len(hub._sender.readers._connections)) == (0, 1))
 
 
 def test_closing_the_hub_ends_loops_that_wait_with_an_error(address, other, mailbox):

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import stalls
-from agenthub.outbox import RESOURCE_EXHAUSTED, Outbox
+from agenthub._connection.outbox import RESOURCE_EXHAUSTED, Outbox
+from agenthub._workers import stalls
 
 
 class Gauge:

@@ -114,7 +114,7 @@ def test_a_request_span_is_not_exported_on_the_thread_of_the_session(address, ot
     other.work(mailbox, lambda task, job: None)
     with Hub(address, tracer=tracer) as hub:
         hub.request(mailbox).result(TIMEOUT_S)
-    assert threads[SpanKind.CLIENT] is not hub._thread
+    assert threads[SpanKind.CLIENT] is not hub._session.thread
 
 
 def test_a_sub_task_from_another_thread_belongs_to_the_span_of_its_handler(address, mailbox, tracer, exporter):

@@ -1,7 +1,8 @@
 import pytest
 from waiting import TIMEOUT_S, until
 
-from agenthub import Hub, requester
+from agenthub import Hub
+from agenthub._requests import requester
 
 
 @pytest.fixture

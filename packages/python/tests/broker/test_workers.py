@@ -5,8 +5,9 @@ import threading
 import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
-from agenthub import PermanentError, RetryLater, TaskFailedError, worker
-from agenthub.send_queue import Item
+from agenthub import PermanentError, RetryLater, TaskFailedError
+from agenthub._connection.send_queue import Item
+from agenthub._workers import worker
 from agenthub.v1.session_pb2 import Settlement
 
 
@@ -99,7 +100,7 @@ def test_an_aborted_handler_that_hangs_loses_its_slot_after_the_grace_time(hub, 
 @pytest.mark.usefixtures("long_grace")
 def test_aborted_leases_are_released_when_the_handler_returns_or_at_once_if_it_has_not_started(hub, mailbox):
     round_trip(hub)
-    verdicts, results, put, complete = [], set(), hub._outgoing.put, hub._complete
+    verdicts, results, put, complete = [], set(), hub._link.outgoing.put, hub._session.complete
 
     def complete_result(lease):
         results.add(lease)
@@ -110,7 +111,7 @@ def test_aborted_leases_are_released_when_the_handler_returns_or_at_once_if_it_h
             verdicts.append(Settlement.FromString(entry.data).WhichOneof("verdict"))
         put(entry)
 
-    hub._outgoing.put, hub._complete = record, complete_result
+    hub._link.outgoing.put, hub._session.complete = record, complete_result
     handler = Blocking()
     hub.work(mailbox, handler, concurrency=1)
     first = hub.request(mailbox, "block")

@@ -1,7 +1,7 @@
 import pytest
 
-from agenthub.content import Content, encode_content
-from agenthub.events import JoinedText, event_of
+from agenthub._tasks.content import Content, encode_content
+from agenthub._tasks.events import JoinedText, event_of
 from agenthub.v1.stream_pb2 import StreamEvent
 
 ATTEMPT = {"attempt": {"attempt": 1}}

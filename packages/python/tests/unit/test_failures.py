@@ -3,7 +3,7 @@ import asyncio
 import pytest
 
 from agenthub import Message, PermanentError, RetryLater, TaskFailedError
-from agenthub.failures import ERROR_CHARS, STACK_CHARS, Verdict, classify, describe, stack_of
+from agenthub._tasks.failures import ERROR_CHARS, STACK_CHARS, Verdict, classify, describe, stack_of
 from agenthub.v1.task_pb2 import Result
 
 ORDINARY, PERMANENT = Verdict(), Verdict(permanent=True)

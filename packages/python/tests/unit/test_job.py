@@ -4,16 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from agenthub import Job, PermanentError
-from agenthub.abort import Aborted
-from agenthub.errors import Suspended
+from agenthub import Job, PermanentError, Suspended
+from agenthub._base.abort import Aborted
 from agenthub.v1.session_pb2 import Delivery, Limits
 from agenthub.v1.task_pb2 import Content
 
 
 def job_with(state=None):
-    session = SimpleNamespace(_require=lambda feature: None, _limits=Limits(chunk_bytes=90_000, frame_bytes=100_000))
-    return Job(session, Delivery(task={"continuation": {"state": state}}), Aborted(), create_subtasks=None)
+    link = SimpleNamespace(require=lambda feature: None, limits=Limits(chunk_bytes=90_000, frame_bytes=100_000))
+    return Job(
+        SimpleNamespace(link=link), Delivery(task={"continuation": {"state": state}}), Aborted(), create_subtasks=None
+    )
 
 
 @pytest.mark.parametrize("state", [Content(text="a"), Content(json="[1]"), Content(data=b"\xff", content_type="a/b")])

@@ -1,4 +1,4 @@
-from agenthub.logs import log
+from agenthub._base.logs import log
 
 
 def test_the_log_escapes_control_characters_in_arguments_and_exceptions(caplog):

@@ -6,8 +6,8 @@ import grpc
 import pytest
 
 from agenthub import task
-from agenthub.outbox import Outbox
-from agenthub.send_queue import Item, SendQueue
+from agenthub._connection.outbox import Outbox
+from agenthub._connection.send_queue import Item, SendQueue
 from agenthub.v1.session_pb2 import ClientFrame, Limits, PublishAck, SettleAck, Settlement
 
 EXHAUSTED, UNAVAILABLE = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0], grpc.StatusCode.UNAVAILABLE.value[0]

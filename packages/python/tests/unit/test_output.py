@@ -3,14 +3,15 @@
 import asyncio
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
+from types import SimpleNamespace
 
 import grpc
 import pytest
 from waiting import TIMEOUT_S, until
 
 from agenthub import HubError, PermanentError
-from agenthub.abort import Aborted
-from agenthub.output import MAX_PENDING_WRITES, WRITE_BYTES, Output
+from agenthub._base.abort import Aborted
+from agenthub._workers.output import MAX_PENDING_WRITES, WRITE_BYTES, Output
 from agenthub.v1.session_pb2 import Write
 from agenthub.v1.task_pb2 import Content
 
@@ -19,20 +20,18 @@ LARGE = Content(data=bytes(WRITE_BYTES))
 
 class Session:
     def __init__(self):
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
+        self.link = SimpleNamespace(check_process=lambda: None)
         self.aborted = Aborted()
         self.output = Output(self, b"lease", self.aborted)
         self.writes = []
         self.unanswered = []
 
-    def _check_process(self):
-        pass
-
-    def _send_reliably(self, item):
+    def send_reliably(self, item):
         self.writes.append(Write.FromString(item.data))
         self.unanswered.append(item)
 
-    def _abort(self, leases):
+    def abort(self, leases):
         self.aborted.set()
 
     def acknowledge(self, error=None):

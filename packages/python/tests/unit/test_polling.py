@@ -2,8 +2,8 @@ from collections import Counter
 
 import pytest
 
-from agenthub.polling import CALLS_PER_S, Polled, Schedule
-from agenthub.progress import LatestProgress
+from agenthub._base.polling import CALLS_PER_S, Polled, Schedule
+from agenthub._requests.progress import LatestProgress
 from agenthub.v1.task_pb2 import Progress
 
 

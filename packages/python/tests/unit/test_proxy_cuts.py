@@ -1,6 +1,6 @@
 """Detection of cuts behind a load balancer. The shared scenarios cover a single broker behind nginx."""
 
-from agenthub.proxy_cuts import ProxyCutDetector
+from agenthub._connection.proxy_cuts import ProxyCutDetector
 
 
 def test_resets_that_each_lead_to_another_broker_count_as_cuts_from_the_third_in_a_row():

@@ -5,7 +5,8 @@ import asyncio
 import grpc
 import pytest
 
-from agenthub import HubError, reader
+from agenthub import HubError
+from agenthub._queries import reader
 from agenthub.v1.broker_pb2 import ReadEventsResponse
 
 

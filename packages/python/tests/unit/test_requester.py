@@ -4,9 +4,9 @@ import threading
 from types import SimpleNamespace
 
 from agenthub import TaskFailedError
-from agenthub.request import Request
-from agenthub.requester import Pending, Requester
-from agenthub.tracing import Span
+from agenthub._requests.request import OpenRequest
+from agenthub._requests.requester import Pending, Requester
+from agenthub._tasks.tracing import Span
 from agenthub.v1 import broker_pb2, task_pb2
 
 
@@ -17,9 +17,13 @@ def test_the_creator_of_a_dead_task_waits_one_more_lookup_for_the_pushed_result(
     )
     broker = SimpleNamespace(GetTask=lambda *_, **__: dead)
     requester = Requester(
-        SimpleNamespace(_lock=threading.RLock(), _broker=broker, _metadata=()), None, None, "planner", None
+        SimpleNamespace(lock=threading.RLock(), link=SimpleNamespace(broker=broker, metadata=())),
+        None,
+        None,
+        "planner",
+        None,
     )
-    request = Request()
+    request = OpenRequest()
     pending = Pending(("clerk", "a"), keep_result=True, requests={request: Span()}, awaits_push=True)
     requester._look_up(pending)
     assert not request.done()

@@ -6,9 +6,10 @@ from typing import Annotated, Any, Protocol
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, RootModel, SecretStr, computed_field
 
-from agenthub import Message, PermanentError
-from agenthub.errors import InvalidOutput
-from agenthub.schemas import dump_output, model_of, parse_input, schema_text, typed
+from agenthub import Message, PermanentError, Result, Task
+from agenthub._base.errors import InvalidOutput
+from agenthub._payloads.schemas import dump_output, model_of, parse_input, schema_text
+from agenthub._workers.handling import typed
 
 
 class Booking(BaseModel):
@@ -132,7 +133,10 @@ class HasId(Protocol):
     ("annotation", "input", "warns"),
     [
         *((each, None, True) for each in (User, Guest, str, list[str], User | None, "User", "LocalModel")),
-        *((each, None, False) for each in (Message, "Message", Annotated[Message, 1], Message | User, Any, HasId)),
+        *(
+            (each, None, False)
+            for each in (Task, Result, Message, "Message", Annotated[Message, 1], Message | User, Any, HasId)
+        ),
         (User, {"type": "object"}, True),
         (User, User, False),
     ],

@@ -3,7 +3,8 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from agenthub import HistoryGap, HubError, SearchResults, link
+from agenthub import HistoryGap, HubError, SearchResults
+from agenthub._connection import link
 from agenthub.v1.broker_pb2 import SearchTasksRequest, SearchTasksResponse
 
 
@@ -14,8 +15,8 @@ def test_a_search_goes_past_an_empty_page_and_lists_each_gap_once():
         "": SearchTasksResponse(next_page_token="2", gaps=[{"since_ms": 5, "until_ms": 5}]),
         "2": SearchTasksResponse(records=[{"task": {"id": "a"}}], gaps=[new, old]),
     }
-    hub = SimpleNamespace(_call=lambda method, query, **options: pages[query.page_token])
-    results = SearchResults(hub, SearchTasksRequest())
+    hub = SimpleNamespace(call=lambda method, query, **options: pages[query.page_token])
+    results = SearchResults(SimpleNamespace(link=hub), SearchTasksRequest())
     assert [record.task.id for record in results] == ["a"]
     assert results.gaps == [HistoryGap(1, 2), HistoryGap(5, 6)]
 
@@ -25,28 +26,28 @@ def test_a_search_adds_up_the_partly_searched_tasks_of_its_pages():
         "": SearchTasksResponse(next_page_token="2", partly_searched=2),
         "2": SearchTasksResponse(partly_searched=3),
     }
-    hub = SimpleNamespace(_call=lambda method, query, **options: pages[query.page_token])
-    results = SearchResults(hub, SearchTasksRequest(text="a", ignore_case=True))
+    hub = SimpleNamespace(call=lambda method, query, **options: pages[query.page_token])
+    results = SearchResults(SimpleNamespace(link=hub), SearchTasksRequest(text="a", ignore_case=True))
     assert (list(results), results.partly_searched) == ([], 5)
 
 
 def test_a_search_fails_if_the_broker_disregards_ignore_case():
-    hub = SimpleNamespace(_call=lambda method, query, **options: SearchTasksResponse())
+    hub = SimpleNamespace(call=lambda method, query, **options: SearchTasksResponse())
     with pytest.raises(HubError, match="too old for ignore_case"):
-        list(SearchResults(hub, SearchTasksRequest(text="a", ignore_case=True)))
+        list(SearchResults(SimpleNamespace(link=hub), SearchTasksRequest(text="a", ignore_case=True)))
 
 
-class SessionWithoutIndexer:
+class LinkWithoutIndexer:
     """Its broker refuses each search. Its time passes only in the pauses between the tries."""
 
-    _call = link.Link._call
-    _metadata = ()
+    call = link.Link.call
+    metadata = ()
 
     def __init__(self):
         self.now = 0
-        self._broker = SimpleNamespace(SearchTasks=self.refuse)
-        self._terminated = SimpleNamespace(wait=self.pause)
-        self._check_process = self._wait_connected = self._require = lambda *_: None
+        self.broker = SimpleNamespace(SearchTasks=self.refuse)
+        self.terminated = SimpleNamespace(wait=self.pause)
+        self.check_process = self.wait_connected = self.require = lambda *_: None
 
     def refuse(self, request, **options):
         metadata = grpc.aio.Metadata()
@@ -57,8 +58,8 @@ class SessionWithoutIndexer:
 
 
 def test_a_search_reports_a_stopped_indexer_within_three_seconds(monkeypatch):
-    hub = SessionWithoutIndexer()
+    hub = LinkWithoutIndexer()
     monkeypatch.setattr(link, "time", SimpleNamespace(monotonic=lambda: hub.now))
     with pytest.raises(HubError, match="no indexer is running"):
-        list(SearchResults(hub, SearchTasksRequest()))
+        list(SearchResults(SimpleNamespace(link=hub), SearchTasksRequest()))
     assert 0 < hub.now < 3

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from agenthub import task
-from agenthub.send_queue import FRAME_BYTES, Item, SendQueue
+from agenthub._connection.send_queue import FRAME_BYTES, Item, SendQueue
 from agenthub.v1.session_pb2 import DURABILITY_SYNCED, CancelCall, ClientFrame, Limits, Settlement, Write
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from agenthub import Hub
-from agenthub.settings import resolve_settings
+from agenthub._connection.settings import resolve_settings
 
 VECTORS = json.loads((Path(__file__).parents[4] / "test/conformance/sdk/environment.json").read_text())
 

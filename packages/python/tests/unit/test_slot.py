@@ -4,9 +4,9 @@ import threading
 
 import pytest
 
-from agenthub.abort import Aborted
-from agenthub.output import Output
-from agenthub.slot import LocalSlot, Slot
+from agenthub._base.abort import Aborted
+from agenthub._workers.output import Output
+from agenthub._workers.slot import LocalSlot, Slot
 from agenthub.v1.session_pb2 import SLOT_CHANGE_ACQUIRE as ACQUIRE
 from agenthub.v1.session_pb2 import SLOT_CHANGE_RELEASE as RELEASE
 from agenthub.v1.session_pb2 import Write
@@ -14,7 +14,7 @@ from agenthub.v1.session_pb2 import Write
 
 class Lease:
     def __init__(self):
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
         self.aborted = Aborted()
         self.output = Output(self, b"lease", self.aborted)
         self.resumes = []
@@ -22,7 +22,7 @@ class Lease:
         self.changes = []
         self.unanswered = []
 
-    def _send_reliably(self, item):
+    def send_reliably(self, item):
         self.changes.append(Write.FromString(item.data).slot)
         self.unanswered.append(item)
 

@@ -1,7 +1,7 @@
 """The ids of sub-tasks. All SDKs have the same test vectors."""
 
 from agenthub import task
-from agenthub.subtask_ids import SubtaskIds
+from agenthub._workers.subtask_ids import SubtaskIds
 from agenthub.v1.session_pb2 import Delivery
 from agenthub.v1.task_pb2 import Task
 

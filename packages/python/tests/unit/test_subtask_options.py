@@ -1,8 +1,8 @@
 import pytest
 
 from agenthub import task
-from agenthub.messages import subtask
-from agenthub.publishing import required_feature
+from agenthub._requests.publishing import required_feature
+from agenthub._tasks.fields import subtask
 
 
 @pytest.mark.parametrize(

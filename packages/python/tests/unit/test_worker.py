@@ -3,23 +3,23 @@
 import threading
 from unittest.mock import MagicMock
 
-from agenthub.abort import Aborted
-from agenthub.handling import PreparedHandler
+from agenthub._base.abort import Aborted
+from agenthub._workers.handling import PreparedHandler
+from agenthub._workers.worker import ABORT_GRACE_S, AttachedWorker
 from agenthub.v1.session_pb2 import Attach, Delivery
-from agenthub.worker import ABORT_GRACE_S, Worker
 
 
 def test_the_time_limit_of_a_task_is_renewed_until_it_gets_the_slot_of_a_resumed_handler():
-    senders, extensions, timers = MagicMock(), [], []
-    senders.session._lock = threading.Condition()
-    senders.session._extend = lambda lease, seconds: extensions.append((lease, seconds))
-    senders.session._later = lambda ms, call: timers.append(call)
-    worker = Worker(senders, MagicMock(), PreparedHandler(print), Attach(window=1))
-    worker._deliver(Delivery(lease=b"parent"), Aborted())
+    sender, extensions, timers = MagicMock(), [], []
+    sender.session.lock = threading.Condition()
+    sender.session.extend = lambda lease, seconds: extensions.append((lease, seconds))
+    sender.session.later = lambda ms, call: timers.append(call)
+    worker = AttachedWorker(sender, MagicMock(), PreparedHandler(print), Attach(window=1))
+    worker.deliver(Delivery(lease=b"parent"), Aborted())
     [parent] = worker._running
     worker._release_slot(parent)
     worker._acquire_slot(parent, lambda: None)
-    worker._deliver(Delivery(lease=b"crossed"), Aborted())
+    worker.deliver(Delivery(lease=b"crossed"), Aborted())
     for _ in range(2):
         timers.pop()()
     worker._free_slot(parent)

@@ -1,0 +1,1 @@
+"""Errors, futures, threads and argument checks, which know nothing of tasks or connections."""

@@ -1,0 +1,253 @@
+"""The connections of a session: dialing, reconnecting and unary calls."""
+
+import itertools
+import logging
+import math
+import os
+import random
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import grpc
+
+from agenthub._base.arguments import invalid
+from agenthub._base.errors import HubError, is_proxy_error, rpc_error, unsupported
+from agenthub._base.event_loops import OneWakeUp
+from agenthub._base.logs import log
+from agenthub._connection.proxy_cuts import ProxyCutDetector
+from agenthub._connection.route import Route
+from agenthub._connection.send_queue import SendQueue
+from agenthub._connection.settings import Settings
+from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, payload_pb2_grpc, registry_pb2_grpc, session_pb2
+
+# Status codes that a retry can't fix.
+FATAL_CODES = {
+    grpc.StatusCode.INVALID_ARGUMENT,
+    grpc.StatusCode.PERMISSION_DENIED,
+    grpc.StatusCode.UNAUTHENTICATED,
+    grpc.StatusCode.UNIMPLEMENTED,
+}
+
+# The feature level from which a broker has task events, suspension, history and the registry.
+STREAMS_LEVEL = 3
+
+# How long a unary call may take, including the wait for a connection, and the pause between its tries, in seconds.
+CALL_S = 30
+CALL_PAUSE_S = 0.25
+
+
+class Link:
+    """Exchanges frames with the broker, over any number of consecutive connections.
+
+    `greet` sends the first frame of each connection, and `handle_frame` gets each frame of the broker. Both are called
+    with the lock held, and must not block.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        durability: str | None,
+        greet: Callable[[], None],
+        handle_frame: Callable[[session_pb2.ServerFrame], None],
+    ) -> None:
+        self._greet = greet
+        self._handle_frame = handle_frame
+        self._settings = settings
+        try:
+            self._durability = session_pb2.Publish(
+                durability=f"DURABILITY_{durability or 'unspecified'}".upper()
+            ).durability
+        except ValueError:
+            raise invalid("durability", "memory, stored, replicated or synced", durability) from None
+        self._process = os.getpid()
+        # Shuffled, to spread clients over the brokers.
+        self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
+        self.route = Route(settings.addresses[0])
+        self._channel = self.route.dial()
+        # Why the last connection has ended.
+        self._last_error = ""
+        self.proxy_cuts = ProxyCutDetector()
+        # The redirect address from a draining broker, and the deadline for disconnecting from that broker.
+        self._redirect, self._drain_deadline = "", math.inf
+        self.lock = threading.Condition()
+        """The lock of the session. It also guards the state of the workers and the requests."""
+        self.numbers = itertools.count(1)
+        self.outgoing = SendQueue(self.numbers, self._durability)
+        self.session_id = ""
+        self.incarnation = 0
+        """The number of the current connection, from 1."""
+        self.heartbeat_s = 3.0
+        self._last_frame_at = time.monotonic()
+        self.limits = session_pb2.Limits()
+        self.level, self.version = 0, ""
+        self.welcomed = False
+        """Whether a broker has accepted the current connection."""
+        self.terminated = threading.Event()
+        """Set when the session has ended. No connection follows."""
+        self.error: Exception | None = None
+        """The error that has ended the session, if any."""
+
+    def end_error(self) -> Exception:
+        """What a call raises after the session has ended."""
+        return self.error or RuntimeError("the session has ended")
+
+    def wait_connected(self, timeout_s: float | None) -> None:
+        """Returns when a broker has welcomed the session. Raises HubError if none does in time, or one refuses it."""
+        with self.lock:
+            self.lock.wait_for(lambda: self.welcomed or self.terminated.is_set(), timeout_s)
+            if self.terminated.is_set():
+                raise self.end_error()
+            if not self.welcomed:
+                addresses, why = ", ".join(self._settings.addresses), self._last_error or "no answer in time"
+                raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
+
+    def require(self, feature: str) -> None:
+        """Raises HubError if a feature of level 3 is named, and the broker that has welcomed the session is older."""
+        if feature and self.level < STREAMS_LEVEL:
+            raise unsupported(feature, self.version)
+
+    def call(
+        self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
+    ) -> Any:
+        """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method.
+
+        A transient failure is retried during the first `retry_s` seconds.
+        """
+        self.check_process()
+        started = time.monotonic()
+        while True:
+            self.wait_connected(started + CALL_S - time.monotonic())
+            self.require(feature)
+            try:
+                return method()(request, metadata=self.metadata, timeout=CALL_S)
+            except grpc.RpcError as error:
+                failure = rpc_error(error)
+            except ValueError:
+                failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
+            transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
+            if not transient or time.monotonic() > started + retry_s:
+                raise failure
+            self.terminated.wait(CALL_PAUSE_S)
+
+    def is_inherited(self) -> bool:
+        """Whether this process is a fork of the one that has created the link."""
+        return os.getpid() != self._process
+
+    def check_process(self) -> None:
+        """Raises in a forked child, which has none of the threads, and where the lock may stay locked forever."""
+        if os.getpid() != self._process:
+            raise RuntimeError("this process is a fork of the one that created the Hub: create a Hub after the fork")
+
+    def send_frame(self, **fields: Any) -> None:
+        self.outgoing.put(session_pb2.ClientFrame(**fields))
+
+    def welcome(self, welcome: session_pb2.Welcome) -> None:
+        """Records that a broker has accepted the connection. Called with the lock held."""
+        self.welcomed = True
+        self.proxy_cuts.connected(welcome.broker, resumed=welcome.resumed)
+        self.limits = self.outgoing.limits = welcome.limits
+        self.level, self.version = welcome.level, welcome.version
+        self.heartbeat_s = welcome.heartbeat_ms / 1000
+        self.session_id = welcome.session_id
+
+    def disconnect(self) -> None:
+        """Ends the current connection. Unless the session has ended, `run` opens the next one."""
+        self._channel.close()
+
+    def drain(self, go_away: session_pb2.GoAway) -> None:
+        """Plans to leave a draining broker. Called with the lock held."""
+        # If the broker names no other broker, there may be none, so running tasks finish first.
+        wait_s = 0 if go_away.address else 0.8 * go_away.deadline_ms / 1000
+        self._redirect, self._drain_deadline = go_away.address, time.monotonic() + wait_s
+
+    def check_broker(self, *, has_tasks: bool) -> None:
+        """Leaves a broker that is silent, or that drains and need not be waited for. Called with the lock held."""
+        now = time.monotonic()
+        must_leave = now > self._drain_deadline or (self._drain_deadline < math.inf and not has_tasks)
+        if must_leave or now - self._last_frame_at > 3 * self.heartbeat_s:
+            self.disconnect()
+
+    def run(self) -> None:
+        """Connects, reads frames and reconnects, until the session has ended or a broker refuses it."""
+        pause = 0.1
+        while stream := self._connect():
+            try:
+                for frame in stream:
+                    pause, self._last_error = 0.1, ""
+                    self._last_frame_at = time.monotonic()
+                    with OneWakeUp(), self.lock:
+                        self._handle_frame(frame)
+                self.proxy_cuts.disconnected("")
+            except grpc.RpcError as error:
+                if self.terminated.is_set():
+                    return
+                is_draining = self._drain_deadline < math.inf
+                was_reset = self.proxy_cuts.disconnected("" if is_draining else error.details() or "")
+                # Log each error once, because an outage may last for hours.
+                if self._last_error != (message := f"{error.code().name}: {error.details()}"):
+                    self._last_error = message
+                    # After a reset, the next attempt shows whether the proxy or the broker is at fault.
+                    level = logging.DEBUG if was_reset else logging.WARNING
+                    log.log(level, "the connection to %s has ended: %s", self.route.address, message)
+                failure = rpc_error(error)
+                expired = self.welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
+                if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
+                    # Another client has taken over the session id, so begin a new session.
+                    self.session_id = ""
+                elif error.code() in FATAL_CODES and not expired and not is_proxy_error(error):
+                    self.error = failure
+                    return
+            finally:
+                # Ends the gRPC thread that waits for outgoing frames.
+                self.outgoing.put(None)
+            self.terminated.wait(pause * random.uniform(0.5, 1))
+            pause = min(2 * pause, 5)
+
+    def _current_credentials(self) -> tuple[str, grpc.ChannelCredentials | None]:
+        while not self.terminated.is_set():
+            try:
+                return self._settings.token().strip(), self._settings.credentials()
+            except Exception:
+                if not self.incarnation:
+                    raise
+                # A file may be in the middle of a rotation, which must not end the session.
+                log.warning("the token or the certificates can't be read now", exc_info=True)
+                self.terminated.wait(1)
+        return "", None
+
+    def _connect(self) -> Iterable[session_pb2.ServerFrame] | None:
+        """Opens a stream and sends the hello with the session's state. Returns None if the session has ended."""
+        token, credentials = self._current_credentials()
+        with self.lock:
+            if self.terminated.is_set():
+                return None
+            self.outgoing = SendQueue(self.numbers, self._durability)
+            self.incarnation += 1
+            self.welcomed = False
+            self._last_frame_at = time.monotonic()
+            self._greet()
+            self._channel.close()
+            metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
+            metadata["agenthub-reads-payload-refs"] = "1"
+            self.metadata = tuple((name, value) for name, value in metadata.items() if value)
+            address = self._redirect or next(self._addresses)
+            self.route = Route(address, credentials, self._settings.server_name, self.metadata)
+            self._channel = self.route.dial()
+            # A redirect is tried once; after that the configured addresses apply again.
+            self._redirect, self._drain_deadline = "", math.inf
+            self.broker = broker_pb2_grpc.BrokerStub(self._channel)
+            self.admin = admin_pb2_grpc.AdminStub(self._channel)
+            self.registry = registry_pb2_grpc.RegistryStub(self._channel)
+            self.payloads = payload_pb2_grpc.PayloadsStub(self._channel)
+            # Unlike the stub, this takes frames that are serialized already.
+            connect: grpc.StreamStreamMultiCallable[bytes, session_pb2.ServerFrame] = self._channel.stream_stream(
+                "/agenthub.v1.Broker/Connect", None, session_pb2.ServerFrame.FromString
+            )
+            return connect(self._counted(self.outgoing.frames()), metadata=self.metadata)
+
+    def _counted(self, frames: Iterator[bytes]) -> Iterator[bytes]:
+        for frame in frames:
+            self.proxy_cuts.sent(len(frame))
+            yield frame

@@ -1,0 +1,553 @@
+"""A connection to AgentHub."""
+
+import asyncio
+import contextlib
+import os
+import uuid
+from abc import ABC
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
+
+from agenthub._base.abort import current_abort
+from agenthub._base.arguments import (
+    checked_count,
+    checked_name,
+    checked_seconds,
+    checked_text,
+    checked_texts,
+    message_of,
+)
+from agenthub._base.enums import CancelOutcome
+from agenthub._base.event_loops import running_loop
+from agenthub._base.futures import HubFuture
+from agenthub._connection.session import Hooks, Session
+from agenthub._connection.settings import Tls, Token, resolve_settings
+from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
+from agenthub._payloads.schemas import Schema
+from agenthub._queries import browse, cards, controls, trees
+from agenthub._queries.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
+from agenthub._queries.cards import Card
+from agenthub._queries.controls import Throttle
+from agenthub._queries.stream import Stream
+from agenthub._queries.trees import TaskTree
+from agenthub._queries.watch import Watch
+from agenthub._requests.publishing import PublishAck, log_failure
+from agenthub._requests.questions import InputAck, OnQuestion, send_input
+from agenthub._requests.request import OnProgress, Request
+from agenthub._requests.sender import Sender
+from agenthub._tasks.content import encode_content
+from agenthub._tasks.fields import TaskFields, build_task, single_task
+from agenthub._tasks.messages import Result
+from agenthub._tasks.tracers import create_traces
+from agenthub._workers.handling import Handler, PreparedHandler, is_async, typed
+from agenthub._workers.job import Job
+from agenthub._workers.stalls import StallDetector
+from agenthub._workers.worker import Worker
+from agenthub._workers.workers import Workers
+from agenthub.v1 import admin_pb2, broker_pb2, registry_pb2, session_pb2, task_pb2
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Tracer
+
+Model = TypeVar("Model")
+Value = TypeVar("Value")
+
+# How many results of requests may be unsettled.
+RESULTS_WINDOW = 256
+
+
+# `ABC` is a base class because it was one in release 0.2.0, where a subclass could declare abstract methods.
+class Hub(ABC):
+    """A thread-safe connection that works on, publishes and requests tasks as an agent.
+
+    It reconnects automatically; workers, requests and publishes continue on the new connection. Without `agent`,
+    results go to a generated name, and are lost when the program exits.
+
+    `address`, `token`, `tls` and `namespace` default to the `AGENTHUB_CLIENT_*` and `AGENTHUB_BROKER_*` variables, and
+    the address then to `localhost:50051`. A malformed value raises ValueError.
+
+    For a token that expires, pass a function, which is called before each connection. `tls=True` trusts the system root
+    CAs; for a private CA or a client certificate, pass the result of `grpc.ssl_channel_credentials`.
+
+    `durability` is the minimum durability of published tasks. A broker that can't provide it refuses them.
+
+    `namespace` is the namespace to work in, for administrators of the default namespace.
+
+    With `connect_timeout_s`, the constructor waits for the connection, and raises HubError if no broker accepts it in
+    that time. Without it, the constructor returns at once, and the hub connects in the background.
+
+    `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is already set.
+    """
+
+    def __init__(
+        self,
+        address: str | None = None,
+        agent: str = "",
+        token: Token | None = None,
+        tls: Tls | None = None,
+        durability: Literal["memory", "stored", "replicated", "synced"] | None = None,
+        *,
+        namespace: str | None = None,
+        connect_timeout_s: float | None = None,
+        tracer: "Tracer | Literal[False] | None" = None,
+    ) -> None:
+        self._agent = checked_text(agent, "agent") or f"client-{uuid.uuid4().hex}"
+        settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
+        self._session = Session(settings, durability, self._agent)
+        self._link = self._session.link
+        traces = create_traces(tracer)
+        self._sender = Sender(self._session, traces, self._agent, self._read_replies)
+        self._threads = self._sender.threads
+        self._workers = Workers(self._sender, traces)
+        self._stalls = StallDetector(self._session, self._workers)
+        # Reads the results of requests, even while the session is closing.
+        self._replies: Worker | None = None
+        self._session.open(
+            Hooks(
+                connecting=self._sender.publisher.reseed,
+                delivered=self._deliver,
+                progressed=self._sender.requester.progressed,
+                detached=self._workers.forget,
+                closing=self._stop_workers,
+                ended=self._sender.end,
+            )
+        )
+        # Otherwise a program that publishes and exits would lose its unacknowledged tasks.
+        close_at_exit(self.close)
+        if connect_timeout_s is not None:
+            try:
+                self._link.wait_connected(checked_seconds(connect_timeout_s, "connect_timeout_s"))
+            except BaseException:
+                self.close()
+                raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        # Async handlers need the event loop to finish.
+        await asyncio.to_thread(self.close)
+
+    @overload
+    def work(
+        self,
+        mailbox: str,
+        handler: Handler,
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: Mapping[str, Any] | None = None,
+        output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
+    ) -> Worker: ...
+
+    @overload
+    def work(
+        self,
+        mailbox: str,
+        handler: Callable[[Model, Job], object],
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: type[Model],
+        output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
+    ) -> Worker: ...
+
+    def work(
+        self,
+        mailbox: str,
+        handler: Callable[[Any, Job], object],
+        concurrency: int = 10,
+        agent: str = "",
+        types: Iterable[str] = (),
+        *,
+        description: str | None = None,
+        examples: Iterable[str] | None = None,
+        tags: Iterable[str] | None = None,
+        input: Schema | None = None,
+        output: Schema | None = None,
+        a2a_card: Mapping[str, Any] | None = None,
+    ) -> Worker:
+        """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
+
+        Its return value is the result: bytes, text, a JSON-serializable value, or an `Upload`. A received task, result
+        or `Content` passes its payload on. At most `concurrency` handlers run at a time; an aborted handler counts
+        until it returns, for at most ten seconds.
+
+        A handler that is or returns a generator or an async iterable emits each item except None, as with `job.emit`.
+        Only a plain generator can return a value; otherwise the result is empty.
+
+        `agent` names the worker; the default is the hub's agent. With `types`, tasks of other types stay in the
+        mailbox. A second call with the same mailbox, agent and types replaces the handler.
+
+        With `description`, `examples`, `tags`, `input`, `output` or `a2a_card`, the mailbox's card is stored before the
+        worker takes tasks. The call waits for that, and raises HubError if the card is invalid or denied. On an event
+        loop it returns at once, and such a refusal ends the session. After any other failure, the worker runs without
+        the card.
+
+        `input` and `output` are types that Pydantic validates, such as models, data classes and `list[str]`, or JSON
+        Schemas that only describe. With an input type, the handler gets an instance instead of the task, and an invalid
+        payload fails the task permanently. With an output type, an invalid result fails the attempt.
+
+        `a2a_card` declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The
+        dict has any fields of an A2A 1.0 agent card, such as `skills`; `{}` only declares A2A.
+        """
+        if checked_name(mailbox, "mailbox").startswith("reply:"):
+            raise ValueError(f"{mailbox} has no tasks: use `results`")
+        card = cards.build_card(description, examples, tags, input, output, a2a_card)
+        attach = session_pb2.Attach(
+            mailbox=mailbox,
+            window=checked_count(concurrency, "concurrency"),
+            agent=checked_text(agent, "agent") or self._agent,
+            types=checked_texts(types, "types"),
+        )
+        handle = self._prepare(handler, input, output)
+        if card is None:
+            return self._workers.attach(handle, attach)
+        if running_loop():
+            return self._workers.attach_after_card(handle, attach, card)
+        cards.put_card(self._link, mailbox, card)
+        return self._workers.attach(handle, attach)
+
+    def results(self, requester: str, handler: Callable[[Result, Job], object]) -> Worker:
+        """Calls `handler(result, job)` for each result of the tasks that were published with this requester.
+
+        A result stays at the broker until the handler has returned.
+        """
+        return self._read_results(checked_name(requester, "requester"), handler, window=10)
+
+    def watch(self, mailbox: str, types: Iterable[str] = ()) -> Watch:
+        """Iterates over the task events of a mailbox, without affecting the tasks.
+
+        `for event in hub.watch("type:review"): print(event.state, event.executor)` sees all events after this call
+        returns. With asyncio, `async for` sees those after the loop begins. If the broker restarts, or the next event
+        is not read for ten seconds, events may be missing, which is logged.
+        """
+        self._link.check_process()
+        watch = Watch(self._session, mailbox, types)
+        if not running_loop():
+            watch.begin()
+        return watch
+
+    def publish(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> HubFuture[PublishAck]:
+        """Publishes a `task`. The future gives the broker's ack, or raises the refusal.
+
+        The ack's `duplicate` says whether the task was dropped because its id was in use; None means unknown.
+
+        With an `Upload`, this call, `request` and `stream` wait until it has ended, except on an event loop.
+        """
+        return self._sender.publish(build_task(mailbox, payload, fields), payload)
+
+    def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> HubFuture[PublishAck]:
+        """Publishes many tasks at once. If some are refused, the future raises, and the others are still accepted.
+
+        The ack's `is_duplicate(index)` says for each task whether its id was in use.
+        """
+        return self._sender.publisher.guard(self._sender.publisher.publish_batch(tasks))
+
+    def request(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        on_progress: OnProgress | None = None,
+        on_question: OnQuestion | None = None,
+        **fields: Unpack[TaskFields],
+    ) -> Request:
+        """Publishes a `task`, and returns a future of its result. In a handler, it is cancelled with the handler's
+        task, and the handler keeps its slot; see `Job.request`.
+
+        With an id and `keep_result`, repeating the request returns the same result, even after a crash.
+
+        `on_progress(report)` is called for each progress report, in order and before the result: in a thread, or on the
+        running loop if it is async.
+
+        `on_question(question)` is called in the same way when the task is suspended, and returns the answer. If it
+        raises, the request raises that exception, and the task is cancelled unless its result is kept.
+        """
+        request = self._sender.request(single_task(mailbox, payload, fields), payload, on_progress, on_question)
+        if handler := current_abort.get():
+            self._stalls.watch(request, handler)
+        return request
+
+    def stream(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> Stream:
+        """Publishes a retained `task` at once, and returns its events: `for event in hub.stream("type:chat", "Hi")`.
+
+        If the id is in use, the events are those of the existing task. In a handler, the task is cancelled with the
+        handler's task, unless it has `keep_result`.
+        """
+        return self._sender.stream(single_task(mailbox, payload, fields), payload)
+
+    def cancel(self, mailbox: str, task_id: str) -> HubFuture[CancelOutcome]:
+        """Cancels a task, its upload, or a schedule. The future gives `cancelled`, `too_late` or `not_found`."""
+        self._link.check_process()
+        return self._sender.cancel(checked_text(mailbox, "mailbox"), checked_text(task_id, "task_id"))
+
+    def events(self, mailbox: str, task_id: str, *, after: int = 0) -> Stream:
+        """The events of an existing task, while it runs or after it has ended, that follow the event number `after`."""
+        if not isinstance(after, int) or not 0 <= after < 2**32:
+            raise ValueError(f"after must be the number of an event, or 0, not {after!r}")
+        mailbox, task_id = checked_text(mailbox, "mailbox"), checked_text(task_id, "task_id")
+        return Stream(self._sender.readers, self._sender.loop, mailbox, task_id, after)
+
+    def answer(
+        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0
+    ) -> HubFuture[InputAck]:
+        """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
+
+        `id` is the idempotency key within the task. With `question`, an event number, the input is refused while another
+        question is open. The future raises HubError with FAILED_PRECONDITION if the task does not wait for input.
+        """
+        request = broker_pb2.SendInputRequest(
+            mailbox=checked_text(mailbox, "mailbox"),
+            task_id=checked_text(task_id, "task_id"),
+            input_id=checked_text(id, "id") or uuid.uuid4().hex,
+            content=encode_content(content, "answer"),
+            question_number=checked_count(question, "question"),
+        )
+        return self._change(f"an answer for task {task_id}", lambda: send_input(self._link, request))
+
+    def get_task(
+        self,
+        mailbox: str,
+        task_id: str,
+        *,
+        include_task: bool = False,
+        include_result: bool = False,
+        include_history: bool = False,
+    ) -> HubFuture[TaskInfo | None]:
+        """Looks up a task. The future gives None if the broker does not know it.
+
+        An empty mailbox searches all unfinished tasks, which is slow. `include_task` adds the task with its payload, and
+        `include_result` its result, if that is kept or the task is a dead letter. `include_history` adds the record of
+        an ended task.
+        """
+        self._link.check_process()
+        query = message_of(
+            broker_pb2.GetTaskRequest,
+            mailbox=mailbox,
+            task_id=task_id,
+            include_task=include_task,
+            include_result=include_result,
+            include_history=include_history,
+        )
+        return self._threads.submit(lambda: browse.get_task(self._link, query))
+
+    def task_tree(self, mailbox: str, task_id: str) -> HubFuture[TaskTree | None]:
+        """Looks up a task and its descendants, with their states and cost. The future gives None for an unknown task.
+
+        An empty mailbox searches all unfinished tasks, which is slow.
+        """
+        self._link.check_process()
+        query = broker_pb2.GetTaskTreeRequest(
+            mailbox=checked_text(mailbox, "mailbox"), task_id=checked_text(task_id, "task_id")
+        )
+        return self._threads.submit(lambda: trees.get_task_tree(self._link, query))
+
+    def list_tasks(
+        self,
+        mailbox: str = "",
+        *,
+        states: Iterable[ListedState] = (),
+        type: str = "",
+        requester: str = "",
+        include_task: bool = False,
+        page_size: int = 0,
+    ) -> Listing[TaskInfo]:
+        """Iterates over unfinished tasks and dead letters, with `for` or `async for`. Default: those of all mailboxes.
+
+        The states `succeeded` and `cancelled` list the tasks whose results are kept. `page_size` is at most 1000.
+        """
+        query = message_of(
+            broker_pb2.ListTasksRequest,
+            mailbox=mailbox,
+            states=browse.state_names(states),
+            type=type,
+            requester=requester,
+            include_task=include_task,
+            page_size=page_size,
+        )
+        return browse.list_tasks(self._link, query)
+
+    def search(
+        self,
+        mailbox: str = "",
+        *,
+        type: str = "",
+        states: Iterable[EndedState] = (),
+        since_ms: int = 0,
+        until_ms: int = 0,
+        requester: str = "",
+        executor: str = "",
+        context_id: str = "",
+        headers: Mapping[str, str] | None = None,
+        id_prefix: str = "",
+        text: str = "",
+        ignore_case: bool = False,
+        page_size: int = 0,
+    ) -> SearchResults:
+        """Iterates over the ended tasks that match all filters, newest first, with `for` or `async for`.
+
+        The task has ended at or after `since_ms` and before `until_ms`, in Unix milliseconds. `text` occurs in its
+        error, or in the first 16 KiB of its payload or result, where JSON escapes are decoded. `ignore_case` matches
+        it in upper and lower case. `page_size` is at most 1000.
+        """
+        query = message_of(
+            broker_pb2.SearchTasksRequest,
+            mailbox=mailbox,
+            type=type,
+            states=browse.state_names(states, get_args(EndedState)),
+            since_ms=since_ms,
+            until_ms=until_ms,
+            requester=requester,
+            executor=executor,
+            context_id=context_id,
+            headers=headers,
+            id_prefix=id_prefix,
+            text=text,
+            ignore_case=ignore_case,
+            page_size=page_size,
+        )
+        return SearchResults(self._session, query)
+
+    def list_agents(self, prefix: str = "", *, page_size: int = 0) -> Listing[AgentInfo]:
+        """Iterates over the attached agents whose names begin with `prefix`, with one entry for each mailbox."""
+        return browse.list_agents(
+            self._link, message_of(admin_pb2.ListAgentsRequest, prefix=prefix, page_size=page_size)
+        )
+
+    def cards(self, prefix: str = "", *, page_size: int = 0) -> Listing[Card]:
+        """Iterates over the cards of the mailboxes whose names begin with `prefix`, with `for` or `async for`."""
+        query = message_of(registry_pb2.ListCardsRequest, prefix=prefix, page_size=page_size)
+        return cards.list_cards(self._link, query)
+
+    def get_card(self, mailbox: str) -> HubFuture[Card | None]:
+        """Looks up the card of a mailbox, with its workers and backlog. The future gives None if there is no card."""
+        self._link.check_process()
+        query = registry_pb2.GetCardRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._threads.submit(lambda: cards.get_card(self._link, query))
+
+    def delete_card(self, mailbox: str) -> HubFuture[bool]:
+        """Deletes the card of a mailbox, but no task. The future says whether there was a card."""
+        request = registry_pb2.DeleteCardRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._change("the deletion of a card", lambda: cards.delete_card(self._link, request))
+
+    def pause(self, mailbox: str) -> HubFuture[bool]:
+        """Stops the delivery of a mailbox's tasks on all brokers until `resume`, also across restarts.
+
+        Tasks that workers have received go on. The future gives False if the mailbox was paused already.
+        """
+        request = admin_pb2.PauseMailboxRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._change("pausing a mailbox", lambda: controls.pause(self._link, request))
+
+    def resume(self, mailbox: str) -> HubFuture[bool]:
+        """Ends the pause of a mailbox. The future says whether there was one."""
+        request = admin_pb2.ResumeMailboxRequest(mailbox=checked_text(mailbox, "mailbox"))
+        return self._change("resuming a mailbox", lambda: controls.resume(self._link, request))
+
+    def set_throttle(self, mailboxes: str, *limits: int | str) -> HubFuture[Throttle]:
+        """Limits each mailbox that matches a glob, with concurrency limits such as 5 and rate limits such as "60/1m".
+
+        The limits replace those that were set for the same glob.
+        """
+        request = admin_pb2.SetThrottleRequest(
+            mailboxes=checked_text(mailboxes, "mailboxes"), limits=[controls.limit_text(limit) for limit in limits]
+        )
+        return self._change("setting a throttle", lambda: controls.set_throttle(self._link, request))
+
+    def remove_throttle(self, mailboxes: str) -> HubFuture[bool]:
+        """Removes the throttle that was set for exactly this glob. The future says whether there was one."""
+        request = admin_pb2.RemoveThrottleRequest(mailboxes=checked_text(mailboxes, "mailboxes"))
+        return self._change("the removal of a throttle", lambda: controls.remove_throttle(self._link, request))
+
+    def list_throttles(self) -> HubFuture[list[Throttle]]:
+        """Lists the throttles that were set at run time, sorted by glob."""
+        self._link.check_process()
+        return self._threads.submit(lambda: controls.list_throttles(self._link))
+
+    def wait(self) -> None:
+        """Blocks until the session is closed or Ctrl-C is pressed. Raises the error that has ended the session, if any."""
+        if running_loop():
+            raise RuntimeError("`await hub.wait_closed()`: waiting here would block the event loop")
+        with contextlib.suppress(KeyboardInterrupt):
+            self._session.thread.join()
+        self.close()
+        if self._link.error:
+            raise self._link.error
+
+    async def wait_closed(self) -> None:
+        """The asyncio version of `wait`. Cancelling it closes the session."""
+        try:
+            await self._session.closed
+        finally:
+            self.close()
+
+    def close(self, grace_s: float | None = None) -> None:
+        """Stops taking tasks, and ends the session when the handlers have finished, or after `grace_s`.
+
+        Remaining tasks are requeued, and their handlers have five seconds to react to `job.aborted`. It is also called
+        at exit. On an event loop it returns at once, because blocking would stop async handlers.
+
+        `grace_s` defaults to 10 or, if the session is closing already, to the rest of that grace period.
+        """
+        if grace_s is not None:
+            checked_seconds(grace_s, "grace_s")
+        cancel_close_at_exit(self.close)
+        self._session.close(grace_s)
+
+    def _change(self, what: str, call: Callable[[], Value]) -> HubFuture[Value]:
+        """Makes a call that the program need not wait for: a failure is logged, and `close` lets the call finish."""
+        self._link.check_process()
+        future = self._threads.submit(call)
+        future.add_done_callback(partial(log_failure, what))
+        self._session.finish_before_close(future)
+        return future
+
+    def _prepare(
+        self, handler: Callable[[Any, Job], object], input: Schema | None = None, output: Schema | None = None
+    ) -> PreparedHandler:
+        """Checks a handler, and wraps it for a worker."""
+        self._link.check_process()
+        if is_async(handler):
+            self._sender.loop = running_loop()
+            if not self._sender.loop:
+                raise RuntimeError("an async handler runs on the event loop: call `work` in a coroutine")
+        return typed(handler, input, output)
+
+    def _read_results(self, requester: str, handler: Callable[[Result, Job], object], window: int) -> Worker:
+        attach = session_pb2.Attach(mailbox=f"reply:{requester}", window=window, agent=requester)
+        return self._workers.attach(self._prepare(handler), attach)
+
+    def _read_replies(self) -> None:
+        answered = self._sender.requester.answered
+        self._replies = self._read_results(
+            self._agent, lambda result, job: answered(result, job.attempt), RESULTS_WINDOW
+        )
+
+    def _deliver(self, delivery: session_pb2.Delivery) -> None:
+        worker = self._workers.by_attachment[delivery.attachment]
+        if worker is self._replies and self._sender.requester.complete_at_once(delivery.result):
+            self._session.complete(delivery.lease)
+        else:
+            worker.deliver(delivery, self._session.hold(delivery.lease))
+
+    def _stop_workers(self) -> None:
+        for worker in list(self._workers.by_attachment.values()):
+            if worker is not self._replies:
+                worker.stop()

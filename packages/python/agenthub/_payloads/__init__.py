@@ -1,0 +1,1 @@
+"""Turns the values and files of a program into payloads, and payloads into files."""

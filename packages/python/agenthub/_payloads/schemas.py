@@ -1,0 +1,103 @@
+"""Validation and JSON Schemas from types. Pydantic is imported only for a type that is no Pydantic model."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Literal, get_origin
+
+from agenthub._base.errors import InvalidOutput, PermanentError
+from agenthub._payloads.models import dump_by_alias
+from agenthub._payloads.paths import Unencodable, segment
+from agenthub._payloads.values import EncodedJson, encode, to_json
+
+# A type, which Pydantic validates, or a JSON Schema, which only describes. Unions and `Annotated` are no classes.
+Schema = type[Any] | Mapping[str, Any] | Any
+
+# An error names this many problems, each in at most this many characters for its path and for its message.
+MAX_PROBLEMS = 10
+PROBLEM_CHARS = 160
+
+
+def is_model(schema: object) -> bool:
+    return isinstance(schema, type) and hasattr(schema, "model_json_schema")
+
+
+def is_type(schema: object) -> bool:
+    """Whether the schema is a class, a generic such as `list[str]`, a union, or a type alias."""
+    return isinstance(schema, type) or get_origin(schema) is not None or hasattr(schema, "__value__")
+
+
+def model_of(schema: Schema | None) -> Any:
+    """The Pydantic model that validates a schema: the schema itself, or a root model. None if nothing is validated."""
+    if not is_type(schema):
+        return None
+    if is_model(schema):
+        return schema
+    from pydantic import RootModel
+
+    class Root(RootModel[schema]):  # type: ignore[valid-type]
+        # The constructor of a data class checks nothing.
+        model_config = {"revalidate_instances": "always"}
+
+    return Root
+
+
+def schema_text(schema: Schema | None, name: Literal["input", "output"]) -> str:
+    """The JSON Schema as text, or '' for None. Raises TypeError if it is neither a type nor JSON-serializable."""
+    if schema is None:
+        return ""
+    if is_type(schema):
+        schema = json_schema_of(schema, name)
+    if not isinstance(schema, Mapping):
+        raise TypeError(
+            f"{name} must be a type, such as a Pydantic model or list[str], or a dict with a JSON Schema, not {schema!r}"
+        )
+    return encode(schema, name)[0].decode()
+
+
+def json_schema_of(kind: Any, name: Literal["input", "output"]) -> object:
+    mode: Literal["validation", "serialization"] = "validation" if name == "input" else "serialization"
+    if is_model(kind):
+        return kind.model_json_schema(mode=mode)
+    try:
+        from pydantic import PydanticUserError, TypeAdapter
+    except ImportError:
+        raise TypeError(f"{name}={kind!r} needs Pydantic 2: install it, or pass a dict with a JSON Schema") from None
+    try:
+        return TypeAdapter(kind).json_schema(mode=mode)
+    except PydanticUserError as error:
+        raise TypeError(f"{name}={kind!r} has no JSON Schema: {error}") from None
+
+
+def parse_input(model: Any, payload: bytes) -> Any:
+    """Raises PermanentError, because a retry would get the same payload. An empty payload is null, as in `json()`."""
+    try:
+        return model.model_validate_json(payload or b"null")
+    except ValueError as error:
+        raise PermanentError(f"invalid input: {describe_problems(error)}") from None
+
+
+def dump_output(model: Any, result: object) -> EncodedJson:
+    """The validated result, with the keys of the model's serialization schema. Raises InvalidOutput."""
+    try:
+        dumped = dump_by_alias(model, model.model_validate(result))
+        return EncodedJson(json.dumps(to_json(dumped, set())).encode())
+    except Unencodable as error:
+        raise InvalidOutput(f"invalid output: {describe_problem(error.path, str(error))}") from None
+    except ValueError as error:
+        raise InvalidOutput(f"invalid output: {describe_problems(error)}") from None
+
+
+def describe_problems(error: ValueError) -> str:
+    """`items[2].price: Field required; ...`. Pydantic's own text has no bound, and repeats the values."""
+    if not hasattr(error, "errors"):
+        return describe_problem("", str(error))
+    problems = error.errors()
+    named = [describe_problem("".join(map(segment, each["loc"])), each["msg"]) for each in problems[:MAX_PROBLEMS]]
+    if len(problems) > MAX_PROBLEMS:
+        named.append(f"and {len(problems) - MAX_PROBLEMS} more")
+    return "; ".join(named)
+
+
+def describe_problem(path: str, message: str) -> str:
+    parts = filter(None, (path.removeprefix("."), message))
+    return ": ".join(part if len(part) <= PROBLEM_CHARS else f"{part[:PROBLEM_CHARS]}..." for part in parts)

@@ -1,0 +1,1 @@
+"""The calls outside the session: lookups, listings, controls and event streams."""

@@ -1,0 +1,174 @@
+"""The connections over which a hub reads task events, and the event loop that serves them.
+
+A blocking gRPC stream needs a thread that wakes up ten times a second, which does not scale to thousands of streams. So
+these calls use `grpc.aio`, on a loop of the SDK, whether the program uses asyncio or not.
+"""
+
+import asyncio
+import contextvars
+import os
+import threading
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import grpc
+
+from agenthub._base.errors import HubError
+from agenthub._base.logs import log
+from agenthub._connection.link import Link
+from agenthub._connection.route import Route
+from agenthub._queries.wait_warnings import WaitWarnings
+from agenthub.v1 import broker_pb2, broker_pb2_grpc
+
+T = TypeVar("T")
+
+# gRPC queues the calls beyond a server's limit silently. HTTP/2 recommends a limit of at least 100.
+CALLS_PER_CONNECTION = 100
+# How often a reader checks whether the session has connected, in seconds.
+CONNECTED_POLL_S = 0.1
+
+# By process id, because a forked child lacks the thread. All hubs share the loop: old releases of `grpc.aio` log errors
+# if several loops use it.
+loops: dict[int, asyncio.AbstractEventLoop] = {}
+# The number of open connections of all hubs, by the id of the process that has opened them.
+open_connections: Counter[int] = Counter()
+
+
+@dataclass(eq=False)
+class Connection:
+    route: Route
+    channel: grpc.aio.Channel
+    calls: set["Call"] = field(default_factory=set)
+    takes_calls: bool = True
+
+
+@dataclass(frozen=True)
+class Call:
+    """One ReadEvents call."""
+
+    connection: Connection
+    responses: "grpc.aio.UnaryStreamCall[Any, broker_pb2.ReadEventsResponse]"
+
+    async def read(self) -> broker_pb2.ReadEventsResponse | None:
+        """The next response, or None if the call has ended with OK."""
+        response = await self.responses.read()
+        return response if isinstance(response, broker_pb2.ReadEventsResponse) else None
+
+
+class ReaderPool:
+    """Starts calls at the broker that the session uses, with its credentials, so that readers follow its failovers.
+
+    `submit`, `call_soon` and `close` are for any thread. The other methods run on the loop.
+    """
+
+    def __init__(self, link: Link, warnings: WaitWarnings) -> None:
+        self.link = link
+        self.warnings = warnings
+        self._connections: list[Connection] = []
+        # The loop keeps only weak references to its tasks.
+        self._tasks: set[Future[Any]] = set()
+        self._last_error = ""
+
+    def submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+        """Runs a coroutine on the loop. Cancelling the future cancels the coroutine."""
+        self.link.check_process()
+        # An empty context, so that a connection does not keep the task of a handler in memory.
+        future = contextvars.Context().run(asyncio.run_coroutine_threadsafe, coroutine, background_loop())
+        self._tasks.add(future)
+        future.add_done_callback(self._tasks.discard)
+        return future
+
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        background_loop().call_soon_threadsafe(callback)
+
+    def close(self) -> None:
+        """Cancels the calls, and closes the connections. Does not block."""
+        if self._connections or self._tasks:
+            self.call_soon(self._close_all)
+
+    def raise_if_ended(self) -> None:
+        """Raises the error that has ended the session."""
+        if self.link.terminated.is_set():
+            raise self.link.end_error() from None
+
+    async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call:
+        """Waits until the session is connected. The caller must pass the call to `end_call`."""
+        self.raise_if_ended()
+        while not self.link.welcomed:
+            await asyncio.sleep(CONNECTED_POLL_S)
+            self.raise_if_ended()
+        self.link.require("task events")
+        connection = self._free_connection(self.link.route)
+        stub = broker_pb2_grpc.BrokerStub(connection.channel)
+        call = Call(connection, stub.ReadEvents(request, metadata=connection.route.metadata))
+        connection.calls.add(call)
+        return call
+
+    def end_call(self, call: Call) -> None:
+        call.responses.cancel()
+        call.connection.calls.discard(call)
+        self._close_idle()
+
+    def retire(self, call: Call, error: HubError) -> None:
+        """Starts no more calls on the connection of a call that has failed."""
+        call.connection.takes_calls = False
+        # Log each error once, because thousands of readers may have it.
+        if self._last_error != str(error):
+            self._last_error = str(error)
+            log.warning("task events can't be read now: %s", error)
+
+    def _free_connection(self, route: Route) -> Connection:
+        for connection in self._connections:
+            if self._is_current(connection) and len(connection.calls) < CALLS_PER_CONNECTION:
+                return connection
+        self._close_idle()
+        check_not_forked()
+        open_connections[os.getpid()] += 1
+        self._connections.append(Connection(route, route.dial_async()))
+        return self._connections[-1]
+
+    def _is_current(self, connection: Connection) -> bool:
+        return connection.takes_calls and connection.route is self.link.route
+
+    def _close_idle(self) -> None:
+        """Keeps one idle connection, for the next stream."""
+        idle = [each for each in self._connections if not each.calls]
+        spare = next(filter(self._is_current, idle), None)
+        for connection in idle:
+            if connection is not spare:
+                self._close(connection)
+
+    def _close_all(self) -> None:
+        for connection in list(self._connections):
+            # In old releases of gRPC, closing a channel does not cancel a call that has had a response.
+            for call in connection.calls:
+                call.responses.cancel()
+            self._close(connection)
+
+    def _close(self, connection: Connection) -> None:
+        self._connections.remove(connection)
+        open_connections[os.getpid()] -= 1
+        self.submit(connection.channel.close())
+
+
+def check_not_forked() -> None:
+    """While an inherited channel exists, `grpc.aio` does not restart its polling thread, and new calls would hang."""
+    if any(count and process != os.getpid() for process, count in open_connections.items()):
+        raise RuntimeError(
+            "task events can't be read in a fork of a process whose open Hub has read some: use the start method spawn"
+        )
+
+
+def background_loop() -> asyncio.AbstractEventLoop:
+    """The loop of this process, which runs in a daemon thread from the first call on."""
+    if (process := os.getpid()) not in loops:
+        loop = asyncio.new_event_loop()
+        # `setdefault` is atomic, so one of several threads wins. A lock could be inherited in its locked state.
+        if loops.setdefault(process, loop) is loop:
+            threading.Thread(target=loop.run_forever, name="agenthub-readers", daemon=True).start()
+        else:
+            loop.close()
+    return loops[process]

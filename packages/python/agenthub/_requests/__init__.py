@@ -1,0 +1,1 @@
+"""Publishes tasks, and matches their results to requests."""

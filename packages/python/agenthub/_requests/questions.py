@@ -1,0 +1,131 @@
+"""Answers the questions of suspended tasks."""
+
+import asyncio
+import contextvars
+import inspect
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, TypeVar
+
+import grpc
+
+from agenthub._base.errors import HubError
+from agenthub._base.event_loops import running_loop
+from agenthub._base.threads import Threads
+from agenthub._connection.link import Link
+from agenthub._queries import browse
+from agenthub._queries.reader import Reader
+from agenthub._queries.reader_pool import ReaderPool
+from agenthub._requests.request import Request
+from agenthub._tasks.content import encode_content
+from agenthub._tasks.events import QuestionEvent, question_of
+from agenthub.v1 import broker_pb2, task_pb2
+
+T = TypeVar("T")
+
+OnQuestion = Callable[[QuestionEvent], object]
+
+
+@dataclass(frozen=True)
+class InputAck:
+    """The broker's acknowledgement of an answer."""
+
+    number: int
+    """The event number of the input."""
+    duplicate: bool
+    """Whether the task already had an input with this id, perhaps from a retry within the same call."""
+
+
+def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
+    """Blocks until the input is stored. The request must have an input id, which makes the retries idempotent."""
+    response = link.call(lambda: link.broker.SendInput, request, feature="questions")
+    return InputAck(response.number, response.duplicate)
+
+
+class QuestionCallback:
+    """Answers the open questions of one request with its `on_question`, one at a time."""
+
+    def __init__(self, function: OnQuestion, link: Link, threads: Threads, task: task_pb2.Task) -> None:
+        if not callable(function):
+            raise TypeError(f"on_question must be a function, not {type(function).__name__}")
+        self._loop = running_loop()
+        self.is_async = inspect.iscoroutinefunction(function)
+        if self.is_async and not self._loop:
+            raise RuntimeError("an async on_question runs on the event loop: call `request` in a coroutine")
+        self._function = function
+        self._link = link
+        self._threads = threads
+        self._task = task
+        self._context = contextvars.copy_context()
+
+    def start(self, request: Request, pool: ReaderPool, published: Future[Any]) -> None:
+        """Reads the events of the task until the request is done. An error ends the request."""
+        following = pool.submit(self._follow(request, Reader(pool, self._task.to, self._task.id, 0, published)))
+        request.add_done_callback(lambda _: following.cancel())
+
+    async def _follow(self, request: Request, reader: Reader) -> None:
+        try:
+            while page := await reader.read():
+                for number, event in enumerate(page.events, page.first_number):
+                    if event.HasField("question"):
+                        question = question_of(number, event.question)
+                        await self._threads.submit(partial(self._context.run, self._answer, request, question))
+        except Exception as error:  # noqa: BLE001 - the request raises it.
+            # A task that has ended without events is not retained.
+            if not (isinstance(error, HubError) and error.code == grpc.StatusCode.NOT_FOUND):
+                # In a thread, because the request's callbacks must not delay the readers.
+                self._threads.run(partial(request.end, error))
+        finally:
+            reader.close()
+
+    def _answer(self, request: Request, question: QuestionEvent) -> None:
+        try:
+            if outlast_outages(request, partial(self._is_open, question)):
+                outlast_outages(request, partial(self._send, question, self._ask(request, question)))
+        except BaseException as error:  # noqa: BLE001 - also `sys.exit()` and `job.suspend`; the request raises it.
+            request.end(error)
+
+    def _is_open(self, question: QuestionEvent) -> bool:
+        """The input of a replayed question may be on the next page, so only the state of the task is conclusive."""
+        found = browse.get_task(self._link, broker_pb2.GetTaskRequest(mailbox=self._task.to, task_id=self._task.id))
+        return bool(found and found.question and found.question.number == question.number)
+
+    def _ask(self, request: Request, question: QuestionEvent) -> object:
+        answer = self._function(question)
+        if not inspect.iscoroutine(answer):
+            return answer
+        if not (self._loop and self._loop.is_running()):
+            answer.close()
+            raise RuntimeError("an async on_question needs the running event loop in which `request` was called")
+        asking = asyncio.run_coroutine_threadsafe(answer, self._loop)
+        request.add_done_callback(lambda _: asking.cancel())
+        return asking.result()
+
+    def _send(self, question: QuestionEvent, answer: object) -> None:
+        # All requesters of the task use the same id, in every SDK, so that only the first answer counts.
+        request = broker_pb2.SendInputRequest(
+            mailbox=self._task.to,
+            task_id=self._task.id,
+            input_id=f"question-{question.number}",
+            content=encode_content(answer, "answer"),
+            question_number=question.number,
+        )
+        try:
+            send_input(self._link, request)
+        except HubError as error:
+            # The task has ended, or someone else has answered.
+            if error.code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION):
+                raise
+
+
+def outlast_outages(request: Request, call: Callable[[], T]) -> T | None:
+    """Repeats a call that has given up on the broker, as long as the request waits. Returns None after that."""
+    while not request.done():
+        try:
+            return call()
+        except HubError as error:
+            if error.code not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+                raise
+    return None

@@ -1,0 +1,275 @@
+"""Matches results and progress to the requests that wait for them."""
+
+import threading
+import time
+from collections import deque
+from concurrent.futures import CancelledError, Future
+from dataclasses import dataclass, field
+from functools import partial
+
+import grpc
+
+from agenthub._base.abort import current_abort
+from agenthub._base.errors import RetryLater
+from agenthub._base.futures import HubFuture, on_done, running_future
+from agenthub._base.polling import Polled, Poller
+from agenthub._connection.send_queue import Item
+from agenthub._connection.session import Session
+from agenthub._queries.wait_warnings import WaitWarnings
+from agenthub._requests.progress import LatestProgress
+from agenthub._requests.publishing import Publisher
+from agenthub._requests.request import OpenRequest
+from agenthub._tasks.messages import SUCCESSES, Progress, Result, TaskFailedError
+from agenthub._tasks.tracing import Span, Traces
+from agenthub.v1 import broker_pb2, task_pb2
+
+# How long the result of an ended task may take to arrive, in seconds.
+GRACE_S = 30
+# How many requests that got a kept result are remembered.
+MAX_REMEMBERED = 10_000
+FINAL_STATES = {
+    broker_pb2.TASK_STATE_SUCCEEDED,
+    broker_pb2.TASK_STATE_FAILED,
+    broker_pb2.TASK_STATE_CANCELLED,
+    broker_pb2.TASK_STATE_EXPIRED,
+    broker_pb2.TASK_STATE_DEAD,
+    broker_pb2.TASK_STATE_FINISHED,
+}
+
+# A mailbox and a task id.
+Key = tuple[str, str]
+
+
+@dataclass(eq=False, slots=True)
+class Pending:
+    """A published task whose result has not arrived."""
+
+    key: Key
+    keep_result: bool
+    # The requests that wait for it, each with its span. Empty if all were cancelled.
+    requests: dict[OpenRequest, Span] = field(default_factory=dict)
+    # Done when the publish is answered. It is created on demand, because only `on_question` needs it.
+    published: HubFuture[None] | None = None
+    # Why the publish has failed.
+    refusal: Exception | None = None
+    accepted: bool = False
+    # Whether this session has created the task, so that the broker will push the result here.
+    awaits_push: bool = False
+    progress: LatestProgress = field(default_factory=LatestProgress)
+    # Whether a request has `on_question`.
+    answers_questions: bool = False
+    # When the task was last checked or, before that, requested; and the seconds from then until the next check.
+    checked_at: float = field(default_factory=time.monotonic)
+    check_interval_s: float = field(default_factory=lambda: GRACE_S / 6)
+    # Whether the last check has found that no result will arrive.
+    is_missing: bool = False
+
+
+class Requester:
+    """The requests of one agent. Its state is guarded by the lock of the session."""
+
+    def __init__(
+        self, session: Session, publisher: Publisher, traces: Traces, agent: str, warnings: WaitWarnings
+    ) -> None:
+        self._session = session
+        self._link = session.link
+        self._lock = session.lock
+        self._publisher = publisher
+        self._traces = traces
+        self._agent = agent
+        self._pending: dict[Key, Pending] = {}
+        self._poller = Poller()
+        # Tasks whose result was polled. It may arrive a second time, by delivery.
+        self._kept: deque[Key] = deque(maxlen=MAX_REMEMBERED)
+        self._warnings = warnings
+
+    def start(self) -> None:
+        """Starts the thread that detects lost results, and warns about waits."""
+        threading.Thread(target=self._detect_lost_results, daemon=True).start()
+
+    def submit(self, task: task_pb2.Task, request: OpenRequest, feature: str = "") -> Pending:
+        """Publishes the task, unless another request waits for it already, and completes `request` with its result.
+
+        For `feature`, see `Publisher.publish`.
+        """
+        id_is_generated = not task.id
+        task.id, task.requester = task.id or self._publisher.new_id(), self._agent
+        key = task.to, task.id
+        span = self._traces.request(task)
+        request.sent_over(self._link)
+        with self._lock:
+            pending = self._pending.get(key)
+            if pending and pending.requests:
+                pending.requests[request] = span
+                if pending.accepted:
+                    request.accept(duplicate=True)
+                if pending.progress.report:
+                    request.report(Progress(pending.progress.report))
+            else:
+                pending = self._pending[key] = Pending(key, task.keep_result, {request: span})
+                with span.activate():
+                    self._publisher.send(task, partial(self._published, pending), id_is_generated, feature)
+        on_done(request, partial(self._forget, pending))
+        if aborted := current_abort.get():
+            aborted.cancels(request)
+        return pending
+
+    def when_published(self, pending: Pending) -> HubFuture[None]:
+        """Done when the broker has accepted the task. Raises the refusal."""
+        with self._lock:
+            if not pending.published:
+                pending.published = running_future()
+                if pending.accepted or pending.refusal:
+                    resolve(pending.published, pending.refusal)
+            return pending.published
+
+    def complete_at_once(self, result: task_pb2.Result) -> bool:
+        """Completes the requests for a result, if there are any and none has a callback or span that may block.
+
+        Returns False if the result is left to `answered`. Called with the lock held.
+        """
+        pending = self._pending.get((result.to, result.task_id))
+        if not pending or not result.outcome or self._traces.records_spans:
+            return False
+        if any(request.may_block for request in pending.requests):
+            return False
+        self._end(pending, Result(result, self._link))
+        return True
+
+    def answered(self, result: Result, attempt: int) -> None:
+        """Handles a delivery of the agent's reply mailbox."""
+        key = result.to, result.task_id
+        pending = self._pending.get(key)
+        if pending is None and key not in self._kept:
+            # Another program of this agent may wait for the result, or this one may request it again. In that case it
+            # must be redelivered before `_detect_lost_results` fails the request.
+            raise RetryLater(min(2**attempt, GRACE_S / 2), "this session has not requested the result")
+        # A result without an outcome is an interim status from an agent of the event bus.
+        if pending and result.outcome != "unspecified":
+            self._end(pending, result)
+
+    def progressed(self, progress: task_pb2.Progress) -> None:
+        """Takes a report that the broker has pushed."""
+        if pending := self._pending.get((progress.to, progress.task_id)):
+            self._report(pending, progress, polled=False)
+
+    def fail_all(self, error: Exception) -> None:
+        """Ends all requests, because the session is over."""
+        for pending in list(self._pending.values()):
+            self._end(pending, error)
+
+    def _published(self, pending: Pending, item: Item) -> None:
+        pending.accepted, pending.refusal = not item.error, item.error
+        if pending.published:
+            resolve(pending.published, item.error)
+        if item.error:
+            self._end(pending, item.error)
+            return
+        pending.awaits_push = item.duplicate is False
+        for request in pending.requests:
+            request.accept(item.duplicate)
+        self._cancel_if_abandoned(pending)
+        if not pending.awaits_push:
+            # The broker pushes progress and the result only to the session that published the id first.
+            self._poller.add(partial(self._poll, pending))
+
+    def _forget(self, pending: Pending, request: Future[Result]) -> None:
+        """A request that is done and still listed was cancelled, or its `on_question` has failed."""
+        if request not in pending.requests:
+            return
+        with self._lock:
+            if span := pending.requests.pop(request, None):
+                span.end(CancelledError() if request.cancelled() else request.exception())
+                self._cancel_if_abandoned(pending)
+
+    def _cancel_if_abandoned(self, pending: Pending) -> None:
+        # A task with a kept result may be requested again, so it must not be cancelled.
+        is_wanted = pending.requests or pending.keep_result
+        if not is_wanted and pending.accepted and self._pending.get(pending.key) is pending:
+            self._session.cancel(*pending.key)
+
+    def _report(self, pending: Pending, progress: task_pb2.Progress, *, polled: bool) -> bool:
+        with self._lock:
+            if is_new := pending.progress.accept(progress, polled=polled):
+                for request in pending.requests:
+                    request.report(Progress(progress))
+            return is_new
+
+    def _end(self, pending: Pending, outcome: Result | BaseException) -> None:
+        with self._lock:
+            if self._pending.get(pending.key) is pending:
+                del self._pending[pending.key]
+            requests, pending.requests = pending.requests, {}
+        if isinstance(outcome, Result) and outcome.fields.outcome not in SUCCESSES:
+            outcome = TaskFailedError(outcome)
+        for request, span in requests.items():
+            if isinstance(outcome, Result):
+                span.answered(outcome)
+            span.end(outcome if isinstance(outcome, BaseException) else None)
+            request.end(outcome)
+
+    def _poll(self, pending: Pending) -> Polled:
+        if not pending.requests:
+            return Polled.FINISHED
+        before = pending.progress.report
+        self._look_up(pending)
+        return Polled.UNCHANGED if pending.progress.report is before else Polled.CHANGED
+
+    def _detect_lost_results(self) -> None:
+        """Fails requests whose result is lost: a result is delivered only once, and an in-memory broker loses its tasks
+        on a restart.
+        """
+        while not self._link.terminated.wait(GRACE_S / 30):
+            now = time.monotonic()
+            for pending in list(self._pending.values()):
+                if pending.accepted and now >= pending.checked_at + pending.check_interval_s:
+                    self._check(pending)
+
+    def _check(self, pending: Pending) -> None:
+        why = self._diagnose(pending)
+        if why and pending.is_missing:
+            mailbox, task_id = pending.key
+            self._end(pending, RuntimeError(f"task {task_id} for {mailbox} {why}"))
+        pending.is_missing, pending.checked_at = bool(why), time.monotonic()
+        pending.check_interval_s = GRACE_S if why else min(2 * pending.check_interval_s, GRACE_S)
+
+    def _diagnose(self, pending: Pending) -> str:
+        """Why no result will arrive, unless it is already in flight; otherwise ''."""
+        found = self._look_up(pending)
+        if isinstance(found, grpc.StatusCode):
+            return "is lost: request it again" if found == grpc.StatusCode.NOT_FOUND else ""
+        mailbox, _ = pending.key
+        if pending.requests:
+            self._warnings.report("request", mailbox, found, pending.answers_questions)
+        return (
+            "has ended, and its result was already delivered: choose another id" if found.state in FINAL_STATES else ""
+        )
+
+    def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
+        """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""
+        mailbox, task_id = pending.key
+        query = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, include_result=True)
+        try:
+            found: broker_pb2.GetTaskResponse
+            found = self._link.broker.GetTask(query, metadata=self._link.metadata, timeout=10)
+        except grpc.RpcError as error:
+            return error.code()
+        except ValueError:  # There is no connection now.
+            return grpc.StatusCode.UNAVAILABLE
+        if found.task.HasField("progress"):
+            self._report(pending, found.task.progress, polled=True)
+        if pending.awaits_push and found.task.state == broker_pb2.TASK_STATE_DEAD:
+            # A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next
+            # lookup.
+            pending.awaits_push = False
+        elif found.HasField("result"):
+            self._kept.append(pending.key)
+            self._end(pending, Result(found.result, self._link))
+        return found.task
+
+
+def resolve(future: HubFuture[None], error: Exception | None) -> None:
+    if error:
+        future.set_exception(error)
+    else:
+        future.set_result(None)

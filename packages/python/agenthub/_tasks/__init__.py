@@ -1,0 +1,1 @@
+"""Tasks, results, progress reports and events: their types, their checks and their spans."""

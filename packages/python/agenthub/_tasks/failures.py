@@ -1,0 +1,117 @@
+"""Classifies and describes the exception of a handler, including wrapped and grouped exceptions."""
+
+import asyncio
+import concurrent.futures
+import traceback
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import grpc
+
+from agenthub._base.errors import HubError, InvalidOutput, PermanentError, RetryLater, Suspended
+from agenthub._tasks.messages import TaskFailedError
+
+MAX_DEPTH = 16
+ERROR_CHARS = 4096
+STACK_CHARS = 8192
+# One long message must not displace the frames.
+STACK_ENTRY_CHARS = 1024
+
+CANCELLATIONS = asyncio.CancelledError, concurrent.futures.CancelledError
+
+Ancestors = tuple[BaseException, ...]
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """What becomes of a task whose handler has raised. By default, the attempt has failed and the task is retried."""
+
+    permanent: bool = False
+    retry_later_ms: int = 0
+    """If set, the task is requeued for that long without using an attempt."""
+    hold_mailbox: bool = False
+
+
+def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
+    """The outermost exception with a verdict decides. `unreadable` has the errors from parsing what was delivered."""
+    if isinstance(error, PermanentError) or any(error is each for each in unreadable):
+        return Verdict(permanent=True)
+    if isinstance(error, HubError) and is_final(error):
+        return Verdict(permanent=True)
+    if isinstance(error, RetryLater):
+        return Verdict(retry_later_ms=error.ms, hold_mailbox=error.hold_mailbox)
+    if isinstance(error, TaskFailedError):
+        # The sub-task has used up its attempts, which would multiply with those of this task.
+        return Verdict(permanent=error.result.outcome != "expired" or error.is_from_earlier_attempt)
+    inner = [each for each in inner_errors(error, ancestors) if not isinstance(each, Suspended)]
+    verdicts = [classify(each, unreadable, (*ancestors, error)) for each in inner]
+    if any(each.permanent for each in verdicts):
+        return Verdict(permanent=True)
+    delays = [each.retry_later_ms for each in verdicts]
+    if not delays or not all(delays):
+        return Verdict()
+    return Verdict(retry_later_ms=max(delays), hold_mailbox=any(each.hold_mailbox for each in verdicts))
+
+
+def is_final(error: HubError) -> bool:
+    """Whether the same call would fail in every later attempt."""
+    if error.code == grpc.StatusCode.RESOURCE_EXHAUSTED:
+        # A tree names the parent if its limit or budget will not make room for the sub-task.
+        return error.field == "task.parent" or error.limit == "limits.taskBytes"
+    return error.code in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.DATA_LOSS)
+
+
+def is_suspension(error: BaseException, ancestors: Ancestors = ()) -> bool:
+    """Whether the exception is a suspension, or only wraps or groups suspensions and cancellations."""
+    if isinstance(error, Suspended):
+        return True
+    inner = inner_errors(error, ancestors)
+    return bool(inner) and all(is_suspension(each, (*ancestors, error)) for each in inner)
+
+
+def describe(error: BaseException) -> str:
+    """`Class: message`, followed by its causes after `: `, with the members of a group separated by `; `."""
+    return valid_unicode(describe_chain(error, ()))[:ERROR_CHARS]
+
+
+def stack_of(error: BaseException) -> str:
+    """The traceback with its causes. A long one keeps its beginning, the root cause, and its end."""
+    entries = [shorten(valid_unicode(each), STACK_ENTRY_CHARS) for each in traceback.format_exception(error)]
+    return shorten("".join(entries).rstrip(), STACK_CHARS)
+
+
+def inner_errors(error: BaseException, ancestors: Ancestors) -> list[BaseException]:
+    """The members of a group, or the explicit cause; without cancellations and cycles."""
+    if len(ancestors) >= MAX_DEPTH:
+        return []
+    inner: Sequence[BaseException | None]
+    inner = error.exceptions if isinstance(error, BaseExceptionGroup) else [error.__cause__]
+    seen = {id(each) for each in (*ancestors, error)}
+    return [each for each in inner if each is not None and id(each) not in seen and not is_cancellation(each)]
+
+
+def is_cancellation(error: BaseException) -> bool:
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(is_cancellation, error.exceptions))
+    return isinstance(error, CANCELLATIONS)
+
+
+def describe_chain(error: BaseException, ancestors: Ancestors) -> str:
+    text = "".join(traceback.format_exception_only(error)).strip()
+    if type(error) in (PermanentError, InvalidOutput):
+        # The name of the class tells the requester nothing.
+        text = text.partition(": ")[2] or text
+    inner = "; ".join(describe_chain(each, (*ancestors, error)) for each in inner_errors(error, ancestors))
+    return f"{text}: {inner}" if inner else text
+
+
+def shorten(text: str, limit: int) -> str:
+    if len(text) <= limit:
+        return text
+    gap = "\n[...]\n"
+    head = limit // 4
+    return text[:head] + gap + text[head + len(gap) - limit :]
+
+
+def valid_unicode(text: str) -> str:
+    return text.encode(errors="backslashreplace").decode()

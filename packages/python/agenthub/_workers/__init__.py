@@ -1,0 +1,1 @@
+"""Runs handlers, and sends their output, their sub-tasks and their results."""

@@ -1,0 +1,138 @@
+"""Checks a handler, and wraps it for the thread or the event loop that runs it."""
+
+import asyncio
+import inspect
+import json
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from agenthub._base.abort import Aborted
+from agenthub._base.errors import RetryLater
+from agenthub._base.event_loops import call_on_loop, running_loop
+from agenthub._base.logs import log
+from agenthub._payloads.schemas import Schema, dump_output, model_of, parse_input
+from agenthub._tasks.messages import Task
+from agenthub._workers.annotations import warn_unless_task_expected
+from agenthub._workers.emitting import emitting
+from agenthub._workers.job import Job, RunningJob
+
+Handler = Callable[[Task, Job], object]
+WrappedHandler = Callable[[Task, RunningJob], object]
+
+
+@dataclass(frozen=True)
+class PreparedHandler:
+    """A handler in the forms in which a worker calls it."""
+
+    in_thread: WrappedHandler
+    """Blocks until the handler has ended."""
+    on_loop: Handler | None = None
+    """Returns a coroutine for `loop`. None if the handler needs a thread."""
+    loop: asyncio.AbstractEventLoop | None = None
+
+
+def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: Schema | None) -> PreparedHandler:
+    """Like `threaded`, but validates the payload and the result with those schemas that are types.
+
+    Validation runs in the handler's thread, so a large payload does not block the event loop.
+    """
+    input_model, output_model = model_of(input), model_of(output)
+    if output_model and inspect.isasyncgenfunction(handler):
+        raise TypeError("an async generator can't return the result that `output` requires: use `await job.emit`")
+    run: Callable[[Any, RunningJob], object] = threaded(handler)
+    if not input_model:
+        warn_unless_task_expected(handler)
+    if not input_model and not output_model:
+        return PreparedHandler(run, emitting(handler) if is_async(handler) else None, running_loop())
+
+    def parse(task: Task) -> object:
+        # The SDKs send a string as text, not as JSON.
+        is_text = input is str and task.content_type != "application/json"
+        parsed = parse_input(input_model, json.dumps(task.text()).encode() if is_text else task.payload)
+        return parsed if input_model is input else parsed.root
+
+    def handle(task: Task, job: RunningJob) -> object:
+        result = run(parse(task) if input_model else task, job)
+        # A handler that has caught its suspension has no result.
+        return dump_output(output_model, result) if output_model and job.suspension is None else result
+
+    return PreparedHandler(handle)
+
+
+def threaded(handler: Handler) -> WrappedHandler:
+    """Wraps a handler so that a thread can call it. An async handler runs on the current event loop, and what a
+    generator yields is emitted.
+
+    The wrapper raises if the handler has seen an abort, so that partial output does not become the result. Raises
+    TypeError if the handler does not accept a task and a job, which would otherwise fail every attempt of every task.
+    """
+    try:
+        inspect.signature(handler).bind("task", "job")
+    except TypeError as error:
+        raise TypeError(f"a handler is called with a task and a job: {error}") from error
+    except (NameError, ValueError):  # An annotation may be undefined, and some built-in functions have no signature.
+        pass
+    handler = discard_after_abort(emitting(handler))
+    loop = running_loop()
+    return on_loop(loop, handler) if loop else handler
+
+
+def is_async(function: Callable[..., object]) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+def discard_after_abort(handler: Handler) -> Handler:
+    def handle(task: Task, job: Job) -> object:
+        returned = handler(task, job)
+        if job.given_up:
+            raise RuntimeError("aborted")
+        return returned
+
+    return handle
+
+
+def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> WrappedHandler:
+    """If the handler returns a coroutine, runs that on the loop, and cancels it on an abort."""
+
+    def handle(task: Task, job: RunningJob) -> object:
+        returned: Any = handler(task, job)
+        if not inspect.iscoroutine(returned):
+            return returned
+        if not loop.is_running():
+            returned.close()
+            log.error(
+                "can't work on %s, because the event loop has ended: close the hub before the loop (task %s)",
+                task.to,
+                job.signal.task_id,
+            )
+            raise RetryLater(5, "the event loop has ended")
+        finished: Future[asyncio.Task[object]] = Future()
+        loop.call_soon_threadsafe(start_task, returned, job.signal, finished)
+        # Wait for the end, not only for the abort: the handler keeps its slot while it cleans up.
+        return result_of(finished.result(), job.signal)
+
+    return handle
+
+
+def result_of(task: asyncio.Task[object], aborted: Aborted) -> object:
+    """What an async handler has returned. Raises after an abort, because the handler may have caught its cancellation."""
+    result = task.result()
+    if aborted.is_set():
+        raise RuntimeError("aborted")
+    return result
+
+
+def start_task(
+    coroutine: Coroutine[Any, Any, object], aborted: Aborted, finished: Future[asyncio.Task[object]]
+) -> None:
+    """Runs on the event loop. Gives the asyncio task to `finished` when it has ended."""
+    task = asyncio.create_task(coroutine)
+    task.add_done_callback(finished.set_result)
+    cancel_on_abort(task, aborted)
+
+
+def cancel_on_abort(task: asyncio.Task[object], aborted: Aborted) -> None:
+    aborted.on_set(partial(call_on_loop, task.get_loop(), task.cancel))

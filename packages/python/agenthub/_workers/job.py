@@ -1,0 +1,266 @@
+"""The `Job` that a handler receives."""
+
+import contextvars
+import functools
+import threading
+from collections.abc import Callable
+from typing import NoReturn, ParamSpec, TypeVar, Unpack, cast
+
+from agenthub._base.abort import Aborted, current_abort
+from agenthub._base.arguments import checked_seconds, checked_text, invalid
+from agenthub._base.errors import HubError, PermanentError, Suspended
+from agenthub._base.futures import HubFuture
+from agenthub._base.logs import log
+from agenthub._connection.session import Session
+from agenthub._payloads.values import encode
+from agenthub._requests.publishing import PublishAck
+from agenthub._requests.questions import OnQuestion
+from agenthub._requests.request import OnProgress, Request
+from agenthub._tasks.content import Content, encode_content
+from agenthub._tasks.cost import MAX_COST, check_cost
+from agenthub._tasks.fields import TaskFields, subtask
+from agenthub._tasks.messages import Result, Task
+from agenthub._workers.output import Output
+from agenthub._workers.subtasks import HANDLER_ENDED, Subtasks
+from agenthub.v1 import session_pb2, task_pb2
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+# Room in a frame for everything around a suspension.
+ENVELOPE_BYTES = 1024
+
+
+def clamped_percent(percent: float) -> int:
+    try:
+        return min(max(int(percent), 0), 100)
+    except (OverflowError, TypeError, ValueError):
+        raise invalid("percent", "a number from 0 to 100", percent) from None
+
+
+class Job:
+    """What a handler can do while it works on a task."""
+
+    def __init__(
+        self,
+        session: Session,
+        delivery: session_pb2.Delivery,
+        aborted: Aborted,
+        create_subtasks: Callable[[Output], Subtasks],
+    ) -> None:
+        self._is_task = not delivery.HasField("result")
+        link = session.link
+        self.task = Task(delivery.task, link) if self._is_task else cast(Task, Result(delivery.result, link))
+        """The task, for a typed handler, whose first argument is the parsed payload. For `Hub.results`, the result."""
+        self.attempt: int = delivery.attempt
+        """The attempt number, from 1."""
+        continuation = delivery.task.continuation
+        self.state = Content(continuation.state) if continuation.HasField("state") else None
+        """The state that an earlier delivery of the task has saved last, with `save` or `suspend`."""
+        self.inputs = tuple(Content(each.content) for each in continuation.inputs)
+        """The answers to all questions of the task so far, oldest first."""
+        self._aborted = aborted
+        self._has_read_aborted = False
+        self._session = session
+        self._lease = delivery.lease
+        self._output = Output(session, delivery.lease, aborted)
+        self._suspension: session_pb2.Suspension | None = None
+        self._cost: int | None = None
+        # Created on demand, because most handlers have no sub-tasks.
+        self._subtasks: Subtasks | None = None
+        self._create_subtasks = create_subtasks
+
+    @property
+    def aborted(self) -> threading.Event:
+        """Set when the task is cancelled, exceeds its time limit or is redelivered. Check it periodically.
+
+        If the handler has read this property, what it returns after an abort is discarded.
+        """
+        self._has_read_aborted = True
+        return self._aborted
+
+    @property
+    def given_up(self) -> bool:
+        """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
+        return self._has_read_aborted and self._aborted.is_set()
+
+    def request(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        key: str = "",
+        detached: bool = False,
+        on_progress: OnProgress | None = None,
+        on_question: OnQuestion | None = None,
+        **fields: Unpack[TaskFields],
+    ) -> Request:
+        """Like `Hub.request`, for a sub-task. It inherits this task's conversation, priority, deadline and trace.
+
+        The id derives from the mailbox and `key`, or else from the mailbox, type, encoded payload and the number of
+        equal calls before. So a retry of this task gets the kept result. An `id` raises ValueError.
+
+        While any request is pending, the handler has no slot. It takes one again before the last request completes.
+        Cancelling a request ends only the wait. The broker cancels the sub-task when this task ends, unless it is
+        `detached`.
+        """
+        child = subtask(mailbox, payload, key, detached, fields)
+        if fields.get("keep_result") is False:
+            raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
+        child.keep_result = True
+        return self._open_subtasks().request(child, payload, key, on_progress, on_question)
+
+    def publish(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        key: str = "",
+        detached: bool = False,
+        **fields: Unpack[TaskFields],
+    ) -> HubFuture[PublishAck]:
+        """Creates a sub-task like `request`, but the future gives the broker's ack.
+
+        The handler gives up its slot only while a temporary refusal is retried.
+
+        This task ends only after the ack. The sub-task is cancelled then, unless it is `detached`. To request its
+        result later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
+        """
+        child = subtask(mailbox, payload, key, detached, fields)
+        return self._open_subtasks().publish(child, payload, key)
+
+    def emit(self, chunk: object) -> HubFuture[None]:
+        """Appends text, bytes or a JSON-serializable value to the output of the task, which `Hub.stream` reads.
+
+        The chunk is buffered. The call waits only while too much output is unacknowledged; in a coroutine, await it.
+        Raises PermanentError if the chunk is too large or can't be encoded, and CancelledError after an abort. If the
+        broker refuses a chunk, the task fails permanently, whatever the handler does.
+        """
+        return self._output.emit(self._encode(chunk, "chunk"))
+
+    def save(self, state: object) -> HubFuture[None]:
+        """Replaces the saved state, which later deliveries of the task get as `state`.
+
+        The call waits until the state is durable; in a coroutine, await it. It raises like `emit`.
+        """
+        return self._output.save(self._encode(state, "state"))
+
+    def suspend(self, question: object, state: object = None) -> NoReturn:
+        """Ends the handler, and suspends the task until the question is answered. That uses no attempt.
+
+        Any worker then gets the task again, with `state` and `inputs`. Without a `state`, the saved state stays. The
+        call raises `Suspended`; the task is suspended even if the handler catches that and returns.
+        """
+        suspension = session_pb2.Suspension(
+            question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
+        )
+        if (size := suspension.ByteSize()) + ENVELOPE_BYTES > (limit := self._session.link.limits.frame_bytes):
+            raise PermanentError(f"a suspension of {size} bytes: grpc.maxMessageBytes is {limit}")
+        if self._suspension is None:
+            self._suspension = suspension
+        raise Suspended
+
+    def progress(self, percent: float, message: str = "", data: object = None) -> None:
+        """Reports progress to the requester. `data` is encoded like a result. Best effort; for output, use `emit`."""
+        try:
+            payload, content_type = encode(data, "data")
+            checked_text(message, "message")
+            percent = clamped_percent(percent)
+        except (TypeError, ValueError) as error:
+            log.warning("a progress report is not sent: %s (task %s)", error, self._aborted.task_id)
+            return
+        update = session_pb2.ProgressUpdate(
+            lease=self._lease, percent=percent, message=message, payload=payload, content_type=content_type
+        )
+        if (size := update.ByteSize()) > self._session.link.limits.task_bytes:
+            # The broker would end the connection.
+            log.warning(
+                "a progress report of %d bytes is too large, and not sent (task %s)", size, self._aborted.task_id
+            )
+        else:
+            self._session.link.send_frame(progress=[update])
+
+    def report_cost(self, cost: int) -> None:
+        """Reports what this delivery has really cost. That replaces the task's estimate when the handler ends.
+
+        Calls add up, from any thread. Raises ValueError unless `cost` is an integer from 0 to 4,294,967,295.
+        """
+        check_cost(cost)
+        with self._session.lock:
+            self._cost = min((self._cost or 0) + cost, MAX_COST)
+
+    def extend(self, seconds: float) -> None:
+        """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
+        self._session.extend(self._lease, checked_seconds(seconds, "seconds"))
+
+    def bind(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Wraps a function for a thread or thread pool, which does not inherit context variables.
+
+        Requests that the function makes are cancelled with this task, and belong to its trace:
+        `pool.map(job.bind(call_tool), tools)`.
+        """
+        context = contextvars.copy_context()
+        context.run(current_abort.set, self._aborted)
+
+        @functools.wraps(function)
+        def bound(*args: P.args, **kwargs: P.kwargs) -> T:
+            # A copy for each call, because only one thread at a time can enter a context.
+            return context.copy().run(function, *args, **kwargs)
+
+        return bound
+
+    def _open_subtasks(self) -> Subtasks:
+        if not self._is_task:
+            raise PermanentError("a handler of results has no task to be the parent: use the hub instead of the job")
+        self._session.link.check_process()
+        self._session.link.require("sub-tasks")
+        with self._session.lock:
+            if self._output.has_ended:
+                raise RuntimeError(HANDLER_ENDED)
+            self._subtasks = self._subtasks or self._create_subtasks(self._output)
+            return self._subtasks
+
+    def _encode(self, value: object, name: str) -> task_pb2.Content:
+        """Raises PermanentError if the broker can't store the value, because a retry would fail in the same way."""
+        if not self._is_task:
+            raise PermanentError(f"a handler of results has no task to store a {name} in")
+        try:
+            self._session.link.require("output, saved state and suspension")
+            content = encode_content(value, name)
+        except (HubError, TypeError) as error:
+            raise PermanentError(str(error)) from None
+        if (size := content.ByteSize()) > (limit := self._session.link.limits.chunk_bytes):
+            raise PermanentError(f"a {name} of {size} bytes: limits.chunkBytes is {limit}")
+        return content
+
+
+class RunningJob(Job):
+    """A job, with the members that only its worker uses."""
+
+    @property
+    def signal(self) -> Aborted:
+        """Like `aborted`, without recording that the handler has read it."""
+        return self._aborted
+
+    @property
+    def suspension(self) -> session_pb2.Suspension | None:
+        """The question and the state, if the handler has called `suspend`."""
+        return self._suspension
+
+    @property
+    def reported_cost(self) -> int | None:
+        return self._cost
+
+    def end(self) -> bool:
+        """Refuses further sub-tasks and writes. Returns whether `finish` would block."""
+        is_writing = self._output.end() is not None
+        is_publishing = self._subtasks is not None and self._subtasks.end()
+        return is_writing or is_publishing
+
+    def finish(self) -> None:
+        """Waits until the task may be settled. Raises if any output or state is not stored."""
+        try:
+            self._output.finish()
+        finally:
+            if self._subtasks:
+                self._subtasks.finish()

@@ -1,0 +1,159 @@
+"""Writes the output, the saved state and the slot changes of one lease."""
+
+from collections import deque
+from concurrent.futures import CancelledError
+from dataclasses import dataclass, field
+
+import grpc
+
+from agenthub._base.abort import Aborted
+from agenthub._base.errors import HubError, PermanentError
+from agenthub._base.event_loops import running_loop
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._connection.send_queue import Item
+from agenthub._connection.session import Session
+from agenthub.v1 import session_pb2, task_pb2
+
+# The size at which a write takes no more chunks: half the smallest frame limit that a broker can have.
+WRITE_BYTES = 32 * 1024
+# What protobuf adds to each chunk of a write, at most.
+CHUNK_OVERHEAD_BYTES = 4
+# How many writes may be unacknowledged before the handler has to wait.
+MAX_PENDING_WRITES = 4
+
+READY: HubFuture[None] = running_future()
+READY.set_result(None)
+
+
+@dataclass
+class PendingWrite:
+    """A write that is being filled, waits for its turn, or is in flight."""
+
+    write: session_pb2.Write
+    size: int = 0
+    # Set once the write is in flight.
+    item: Item | None = None
+    acknowledged: HubFuture[None] = field(default_factory=running_future)
+
+
+class Output:
+    """Keeps one write in flight; what is added meanwhile forms the next ones. The lock of the session guards its state."""
+
+    def __init__(self, session: Session, lease: bytes, aborted: Aborted) -> None:
+        self._session = session
+        self._lease = lease
+        self._aborted = aborted
+        # The first write is in flight.
+        self._pending: deque[PendingWrite] = deque()
+        self._writes = 0
+        self.has_ended = False
+        # Why some output is not stored.
+        self._error: Exception | None = None
+
+    def emit(self, chunk: task_pb2.Content) -> HubFuture[None]:
+        """Adds a chunk. The future is done when there is room for more."""
+        self._session.link.check_process()
+        with self._session.lock:
+            self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
+            is_full = len(self._pending) > MAX_PENDING_WRITES
+            future = self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
+        return wait_unless_on_loop(future)
+
+    def save(self, state: task_pb2.Content) -> HubFuture[None]:
+        """Adds a state. The future is done when the state and all earlier chunks are durable."""
+        self._session.link.check_process()
+        with self._session.lock:
+            pending = self._add(session_pb2.Write(state=state), state.ByteSize())
+        return wait_unless_on_loop(pending.acknowledged)
+
+    def change_slot(self, change: session_pb2.SlotChange) -> HubFuture[None]:
+        """Adds a slot change, which replaces an unsent one. The future is done when it is acknowledged or has failed.
+
+        Called with the lock held. A handler that has ended may still release its slot.
+        """
+        return READY if self._error else self._append(session_pb2.Write(slot=change), 0).acknowledged
+
+    def end(self) -> HubFuture[None] | None:
+        """Refuses further writes. Returns the future of the last one, if that is still pending."""
+        with self._session.lock:
+            self.has_ended = True
+            # A settlement needs no slot.
+            self._withdraw_acquire()
+            return self._pending[-1].acknowledged if self._pending else None
+
+    def finish(self) -> None:
+        """Refuses further writes, and waits for the pending ones. Raises if any output or state is not stored."""
+        if last := self.end():
+            last.result()
+        if self._error:
+            raise self._error
+
+    def _withdraw_acquire(self) -> None:
+        """Turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse.
+
+        The write can't be dropped, because output may share it or follow it. The broker may store either version.
+        """
+        for pending in self._pending:
+            if pending.write.slot == session_pb2.SLOT_CHANGE_ACQUIRE:
+                pending.write.slot = session_pb2.SLOT_CHANGE_RELEASE
+                if pending.item:
+                    pending.item.data = pending.write.SerializeToString()
+
+    def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
+        if self.has_ended:
+            raise RuntimeError("the handler has ended, so its task takes no more output or state")
+        return self._append(part, size)
+
+    def _append(self, part: session_pb2.Write, size: int) -> PendingWrite:
+        if not self._writes:
+            self._aborted.on_set(self._abort)
+        if self._error:
+            raise self._error
+        size += CHUNK_OVERHEAD_BYTES
+        if len(self._pending) < 2 or self._pending[-1].size + size > WRITE_BYTES:
+            self._writes += 1
+            self._pending.append(PendingWrite(session_pb2.Write(lease=self._lease, number=self._writes)))
+        pending = self._pending[-1]
+        if part.HasField("state"):
+            pending.write.ClearField("state")
+        pending.write.MergeFrom(part)
+        pending.size += size
+        if len(self._pending) == 1:
+            self._send()
+        return pending
+
+    def _send(self) -> None:
+        first = self._pending[0]
+        first.item = Item("write", first.write.SerializeToString(), self._answered, feature="output and saved state")
+        self._session.send_reliably(first.item)
+
+    def _answered(self, item: Item) -> None:
+        if self._error:
+            return
+        if isinstance(item.error, HubError) and item.error.code == grpc.StatusCode.ABORTED:
+            self._session.abort([self._lease])
+            self._abort()
+        elif item.error:
+            self._fail(PermanentError(str(item.error)))
+        else:
+            stored = self._pending.popleft()
+            if self._pending:
+                self._send()
+            # Last, because a callback of the future may add a write.
+            stored.acknowledged.set_result(None)
+
+    def _abort(self) -> None:
+        with self._session.lock:
+            self._fail(CancelledError("the task was aborted"))
+
+    def _fail(self, error: Exception) -> None:
+        self._error = self._error or error
+        while self._pending:
+            self._pending.popleft().acknowledged.set_exception(self._error)
+
+
+def wait_unless_on_loop(future: HubFuture[None]) -> HubFuture[None]:
+    """Blocks a thread until the future is done. A coroutine has to await the future instead."""
+    if not running_loop():
+        future.result()
+    return future

@@ -1,0 +1,122 @@
+"""Turns what a handler has returned or raised into the settlement of its task."""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+
+import grpc
+
+from agenthub._base.abort import Aborted
+from agenthub._base.errors import UPLOAD_HINT, HubError, PermanentError
+from agenthub._base.logs import log
+from agenthub._connection.link import Link
+from agenthub._connection.session import Session
+from agenthub._connection.transfers import Transfer
+from agenthub._payloads.upload import Upload
+from agenthub._tasks.failures import classify, describe, is_suspension, stack_of
+from agenthub._tasks.tracing import Span
+from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
+from agenthub._workers.job import RunningJob
+from agenthub.v1 import session_pb2
+
+HandlerTask = asyncio.Task[object]
+
+
+def settlement_of(
+    session: Session,
+    mailbox: str,
+    delivery: session_pb2.Delivery,
+    job: RunningJob,
+    span: Span,
+    outcome: Callable[[], object],
+    ended: HandlerTask | None,
+) -> session_pb2.Settlement:
+    """The settlement for what `outcome` returns or raises. On an event loop, `ended` has run the handler."""
+    settlement = session_pb2.Settlement(lease=delivery.lease)
+    try:
+        value = with_stored_output(outcome, job)
+        if (suspension := job.suspension) is not None:
+            if job.signal.is_set():
+                raise CancelledError("the task was aborted")
+            settlement.released.suspension.CopyFrom(suspension)
+        elif upload := upload_of(value):
+            settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, span.headers()))
+        else:
+            fill_result(settlement.completed, value, span.headers(), session.link.limits.task_bytes)
+    except BaseException as error:  # Also after the handler's `sys.exit()`, the task must be settled.
+        span.end(error)
+        if ended and is_interrupt(error, ended):
+            raise
+        return failure_settlement(session, delivery, job, error)
+    span.end()
+    return settlement
+
+
+def has_returned_upload(ended: HandlerTask) -> bool:
+    return not ended.cancelled() and ended.exception() is None and needs_upload(ended.result())
+
+
+def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object:
+    """Returns when the handler has returned or suspended its task, and its output and sub-tasks are stored."""
+    try:
+        return outcome()
+    except BaseException as error:
+        if job.suspension is None or not is_suspension(error):
+            raise
+        return None
+    finally:
+        # Missing output overrides any other outcome.
+        job.finish()
+
+
+def fill_result(completed: session_pb2.Completed, value: object, headers: dict[str, str], limit: int) -> None:
+    payload, content_type = encode_result(value)
+    size = len(payload) + len(content_type) + sum(len(name) + len(text) for name, text in headers.items())
+    if size > limit:
+        raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; {UPLOAD_HINT}")
+    completed.SetInParent()
+    completed.payload, completed.content_type = payload, content_type
+    if headers:
+        completed.headers.update(headers)
+
+
+def upload_result(
+    link: Link, mailbox: str, upload: Upload, aborted: Aborted, headers: dict[str, str]
+) -> session_pb2.Completed:
+    try:
+        ref = Transfer(link, aborted.is_set).upload(upload, mailbox, is_result=True)
+    except HubError as error:
+        if error.limit == "limits.payloadBytes" or error.code == grpc.StatusCode.FAILED_PRECONDITION:
+            raise PermanentError(str(error)) from None
+        raise
+    return session_pb2.Completed(payload_ref=ref, content_type=upload.content_type, headers=headers)
+
+
+def failure_settlement(
+    session: Session, delivery: session_pb2.Delivery, job: RunningJob, error: BaseException
+) -> session_pb2.Settlement:
+    settlement = session_pb2.Settlement(lease=delivery.lease)
+    delivered = job.task, job.state, *job.inputs
+    verdict = classify(error, [each.unreadable for each in delivered if each and each.unreadable])
+    if not verdict.retry_later_ms:
+        settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
+        settlement.failed.retryable = not verdict.permanent
+        if session.failure_counts(settlement):
+            log.warning(
+                "task %s for %s has failed in attempt %d",
+                job.signal.task_id,
+                job.task.to,
+                delivery.attempt,
+                exc_info=error,
+            )
+    elif delivery.HasField("task"):
+        settlement.released.after_ms = verdict.retry_later_ms
+        settlement.released.hold_mailbox = verdict.hold_mailbox
+    else:  # A result is failed instead of released, because its backoff grows with the attempts.
+        settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
+    return settlement
+
+
+def is_interrupt(error: BaseException, ended: HandlerTask) -> bool:
+    """Whether the error ends the program and is not the handler's: a signal handler has raised it on the loop."""
+    return isinstance(error, (SystemExit, KeyboardInterrupt)) and (ended.cancelled() or error is not ended.exception())

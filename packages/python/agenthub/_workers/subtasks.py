@@ -1,0 +1,188 @@
+"""Creates the sub-tasks of one delivery."""
+
+from collections.abc import Iterator
+from concurrent.futures import CancelledError, Future
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from agenthub._base.abort import Aborted, current_abort
+from agenthub._base.futures import HubFuture, on_done
+from agenthub._base.logs import log
+from agenthub._payloads.upload import Upload
+from agenthub._requests.publishing import PublishAck, PublishFuture
+from agenthub._requests.questions import OnQuestion
+from agenthub._requests.request import OnProgress, ProgressCallback, Request
+from agenthub._requests.sender import Sender
+from agenthub._requests.task_upload import TaskUpload, copy_outcome
+from agenthub._tasks.tracing import Span
+from agenthub._workers.output import READY
+from agenthub._workers.slot import Slot
+from agenthub._workers.subtask_ids import SubtaskIds
+from agenthub._workers.subtask_request import SubtaskRequest
+from agenthub.v1 import session_pb2, task_pb2
+
+HANDLER_ENDED = "the handler has ended, so its task takes no more sub-tasks"
+
+
+class Subtasks:
+    """The sub-tasks of a running handler. The lock of the session guards its state."""
+
+    def __init__(
+        self, sender: Sender, delivery: session_pb2.Delivery, aborted: Aborted, slot: Slot, span: Span
+    ) -> None:
+        self._sender = sender
+        self._lock = sender.session.lock
+        self._parent = task_pb2.TaskParent(mailbox=delivery.task.to, id=delivery.task.id)
+        self._ids = SubtaskIds(delivery)
+        self._aborted = aborted
+        self._slot = slot
+        self._span = span
+        self._is_retry = delivery.attempt > 1
+        # In a retry: whether each sub-task existed before this attempt, by id.
+        self._existed: dict[str, bool] = {}
+        self._requests: set[Request] = set()
+        self._unanswered_publishes = 0
+        self._has_ended = False
+        aborted.on_set(self._abort)
+
+    def request(
+        self,
+        child: task_pb2.Task,
+        payload: object,
+        key: str,
+        on_progress: OnProgress | None,
+        on_question: OnQuestion | None,
+    ) -> Request:
+        """Publishes the child, and gives up the slot until the request has ended."""
+        threads = self._sender.threads
+        with self._sending(child, payload, key) as upload:
+            callback = None if on_progress is None else ProgressCallback(on_progress, threads)
+            existed_before = partial(self._existed_before, child) if self._is_retry else None
+            request = SubtaskRequest(self._slot, self._lock, threads, callback, existed_before)
+            stoppable = upload and replace(upload, is_cancelled=lambda: request.done() or self._aborted.is_set())
+            self._hold_settlement(self._sender.request_subtask(child, request, on_question, stoppable))
+            with self._lock:
+                request.begin_wait()
+                self._requests.add(request)
+                on_done(request, lambda _: self._requests.discard(request))
+                # Another thread may have ended the handler in the meantime.
+                if self._has_ended:
+                    request.cancel()
+        return request
+
+    def publish(self, child: task_pb2.Task, payload: object, key: str) -> HubFuture[PublishAck]:
+        """Publishes the child, and gives up the slot only while a refusal is retried."""
+        publisher = self._sender.publisher
+        if child.keep_result:
+            # The broker keeps a result only for a requester.
+            child.requester = child.requester or self._sender.agent
+        with self._sending(child, payload, key) as upload:
+            ack = upload.then(partial(self._publish, child)) if upload else self._publish(child)
+            self._hold_settlement(ack)
+        if self._is_retry:
+            on_done(ack, partial(self._published, child))
+        return publisher.guard(ack, child)
+
+    def end(self) -> bool:
+        """Refuses further sub-tasks, and ends the pending requests. Returns whether `finish` would block."""
+        with self._lock:
+            self._has_ended = True
+            self._slot.close()
+            requests = self._requests.copy()
+        for request in requests:
+            # The result is kept, so this does not cancel the sub-task.
+            request.cancel()
+        return self._unanswered_publishes > 0
+
+    def finish(self) -> None:
+        """Like `end`, but waits for the answers to all publishes: the broker refuses the children of a settled task."""
+        self.end()
+        with self._lock:
+            self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
+
+    @contextmanager
+    def _sending(self, child: task_pb2.Task, payload: object, key: str) -> Iterator[TaskUpload | None]:
+        """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread.
+
+        The id of a child with an Upload derives from its checksum, so the upload that the block gets assigns it.
+        """
+        upload = None
+        if isinstance(payload, Upload):
+            sender, assign_id = self._sender, partial(self._assign_id, child, key)
+            upload = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, assign_id)
+        with self._lock:
+            if self._has_ended:
+                raise RuntimeError(HANDLER_ENDED)
+            if self._aborted.is_set():
+                raise CancelledError("the task was aborted")
+            if not upload:
+                self._assign_id(child, key)
+            self._unanswered_publishes += 1
+        child.parent.MergeFrom(self._parent)
+        # In the handler's own context, a span that the handler has started stays current.
+        traced = nullcontext() if current_abort.get() is self._aborted else self._span.activate()
+        token = current_abort.set(self._aborted)
+        try:
+            with traced:
+                yield upload
+        finally:
+            current_abort.reset(token)
+            self._count_publishes(-1)
+
+    def _assign_id(self, child: task_pb2.Task, key: str) -> None:
+        with self._lock:
+            child.id = self._ids.next(child, key)
+            conflicts = key and self._ids.conflicts(child)
+        if conflicts:
+            log.warning(
+                "two different sub-tasks of task %s for %s have the same key %s, so the second gets the result of the "
+                "first: give each its own key",
+                self._parent.id,
+                child.to,
+                repr(key),
+            )
+
+    def _publish(self, child: task_pb2.Task) -> HubFuture[PublishAck]:
+        """After a temporary refusal, the future is done only when the handler has a slot again."""
+        future = PublishFuture(self._sender.session.link)
+        was_refused = False
+
+        def refused() -> None:
+            # The tasks that fill the mailbox may need this handler's slot.
+            nonlocal was_refused
+            was_refused = True
+            self._slot.wait_for_room(future)
+
+        def answered(ack: Future[PublishAck]) -> None:
+            with self._lock:
+                may_continue = self._slot.end_wait(future) if was_refused else READY
+            on_done(may_continue, lambda _: copy_outcome(future, ack))
+
+        ack = self._sender.publisher.publish(child, on_retry=refused)
+        on_done(ack, answered)
+        return future
+
+    def _published(self, child: task_pb2.Task, ack: Future[PublishAck]) -> None:
+        if not ack.exception():
+            self._existed_before(child, ack.result().duplicate)
+
+    def _existed_before(self, child: task_pb2.Task, duplicate: bool | None) -> bool:
+        """Whether an earlier attempt has created the child. Called for each of its acks, of which the first decides."""
+        return self._existed.setdefault(child.id, duplicate is True)
+
+    def _hold_settlement(self, published: HubFuture[Any]) -> None:
+        self._count_publishes(1)
+        on_done(published, lambda _: self._count_publishes(-1))
+
+    def _count_publishes(self, change: int) -> None:
+        with self._lock:
+            self._unanswered_publishes += change
+            if self._has_ended:
+                self._lock.notify_all()
+
+    def _abort(self) -> None:
+        with self._lock:
+            self._slot.close()
+            self._lock.notify_all()
