@@ -27,7 +27,7 @@ import type { Intake, TaskTraces } from './ingress/tracing.ts';
 import { KeyMigration } from './key-migration.ts';
 import { LayoutFollower } from './layout.ts';
 import { MaintenanceScheduler } from './maintenance-scheduler.ts';
-import { FanOutPacer } from './owner/broadcasts/fan-out-pacer.ts';
+import { FanOutPacer } from './owner/tasks/fan-out-pacer.ts';
 import { NamespaceScheduler } from './owner/delivery/namespace-scheduler.ts';
 import { PoisonDetector } from './owner/delivery/poison-detector.ts';
 import type { CompactionPolicy } from './owner/log/compactor.ts';
@@ -318,7 +318,10 @@ export class Broker {
         this.sessions.forget(session);
         session.replaced(by);
         // The session may have ended at the other broker before that broker reported it here. Let its leases expire.
-        if (!this.sessions.get(id) && this.owners.some(({ leaseTable }) => leaseTable.heldBy(id).length > 0))
+        if (
+          !this.sessions.get(id) &&
+          this.owners.some(({ queues }) => queues.leaseTable.heldBy(id).length > 0)
+        )
           this.sessions.lose(id);
       },
     });
@@ -412,7 +415,7 @@ export class Broker {
     this.shards.sync();
     for (const session of this.sessions.values()) session.rebind();
     // The other owners scan when they start delivering.
-    for (const owner of this.owners) if (owner.isDelivering) owner.migrator.scanAll();
+    for (const owner of this.owners) if (owner.isDelivering) owner.tasks.migrator.scanAll();
     this.keyMigration.layoutChanged();
     this.becomeReady();
   }
@@ -446,7 +449,7 @@ export class Broker {
     this.binder.shardServed(owner);
     this.sharedLimits.shardServed(owner);
     this.sessions.beginRecovery(owner.state.sessions.values());
-    owner.dispatcher.pause(this.paused);
+    owner.delivery.dispatcher.pause(this.paused);
     const { refreshThrottles = (done) => done() } = this.options;
     let awaited = 2;
     const deliverWhenReady = (): void => {
@@ -484,14 +487,14 @@ export class Broker {
     this.enter('ready');
     this.cluster.drain(false);
     this.paused = false;
-    for (const owner of this.owners) owner.dispatcher.pause(false);
+    for (const owner of this.owners) owner.delivery.dispatcher.pause(false);
     // Clients that were told to drain no longer publish on their connections, so make them reconnect.
     for (const session of this.sessions.values()) session.goAway('the drain was cancelled', 0, false, '');
   }
 
   /** Tries again to deliver waiting tasks, after something outside the shards has changed. */
   redispatch(): void {
-    for (const owner of this.owners) owner.dispatcher.pollAll();
+    for (const owner of this.owners) owner.delivery.dispatcher.pollAll();
   }
 
   /**
@@ -548,12 +551,12 @@ export class Broker {
   /** Stops all deliveries. */
   pause(): void {
     this.paused = true;
-    for (const owner of this.owners) owner.dispatcher.pause(true);
+    for (const owner of this.owners) owner.delivery.dispatcher.pause(true);
   }
 
   /** Number of leases that sessions hold. */
   leases(): number {
-    return this.owners.reduce((sum, owner) => sum + owner.leaseTable.count(), 0);
+    return this.owners.reduce((sum, owner) => sum + owner.queues.leaseTable.count(), 0);
   }
 
   /** The bytes that wait for the log, or to be offloaded. Publishers are slowed down while there are many. */
@@ -563,7 +566,7 @@ export class Broker {
 
   /** Whether nothing waits to be written to the log. */
   get settled(): boolean {
-    return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.journal.idle);
+    return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.log.journal.idle);
   }
 
   /** Stops at once. Acknowledged data is in the log; everything else is lost. */

@@ -73,7 +73,7 @@ export class KeyMigration {
     this.stop();
     for (const [shard, { hashes }] of this.byShard) this.byShard.set(shard, { hashes });
     this.unknownUntil = clock.elapsed() + MAX_UNKNOWN_MS;
-    for (const { keyScheduler } of this.shards.owners) keyScheduler.rulesChanged();
+    for (const { queues } of this.shards.owners) queues.keyScheduler.rulesChanged();
     this.poll();
   }
 
@@ -116,14 +116,15 @@ export class KeyMigration {
     }
     this.moving = new Set(this.byShard.values().flatMap(({ hashes }) => hashes));
     if (isKnown || clock.elapsed() >= (this.unknownUntil ?? 0)) this.unknownUntil = undefined;
-    for (const { keyScheduler } of this.shards.owners) keyScheduler.movesChanged();
+    for (const { queues } of this.shards.owners) queues.keyScheduler.movesChanged();
     if (this.unknownUntil !== undefined) this.timer = clock.after(FIRST_POLL_MS, () => this.poll());
     else if (this.moving.size > 0) this.timer = clock.after(POLL_MS, () => this.poll());
   }
 
   /** The report is complete when the tasks that have left the shard are in the logs of their new shards. */
   private report(version: number, owner: Owner, done: Done<Report>): void {
-    const { readBarrier, migrator } = owner;
+    const { readBarrier } = owner.log;
+    const { migrator } = owner.tasks;
     readBarrier.waitForEnd((error) => {
       if (error) return done(error, undefined);
       const isComplete = this.shardMap.layout.rules.version >= version && owner.isDelivering;

@@ -111,7 +111,7 @@ export class MaintenanceScheduler {
       if (taken > limit * (1 - RESERVED_SHARE)) compactor.reclaim();
       if (!this.blocked.has(owner.shard) || this.deliveryBlocked(owner.shard)) continue;
       this.blocked.delete(owner.shard);
-      owner.dispatcher.pollAll();
+      owner.delivery.dispatcher.pollAll();
     }
   }
 }

@@ -93,7 +93,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     shardsUnowned: () => unowned(broker),
     shardsTotal: () => broker.shards.count,
     shardQueued: () => broker.owners.map(({ shard, state }) => [String(shard), state.tasks.count] as const),
-    shardArrivals: () => broker.owners.map(({ shard, arrivals }) => [String(shard), arrivals] as const),
+    shardArrivals: () => broker.owners.map(({ shard, tasks }) => [String(shard), tasks.arrivals] as const),
     members: () => cluster.members().length,
     clockSkew: () => cluster.clockSkewMs() / 1000,
     links: () => broker.openLinks,

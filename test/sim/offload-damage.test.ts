@@ -42,7 +42,7 @@ test('a former owner does not report a pack as damaged that its successor has de
   const { blobs } = cluster.log;
   const read = jest.spyOn(blobs, 'read').mockImplementationOnce(() => {});
   const loaded = jest.fn();
-  owner.contents.loadBody(slot, loaded);
+  owner.offload.contents.loadBody(slot, loaded);
   broker.cluster.move(owner.shard, broker === cluster.brokers[0]!.broker ? 'b2' : 'b1', () => {});
   cluster.clock.advance(1000);
   send(ATTACH);

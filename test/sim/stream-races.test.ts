@@ -37,13 +37,13 @@ test('an input is not refused because of a cancellation that a failover could st
   const [only] = cluster.start('b1');
   suspend(cluster, only!);
   const { broker } = only!;
-  const { state, transitions } = broker.servedHere(MAILBOX);
+  const { state, tasks } = broker.servedHere(MAILBOX);
   const [slot] = state.tasks.slots();
   // The cancellation stays uncommitted until the log accepts appends again.
   const held: (() => void)[] = [];
   const append = cluster.log.append.bind(cluster.log);
   cluster.log.append = (...args) => void held.push(() => append(...args));
-  transitions.cancel(slot!, '', cluster.clock.now());
+  tasks.transitions.cancel(slot!, '', cluster.clock.now());
   const refusals: unknown[] = [];
   const input = create(SendInputRequestSchema, { mailbox: MAILBOX, taskId: ID, content: textContent('so') });
   broker.inputs.send(input, (error) => refusals.push(error?.code));
@@ -142,8 +142,8 @@ test('the unstored record of a migrating dead letter does not replace the record
   const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: 8 }];
   broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
   cluster.clock.advance(1000);
-  for (const { state, transitions } of broker.owners)
-    for (const slot of state.deadLetters.keys()) transitions.redrive(slot, cluster.clock.now());
+  for (const { state, tasks } of broker.owners)
+    for (const slot of state.deadLetters.keys()) tasks.transitions.redrive(slot, cluster.clock.now());
   cluster.until(() => worker.deliveries.length === 2);
   const verdict = { case: 'completed', value: { payload: Buffer.from('done') } } as const;
   worker.send({ settle: [{ batch: 4n, settlements: [{ lease: worker.deliveries[1]!.lease, verdict }] }] });

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts';
 import { LEASE_LOST } from '../../broker/owner/delivery/consumer.ts';
-import type { Deliveries } from '../../broker/owner/delivery/lease-table.ts';
+import type { Deliveries } from '../../broker/owner/queues/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { HubError } from '../../std/errors.ts';
@@ -98,7 +98,7 @@ export class SessionLeases {
     const { session, broker } = this.options;
     const { shards, relay } = broker;
     const byShard = Array.from({ length: shards.count }, (_, shard) =>
-      shards.owner(shard)?.leaseTable.deliveriesTo(session.session),
+      shards.owner(shard)?.queues.leaseTable.deliveriesTo(session.session),
     );
     this.snapshot = { byShard, after: relay.now };
     return true;

@@ -491,7 +491,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     try {
       const { lease } = this.leases;
       const owner = this.leases.unmask(extend.lease);
-      if (owner) owner.leaseTable.extend(lease, this.session, extend.runMs);
+      if (owner) owner.queues.leaseTable.extend(lease, this.session, extend.runMs);
       else this.broker.relay.extend(this.session, lease, extend.runMs);
     } catch {
       this.sendAbort(extend.lease, 'the lease has ended');

@@ -152,7 +152,10 @@ export class TaskList {
       if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
       if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
       if (states.size > 0 && !states.has(stateOf(owner, slot, now))) return false;
-      if (request.deadLetterGroup !== '' && owner.deadLetterIndex.keyOf(slot) !== request.deadLetterGroup)
+      if (
+        request.deadLetterGroup !== '' &&
+        owner.tasks.deadLetterIndex.keyOf(slot) !== request.deadLetterGroup
+      )
         return false;
       if (request.contextId !== '' && fieldsOf(owner.state, slot).contextId !== request.contextId)
         return false;

@@ -119,7 +119,7 @@ export class UnfinishedTasks {
     // The name of a partition would not find the task after it has ended.
     view.mailbox = addresseeOf(owner.state, slot);
     if (view.state === TaskState.RUNNING)
-      view.waitsFor = owner.leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK;
+      view.waitsFor = owner.queues.leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK;
     if (view.progress) view.progress = { ...view.progress, payload: new Uint8Array(0) };
     const task = view.task!;
     const payloadBytes = offloadedPayloadBytes(owner.state, slot) || task.payload.length;

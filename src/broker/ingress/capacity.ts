@@ -120,7 +120,7 @@ export class CapacityTracker {
   recordsFull(shard: number, mailbox: string): HubError | undefined {
     const owner = this.options.shards.owner(shard);
     const namespace = namespaceOf(mailbox);
-    if (owner) return owner.quota.recordsFull(namespace);
+    if (owner) return owner.streams.quota.recordsFull(namespace);
     return (
       (this.reportedFull(shard, RECORDS) ?? this.reportedFull(shard, `${RECORDS} ${namespace}`)) &&
       historyBehind()
@@ -131,7 +131,7 @@ export class CapacityTracker {
   recipients(shard: number, namespace: string): number {
     const { shards, cluster } = this.options;
     const owner = shards.owner(shard);
-    if (owner) return owner.audience.size(namespace);
+    if (owner) return owner.queues.audience.size(namespace);
     const claim = cluster.claim(shard);
     const loadReport = claim && cluster.loadReport(claim.broker);
     if (namespace === DEFAULT_NAMESPACE) return loadReport?.recipients.find(([of]) => of === shard)?.[1] ?? 0;
@@ -148,18 +148,18 @@ export class CapacityTracker {
     const counts: (readonly [number, number])[] = [];
     const recipientsOf: (readonly [number, string, number])[] = [];
     for (const owner of this.options.shards.owners) {
-      for (const namespace of owner.audience.namespaces) {
-        const count = owner.audience.size(namespace);
+      for (const namespace of owner.queues.audience.namespaces) {
+        const count = owner.queues.audience.size(namespace);
         if (namespace === DEFAULT_NAMESPACE) counts.push([owner.shard, count]);
         else if (recipientsOf.length < MAX_REPORTED_RECIPIENTS)
           recipientsOf.push([owner.shard, namespace, count]);
       }
       const shardFull = this.logFull(owner.shard, 0) ?? this.options.memory.exceeded();
       if (shardFull?.limit !== undefined) full.push([owner.shard, '', shardFull.limit]);
-      const recordsLimit = owner.quota.recordsFull()?.limit;
+      const recordsLimit = owner.streams.quota.recordsFull()?.limit;
       if (recordsLimit !== undefined) full.push([owner.shard, RECORDS, recordsLimit]);
       for (const namespace of recordsLimit === undefined ? owner.state.records.byNamespace.keys() : []) {
-        const reached = owner.quota.recordsFull(namespace)?.limit;
+        const reached = owner.streams.quota.recordsFull(namespace)?.limit;
         if (reached !== undefined) full.push([owner.shard, `${RECORDS} ${namespace}`, reached]);
       }
       for (const [mailbox] of this.nearLimit(owner)) {

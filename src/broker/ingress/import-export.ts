@@ -30,8 +30,6 @@ import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Done } from '../../std/done.ts';
-import type { LeaseTable } from '../owner/delivery/lease-table.ts';
-import type { TaskContents } from '../owner/offload/task-contents.ts';
 import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
@@ -41,6 +39,7 @@ import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { payloadRefIn } from '../../wire/native/payload-ref.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
+import type { OwnerView } from '../owner/view.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
@@ -51,12 +50,6 @@ export interface ImportedEntry {
   readonly mailbox: string;
   readonly type: string;
   readonly entry: Uint8Array;
-}
-
-interface ExportingOwner {
-  readonly state: ShardState;
-  readonly contents: TaskContents;
-  readonly leaseTable: LeaseTable;
 }
 
 /** Where and when a task is exported. */
@@ -71,12 +64,13 @@ export interface ExportSource {
  * synchronously. The error is `corrupt`, with the name of the task, if it is damaged.
  */
 export function exportTask(
-  owner: ExportingOwner,
+  owner: OwnerView,
   slot: number,
   source: ExportSource,
   done: Done<ImportedTask>,
 ): void {
-  const { state, contents } = owner;
+  const { state } = owner;
+  const { contents } = owner.offload;
   const task = exportFields(owner, slot, source);
   const kind = state.tasks.kind[slot] === Kind.result ? 'result' : 'task';
   const { id } = fieldsOf(state, slot);
@@ -111,7 +105,7 @@ export function damaged(what: string, id: string, mailbox: string, cause: HubErr
 
 /** The fields that are always in memory. */
 function exportFields(
-  { state, leaseTable }: ExportingOwner,
+  { state, queues }: OwnerView,
   slot: number,
   { generation, now }: ExportSource,
 ): ImportedTask {
@@ -121,7 +115,7 @@ function exportFields(
   const isResult = tasks.kind[slot] === Kind.result;
   const { flags, attempts, accepted, notBefore, deadline, deadLetter } = snapshotOf(state, slot);
   // The export requeues a running task, so its retention time starts again. A lost task may lack that time.
-  const isRequeued = leaseTable.isHeld(slot) || (flags & Flag.lost && notBefore === 0);
+  const isRequeued = queues.leaseTable.isHeld(slot) || (flags & Flag.lost && notBefore === 0);
   const name = mailboxes.name(tasks.mailbox[slot]!);
   const failure = readFailure(deadLetter?.error ?? '');
   return create(ImportedTaskSchema, {
@@ -129,7 +123,7 @@ function exportFields(
     resultId: isResult ? `${generation}/${entryHash(record, offset).join('-')}` : '',
     sessionId: flags & Flag.shared ? '' : originOf(state, slot),
     attempts,
-    started: leaseTable.delivery(slot) > 0,
+    started: queues.leaseTable.delivery(slot) > 0,
     acceptedAtMs: milliseconds(accepted),
     notBeforeMs: milliseconds(isRequeued ? now : notBefore),
     deadlineMs: flags & Flag.deadline ? milliseconds(deadline) : 0n,

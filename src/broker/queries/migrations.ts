@@ -140,8 +140,8 @@ export class Migrations {
   }
 
   private movingIn(owner: Owner, mailbox: string): number {
-    if (!owner.migrator.isBusy)
-      return owner.migrator.heldBack().length > 0 ? Moving.otherMailboxes : Moving.nothing;
+    if (!owner.tasks.migrator.isBusy)
+      return owner.tasks.migrator.heldBack().length > 0 ? Moving.otherMailboxes : Moving.nothing;
     if (mailbox === '') return Moving.theMailbox;
     const base = baseOf(mailbox);
     const holds = (name: string): boolean =>

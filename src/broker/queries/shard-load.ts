@@ -68,18 +68,20 @@ export class ShardLoad {
 
   /** The queued tasks that may be delivered now. */
   ready(id: number): number {
-    return this.owner.ready.count(id);
+    return this.owner.queues.ready.count(id);
   }
 
   /** The ready tasks, and those that wait only for their serial key. */
   due(id: number): number {
-    return this.ready(id) + this.owner.ready.blockedCount(id);
+    return this.ready(id) + this.owner.queues.ready.blockedCount(id);
   }
 
   /** The due tasks, if the mailbox has neither a worker nor a listener. Results normally wait, and don't count. */
   unserved(id: number): number {
     const due = this.due(id);
-    return due > 0 && this.mailboxes.isForTasks(id) && !this.owner.subscriptions.attachedTo(id) ? due : 0;
+    return due > 0 && this.mailboxes.isForTasks(id) && !this.owner.queues.subscriptions.attachedTo(id)
+      ? due
+      : 0;
   }
 
   /**
@@ -87,7 +89,7 @@ export class ShardLoad {
    * `undefined` if there is none.
    */
   oldestMs(id: number, now: number): number | undefined {
-    if (!this.#holdsEnded(id)) return ageOf(this.owner.ready.oldest(id), now);
+    if (!this.#holdsEnded(id)) return ageOf(this.owner.queues.ready.oldest(id), now);
     return ageOf((this.#oldestEnds ??= oldestEnds(this.owner.state))[id]!, now);
   }
 
@@ -98,7 +100,7 @@ export class ShardLoad {
 
   /** The number of workers that are attached to the mailbox. */
   workers(id: number): number {
-    const { subscriptions } = this.owner;
+    const { subscriptions } = this.owner.queues;
     return subscriptions.hasWorkers(id) ? subscriptions.workers(id).length : 0;
   }
 
@@ -114,7 +116,8 @@ export class ShardLoad {
 
   /** What the demand of the mailbox is computed from. */
   forDemand(id: number, throttles: Throttles): PartitionLoad {
-    const { ready, state, throttling } = this.owner;
+    const { ready, throttling } = this.owner.queues;
+    const { state } = this.owner;
     const name = this.mailboxes.name(id);
     const { paused = false, limits = [] } = throttles.of(name) ?? {};
     const gate = throttling.existingGate(name);
@@ -191,7 +194,7 @@ interface Corrections {
   inTransit: number;
 }
 
-function pendingCorrections({ state: { tasks }, uncommitted }: Owner): Map<number, Corrections> {
+function pendingCorrections({ state: { tasks }, log: { uncommitted } }: Owner): Map<number, Corrections> {
   const byMailbox = new Map<number, Corrections>();
   const end = Math.min(tasks.end, uncommitted.transition.length);
   for (let slot = 0; slot < end; slot++) {

@@ -187,7 +187,7 @@ export class RemoteGateway implements GatewayVisitor {
     const remote = this.remote(ref);
     if (!remote) return;
     try {
-      this.owner(lease.shard).leaseTable.extend(lease, remote.session, runMs);
+      this.owner(lease.shard).queues.leaseTable.extend(lease, remote.session, runMs);
     } catch (error) {
       if (toHubError(error).code !== 'unavailable') remote.abort(lease, 'the lease has ended');
     }

@@ -108,12 +108,12 @@ export class Binder {
   /**
    * Call when a local owner has stopped serving. Passes its attachments and leases to the relay, for the next owner.
    */
-  shardReleased({ shard, leaseTable }: Owner): void {
+  shardReleased({ shard, queues }: Owner): void {
     for (const [session, binding] of this.bindingsIn(shard)) {
       binding.consumers = [];
       this.relay.attach(binding, session);
     }
-    for (const lease of leaseTable.reachableLeases()) {
+    for (const lease of queues.leaseTable.reachableLeases()) {
       const session = this.sessions.getLocal(lease.sink.session);
       // If the session was at another broker meanwhile and has returned, its client's later report counts.
       if (session && session === lease.sink)

@@ -61,14 +61,14 @@ export class ProgressFanout {
 
   /** Publishes a worker's progress report. Throws HubError if the worker does not hold the lease. */
   report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
-    const slot = owner.leaseTable.slotOfHeld(lease, session);
+    const slot = owner.queues.leaseTable.slotOfHeld(lease, session);
     const fields = fieldsOf(owner.state, slot);
     this.publish(
       {
         taskId: fields.id,
         to: addresseeOf(owner.state, slot),
         requester: fields.requester,
-        executor: owner.leaseTable.executor(slot),
+        executor: owner.queues.leaseTable.executor(slot),
         percent: Math.min(update.percent, 100),
         message: update.message,
         payload: update.payload,
@@ -133,7 +133,8 @@ export class ProgressFanout {
     const mailbox = replyMailbox(requester);
     const owner = this.ownerOf(mailbox);
     if (!owner) return;
-    const { state, subscriptions } = owner;
+    const { state } = owner;
+    const { subscriptions } = owner.queues;
     const id = state.mailboxes.find(mailbox);
     for (const { sink } of [...subscriptions.workers(id), ...subscriptions.listeners(id)])
       sink.sendProgress(progress);

@@ -39,7 +39,7 @@ export function purge(
     broker,
     clock,
     operation,
-    (owner, slot) => owner.transitions.purge(slot, clock.now()),
+    (owner, slot) => owner.tasks.transitions.purge(slot, clock.now()),
     done,
   );
 }
@@ -54,7 +54,8 @@ export function purgeHeldBack(
   const ids = new Set(taskIds);
   let [count, left] = [0, owners.length];
   for (const owner of owners) {
-    const { state, migrator, transitions } = owner;
+    const { state } = owner;
+    const { migrator, transitions } = owner.tasks;
     for (const slot of migrator.heldBack()) {
       const isWaiting = state.tasks.kind[slot] === Kind.task && state.tasks.state[slot] !== State.dead;
       const isSelected =
@@ -86,12 +87,12 @@ export function replay(
   }
   checkQualified(mailbox, 'mailbox');
   let skipped = 0;
-  const redrive = ({ state, transitions }: Owner, slot: number): boolean => {
+  const redrive = ({ state, tasks }: Owner, slot: number): boolean => {
     const { kind, deliveries } = state.tasks;
     const isFinal =
       kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES);
     if (isFinal) skipped++;
-    return !isFinal && transitions.redrive(slot, clock.now());
+    return !isFinal && tasks.transitions.redrive(slot, clock.now());
   };
   const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
   applyToMatching(broker, clock, deadLetters, redrive, (count) => done(count, skipped));
@@ -106,7 +107,8 @@ function applyToMatching(
 ): void {
   const { mailbox, taskIds } = operation;
   const owner = broker.servedHere(mailbox);
-  const { state, journal } = owner;
+  const { state } = owner;
+  const { journal } = owner.log;
   const { tasks, mailboxes } = state;
   const ids = new Set(taskIds);
   const replyQueuePrefix = `${mailbox}#`;
@@ -152,6 +154,6 @@ function applyToMatching(
 
 /** Checked right before the change, because a dead letter may be replayed and fail again during the scan. */
 function isSelected(owner: Owner, slot: number, { group, untilMs }: BulkOperation): boolean {
-  if (group !== '' && owner.deadLetterIndex.keyOf(slot) !== group) return false;
+  if (group !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== group) return false;
   return untilMs === 0n || Math.floor(owner.state.deadLetters.get(slot)?.at ?? Infinity) <= untilMs;
 }

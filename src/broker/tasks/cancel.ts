@@ -50,7 +50,7 @@ function cancelLocally(
   if (!found) return respond(CancelOutcome.NOT_FOUND);
   if (!('slot' in found)) return respond(CancelOutcome.TOO_LATE);
   const { owner, slot } = found;
-  if (owner.uncommitted.transition[slot] === PendingTransition.migrating) return respond(MOVING);
+  if (owner.log.uncommitted.transition[slot] === PendingTransition.migrating) return respond(MOVING);
   if (!owner.cancel(slot, call.argument.reason, () => respond(CancelOutcome.CANCELLED)))
     respond(CancelOutcome.TOO_LATE);
 }

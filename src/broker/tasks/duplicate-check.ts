@@ -31,7 +31,7 @@ export class DuplicateCheck {
       (hashes, [owner], done) => {
         const results = lookUp(owner, hashes);
         if (results.every((known) => known === true)) return done(undefined, results);
-        owner.readBarrier.waitForEnd((error) => {
+        owner.log.readBarrier.waitForEnd((error) => {
           if (error) return done(error, undefined);
           const final = lookUp(owner, hashes);
           if (final.every((known) => known !== undefined)) done(undefined, final);

@@ -20,9 +20,9 @@ export class DuplicateReporter {
       { name: 'DuplicateChecks', request: storedEntries, response: statuses },
       true,
       ({ sequence, tag, indexes }, [owner], done) => {
-        owner.readBarrier.waitFor(sequence, () => {
+        owner.log.readBarrier.waitFor(sequence, () => {
           const statusOf = (index: number): DuplicateStatus =>
-            owner.duplicates.statusOf(orderOf(sequence, index), tag);
+            owner.log.duplicates.statusOf(orderOf(sequence, index), tag);
           done(undefined, indexes.map(statusOf));
         });
       },

@@ -133,10 +133,10 @@ export class EventReader {
       respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
     };
     if (!wait || after < (owner.state.streams.get(slot)?.count ?? 0))
-      return owner.contents.loadEvents(slot, after, onValue(done, respondLive));
+      return owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive));
     const progressWait =
       progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
-    owner.waiters.add(slot, (result) => {
+    owner.streams.waiters.add(slot, (result) => {
       if (progressWait?.cancel() === false) return;
       if (result) respond(endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after));
       else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
@@ -225,7 +225,7 @@ function readDeadLetter(
   const { owner, slot } = found;
   const failure = resultOf(found)!;
   const eventCount = owner.state.streams.get(slot)?.count ?? 0;
-  owner.contents.loadEvents(slot, after, (error, stream) => {
+  owner.offload.contents.loadEvents(slot, after, (error, stream) => {
     if (error && error.code !== 'corrupt') return done(error, undefined);
     const end = { eventCount, result: toBinary(ResultSchema, failure), isResultComplete: true };
     done(undefined, { page: endedPage(stream, end, after), requester: failure.requester });

@@ -5,10 +5,10 @@ import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** The failed attempts that the shard knows of the task in this slot. Of a dead letter, that is only the last one. */
-export function failuresOf({ state, failures }: Owner, slot: number): AttemptFailure[] {
+export function failuresOf({ state, tasks }: Owner, slot: number): AttemptFailure[] {
   if (state.tasks.kind[slot] !== Kind.task) return [];
   const deadLetter = state.deadLetters.get(slot);
-  if (!deadLetter) return decodeFailures(failures.listOf(slot));
+  if (!deadLetter) return decodeFailures(tasks.failures.listOf(slot));
   const { reason, error, at } = deadLetter;
   if (reason === 'deadline' || reason === 'retention') return [];
   return decodeFailures(encodeFailure({ ...readFailure(error), attempt: state.tasks.attempts[slot]!, at }));

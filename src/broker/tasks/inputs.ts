@@ -71,9 +71,9 @@ export class Inputs {
     if (!found || !('slot' in found))
       return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
     const { owner, slot } = found;
-    const { journal, readBarrier } = owner;
+    const { journal, readBarrier } = owner.log;
     const respond = (value: SendInputResponse): void => done(undefined, { presence: Presence.here, value });
-    const transition = owner.uncommitted.transition[slot];
+    const transition = owner.log.uncommitted.transition[slot];
     if (transition === PendingTransition.migrating) return done(undefined, { presence: Presence.moving });
     // The task may be about to be suspended or resumed, and a pending end may never be committed.
     if (transition === PendingTransition.requeuing || transition === PendingTransition.ending)
@@ -81,7 +81,7 @@ export class Inputs {
     const stream = owner.state.streams.get(slot);
     const offloadedInputs = stream?.offloaded?.events?.inputCount ?? 0;
     if (offloadedInputs > checkedInputs)
-      return owner.contents.loadEvents(slot, 0, (error, whole) => {
+      return owner.offload.contents.loadEvents(slot, 0, (error, whole) => {
         // A damaged task is resumed, so that its delivery makes it a dead letter.
         if (error && error.code !== 'corrupt') return done(error, undefined);
         const earlier = duplicateIn(whole, call.argument.inputId);
@@ -104,7 +104,10 @@ export class Inputs {
 
   /** Writes the input, and returns its event number. */
   private resume(owner: Owner, slot: number, { inputId, content, questionNumber }: SendInputRequest): number {
-    const { state, leaseTable, events, transitions } = owner;
+    const { state } = owner;
+    const { leaseTable } = owner.queues;
+    const { events } = owner.streams;
+    const { transitions } = owner.tasks;
     const now = this.clock.now();
     if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
     if (state.tasks.state[slot] !== State.suspended)

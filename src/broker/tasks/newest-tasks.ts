@@ -108,7 +108,7 @@ export class NewestTasks {
     budget: number,
   ): number {
     const { state, accepted, order } = owner.state.tasks;
-    const { transition } = owner.uncommitted;
+    const { transition } = owner.log.uncommitted;
     const { wantsBacklog, wantsOnlyQuestions, untilMs } = this;
     let { sinceMs } = this;
     const { shard } = owner;

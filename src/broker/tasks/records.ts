@@ -83,9 +83,9 @@ export function loadPendingRecord(
   { owners, mailbox, id }: TaskCall<unknown>,
   done: Done<Uint8Array | undefined>,
 ): void {
-  for (const { state, contents } of owners) {
+  for (const { state, offload } of owners) {
     const record = state.records.get(mailbox, id);
-    if (record) return contents.loadRecord(record.bytes, done);
+    if (record) return offload.contents.loadRecord(record.bytes, done);
   }
   done(undefined, undefined);
 }

@@ -18,7 +18,7 @@ export class RejectionCheck {
       { name: 'RejectedTasks', request: storedTasks, response: admissions },
       true,
       ({ sequence, hashes }, [owner], done) => {
-        const { readBarrier, journal } = owner;
+        const { readBarrier, journal } = owner.log;
         const respond = (): void =>
           done(
             undefined,

@@ -162,7 +162,7 @@ export class TaskReports {
     if (
       found &&
       'slot' in found &&
-      found.owner.uncommitted.transition[found.slot] === PendingTransition.migrating
+      found.owner.log.uncommitted.transition[found.slot] === PendingTransition.migrating
     )
       return done(undefined, { presence: Presence.moving });
     const owner = call.owners.find((one) => findTarget(one, mailbox, id));
@@ -198,15 +198,15 @@ export class TaskReports {
           : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, target.slot) };
       const native = nativeResult(result, { ...task, requester, now: clock.now() });
       const ends = endsTask(owner, mailbox, taskId, executor);
-      owner.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
+      owner.tasks.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
       return owner.settled(durable);
     }
     // Only the holder of the lease may end a task with events, with any outcome.
-    if (owner.events.count(target.slot) > 0) return done(undefined, ReportStatus.late);
+    if (owner.streams.events.count(target.slot) > 0) return done(undefined, ReportStatus.late);
     const by = { executor, payload: resultPayloadOf(result.bytes) };
     const inTime =
       outcome === Outcome.cancelled
-        ? owner.transitions.cancel(target.slot, errorMessage, clock.now())
+        ? owner.tasks.transitions.cancel(target.slot, errorMessage, clock.now())
         : settleById(owner, target.slot, outcome === Outcome.succeeded, errorMessage, by, clock.now());
     if (inTime) owner.settled(durable);
     else done(undefined, ReportStatus.late);

@@ -29,9 +29,9 @@ export interface Requester {
 
 /** Finds the task that a result without a lease refers to. Returns `undefined` if the shard has no such task. */
 export function findTarget(owner: Owner, mailbox: string, id: string): SettleTarget | undefined {
-  const awaited = owner.transitions.pendingReply(id, mailbox);
+  const awaited = owner.tasks.transitions.pendingReply(id, mailbox);
   if (awaited) return { state: 'awaited', owner, awaited };
-  const uncommittedOutcome = owner.transitions.uncommittedOutcome(id, mailbox);
+  const uncommittedOutcome = owner.tasks.transitions.uncommittedOutcome(id, mailbox);
   if (uncommittedOutcome !== undefined) return { state: 'ended', outcome: uncommittedOutcome };
   const found = findTaskIn([owner], mailbox, id);
   if (!found || !('slot' in found)) {
@@ -41,8 +41,10 @@ export function findTarget(owner: Owner, mailbox: string, id: string): SettleTar
   }
   const { slot } = found;
   if (owner.state.tasks.kind[slot] !== Kind.task) return undefined;
-  if (owner.uncommitted.transition[slot] === PendingTransition.migrating) return undefined;
-  return owner.leaseTable.hasEnded(slot) ? { state: 'ended', outcome: 0 } : { state: 'live', owner, slot };
+  if (owner.log.uncommitted.transition[slot] === PendingTransition.migrating) return undefined;
+  return owner.queues.leaseTable.hasEnded(slot)
+    ? { state: 'ended', outcome: 0 }
+    : { state: 'live', owner, slot };
 }
 
 /**
@@ -58,13 +60,15 @@ export function endsTask(owner: Owner, mailbox: string, id: string, executor: st
  * false if the task has already ended.
  */
 export function settleById(
-  { leaseTable, transitions }: Owner,
+  owner: Owner,
   slot: number,
   succeeded: boolean,
   error: string,
   by: Failure,
   now: number,
 ): boolean {
+  const { leaseTable } = owner.queues;
+  const { transitions } = owner.tasks;
   if (leaseTable.hasEnded(slot)) return false;
   leaseTable.abort(slot, `answered by ${by.executor}`);
   if (succeeded) transitions.succeed(slot, by.executor, by.payload, now);
@@ -89,12 +93,12 @@ export function findDelivery(
   id: string,
 ): DeliveryLocation | undefined {
   const matches = (mailbox: string): boolean => isIn(namespace, mailbox);
-  for (const { transitions } of owners) {
-    const awaited = transitions.findPendingReply(id, matches);
+  for (const { tasks } of owners) {
+    const awaited = tasks.transitions.findPendingReply(id, matches);
     if (awaited) return { mailbox: awaited.mailbox, hasResult: false };
   }
-  for (const { transitions } of owners) {
-    const replied = transitions.findReplied(id, matches);
+  for (const { tasks } of owners) {
+    const replied = tasks.transitions.findReplied(id, matches);
     if (replied) return { mailbox: replied.mailbox, hasResult: true };
   }
   return undefined;

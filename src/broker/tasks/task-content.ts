@@ -14,7 +14,7 @@ import { resultOf } from './views.ts';
 export function completeView(found: Found, view: TaskView, done: Done<TaskView>): void {
   if (!view.task || !('slot' in found) || found.owner.state.offloaded.lengthOf(found.slot) === 0)
     return done(undefined, view);
-  found.owner.contents.loadBody(found.slot, (error, body) => {
+  found.owner.offload.contents.loadBody(found.slot, (error, body) => {
     if (error && error.code !== 'corrupt') return done(error, undefined);
     if (body) view.task = decode(TaskSchema, body);
     else delete view.task;
@@ -25,7 +25,7 @@ export function completeView(found: Found, view: TaskView, done: Done<TaskView>)
 /** Like `resultOf`, with the payload of an offloaded result. */
 export function loadResult(found: Found, done: Done<Result | undefined>): void {
   if ('slot' in found || found.kept === undefined) return done(undefined, resultOf(found));
-  found.owner.contents.loadResult(
+  found.owner.offload.contents.loadResult(
     found.kept,
     onValue(done, (body) => done(undefined, decode(ResultSchema, body))),
   );

@@ -44,7 +44,8 @@ export class UnfinishedFilter {
 
   /** Tests the task in this slot, and reads its payload if it is offloaded. A payload that can't be read is `unknown`. */
   examine(slot: number, done: (verdict: Verdict) => void): void {
-    const { state, contents } = this.owner;
+    const { state } = this.owner;
+    const { contents } = this.owner.offload;
     const verdict = this.test(slot);
     if (verdict !== 'unknown' || state.offloaded.lengthOf(slot) === 0) return done(verdict);
     contents.loadBody(slot, (error, task) =>
@@ -65,7 +66,10 @@ export class UnfinishedFilter {
     this.work += 2;
     if (type !== '' && types.text(tasks.type[slot]!) !== type) return 'mismatch';
     if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return 'mismatch';
-    if (executor !== '' && !(owner.leaseTable.isHeld(slot) && owner.leaseTable.executor(slot) === executor))
+    if (
+      executor !== '' &&
+      !(owner.queues.leaseTable.isHeld(slot) && owner.queues.leaseTable.executor(slot) === executor)
+    )
       return 'mismatch';
     if (this.matcher.isEmpty) return this.isInMailbox(mailbox) ? 'match' : 'mismatch';
     if (inclusion !== Inclusion.included && !this.isInMailbox(mailbox)) return 'mismatch';

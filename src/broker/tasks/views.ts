@@ -52,7 +52,7 @@ export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string
   checkQualified(mailbox, 'mailbox');
   const hash = new Uint32Array(4);
   // All shards of a cluster have the same key.
-  if (owners[0]) taskHash(owners[0].idKey, sourceMailbox(mailbox), id, hash);
+  if (owners[0]) taskHash(owners[0].log.idKey, sourceMailbox(mailbox), id, hash);
   let ended: Found | undefined;
   for (const owner of owners) {
     const { slot, outcome } = lookUp(owner.state, hash);
@@ -93,10 +93,10 @@ export function isInOutbox(
 ): boolean {
   const base = baseOf(mailbox);
   const hash = new Uint32Array(4);
-  return owners.some(({ state, idKey }) =>
+  return owners.some(({ state, log }) =>
     state.outbox.has((message) => {
       if (mailbox === '' ? !isIn(namespace, message.mailbox) : baseOf(message.mailbox) !== base) return false;
-      taskHash(idKey, routingKey(message.mailbox), id, hash);
+      taskHash(log.idKey, routingKey(message.mailbox), id, hash);
       return entryHash(message.entry, 0).every((word, index) => word === hash[index]);
     }),
   );
@@ -192,7 +192,7 @@ export function viewSlot(
   const name = state.mailboxes.name(tasks.mailbox[slot]!);
   const isKept = state.isKept(slot);
   const deadLetter = isKept ? undefined : state.deadLetters.get(slot);
-  const holder = owner.leaseTable.holderOf(slot);
+  const holder = owner.queues.leaseTable.holderOf(slot);
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
@@ -208,14 +208,14 @@ export function viewSlot(
     type: fields.type,
     requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),
-    attempts: owner.leaseTable.attempts(slot),
-    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.transitions.defaultMaxAttempts,
+    attempts: owner.queues.leaseTable.attempts(slot),
+    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.tasks.transitions.defaultMaxAttempts,
     acceptedAtMs: milliseconds(tasks.accepted[slot]!),
     notBeforeMs: tasks.state[slot] === State.queued ? milliseconds(tasks.notBefore[slot]!) : 0n,
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
     sessionId: holder,
-    executor: owner.leaseTable.executor(slot),
-    heldSinceMs: milliseconds(owner.leaseTable.since(slot)),
+    executor: owner.queues.leaseTable.executor(slot),
+    heldSinceMs: milliseconds(owner.queues.leaseTable.since(slot)),
     payloadBytes: body.length + state.entryBytes(slot) - tasks.length[slot]!,
     shard: owner.shard,
     ...(deadLetter ? viewDeadLetter(deadLetter) : {}),
@@ -256,8 +256,10 @@ export function stateOf(owner: Owner, slot: number, now: number): TaskState {
       return TaskState.SUSPENDED;
     case State.queued:
       // The lease of a short task is never written. Like any other task, it runs until its end is committed.
-      if (owner.uncommitted.deliveredAt[slot]! > 0) return TaskState.RUNNING;
-      return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
+      if (owner.log.uncommitted.deliveredAt[slot]! > 0) return TaskState.RUNNING;
+      return tasks.notBefore[slot]! > now && !owner.queues.ready.has(slot)
+        ? TaskState.DELAYED
+        : TaskState.QUEUED;
     case State.free:
       return TaskState.FINISHED;
   }

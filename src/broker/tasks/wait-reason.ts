@@ -16,7 +16,10 @@ const MAX_AHEAD = 100_000;
 
 /** What a live task is waiting for; `undefined` for a dead letter. */
 export function waitOf(owner: Owner, slot: number, now: number): Wait | undefined {
-  const { state, ready, subscriptions, uncommitted, leaseTable, transitions } = owner;
+  const { state } = owner;
+  const { ready, subscriptions, leaseTable } = owner.queues;
+  const { uncommitted } = owner.log;
+  const { transitions } = owner.tasks;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
@@ -53,37 +56,41 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
 
 /** What a queued, delayed or suspended task is waiting for. Cheap enough to call for each task of a list. */
 export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
-  const { state, ready, subscriptions } = owner;
+  const { state } = owner;
+  const { ready, subscriptions } = owner.queues;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
-  if (owner.uncommitted.transition[slot] === PendingTransition.migrating) return WaitCause.OWNER;
-  if (owner.throttling.isPaused(tasks.mailbox[slot]!)) return WaitCause.PAUSED;
+  if (owner.log.uncommitted.transition[slot] === PendingTransition.migrating) return WaitCause.OWNER;
+  if (owner.queues.throttling.isPaused(tasks.mailbox[slot]!)) return WaitCause.PAUSED;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   if (workers.length === 0) return WaitCause.NO_WORKER;
   const type = types.text(tasks.type[slot]!);
   if (!workers.some((worker) => acceptsType(worker, type))) return WaitCause.TYPE;
   if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
-  if (!owner.dispatcher.canDeliver(now)) return WaitCause.OWNER;
+  if (!owner.delivery.dispatcher.canDeliver(now)) return WaitCause.OWNER;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
   const free = workers.filter((worker) => worker.free > 0 && acceptsType(worker, type));
   if (free.length === 0) return WaitCause.CREDIT;
   const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
-  if (isSuspect && !free.some(({ session }) => owner.poisonDetector.accepts(session, now)))
+  if (isSuspect && !free.some(({ session }) => owner.delivery.poisonDetector.accepts(session, now)))
     return WaitCause.SUSPECT;
   return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
 }
 
 /** The id of the other task that has the serial key of a blocked task, or ''. */
-function blockerOf({ state, serialKeys }: Owner, slot: number): string {
-  const holder = serialKeys.queueOf(slot)?.holder ?? slot;
+function blockerOf({ state, queues }: Owner, slot: number): string {
+  const holder = queues.serialKeys.queueOf(slot)?.holder ?? slot;
   return holder === slot ? '' : fieldsOf(state, holder).id;
 }
 
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
 function throttledFor(owner: Owner, slot: number, now: number): number {
-  if (!owner.dispatcher.canDeliver(now)) return 0;
-  return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait(fieldsOf(owner.state, slot).cost) ?? 0;
+  if (!owner.delivery.dispatcher.canDeliver(now)) return 0;
+  return (
+    owner.queues.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait(fieldsOf(owner.state, slot).cost) ??
+    0
+  );
 }

@@ -105,7 +105,7 @@ export class ChildCreator {
     const respond = (value: ChildStatus): void => done(undefined, { presence: Presence.here, value });
     withLiveTask(call, done, (owner, slot) => {
       const { mailbox, id, shard } = child.node;
-      const ledger = owner.trees.ledgerOf(slot);
+      const ledger = owner.trees.writer.ledgerOf(slot);
       const known = ledger?.find(mailbox, id);
       if (known)
         return owner.afterForwarded(
@@ -126,7 +126,7 @@ export class ChildCreator {
         );
       }
       try {
-        if (!owner.trees.addChild(slot, child, child.room === Room.overdraft, this.clock.now()))
+        if (!owner.trees.writer.addChild(slot, child, child.room === Room.overdraft, this.clock.now()))
           return respond('unknown');
       } catch (error) {
         if (progress.isCurrent) return done(toHubError(error), undefined);

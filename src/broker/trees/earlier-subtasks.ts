@@ -35,7 +35,7 @@ export class EarlierSubtasks {
 
   constructor(router: Router) {
     this.rpc = router.defineShardRpc(FREE_ID, true, (task, [owner], done) => {
-      owner.readBarrier.waitForEnd((error) => {
+      owner.log.readBarrier.waitForEnd((error) => {
         const refusal = error ?? free(owner, task);
         if (refusal) done(refusal, undefined);
         else owner.settled(() => done(undefined, undefined));
@@ -51,7 +51,9 @@ export class EarlierSubtasks {
 
 /** Returns a temporary error if the sub-task is still being cancelled. */
 function free(owner: Owner, { partition, id, root, outcome }: EarlierSubtask): HubError | undefined {
-  const { state, transitions, uncommitted } = owner;
+  const { state } = owner;
+  const { transitions } = owner.tasks;
+  const { uncommitted } = owner.log;
   const found = findTaskIn([owner], partition, id);
   if (!found) return undefined;
   if (!('slot' in found)) {

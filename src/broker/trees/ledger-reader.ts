@@ -28,7 +28,7 @@ export class LedgerReader {
       const found = call.find();
       if (!found || !('slot' in found))
         return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
-      const ledger = found.owner.trees.ledgerOf(found.slot);
+      const ledger = found.owner.trees.writer.ledgerOf(found.slot);
       done(undefined, { presence: Presence.here, value: ledger && encodeLedger(ledger) });
     });
   }

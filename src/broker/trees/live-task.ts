@@ -15,9 +15,9 @@ export function withLiveTask<Value>(
   const found = call.find();
   if (!found || !('slot' in found)) return respond(found ? Presence.ended : Presence.unknown);
   const { owner, slot } = found;
-  if (owner.uncommitted.transition[slot] === PendingTransition.migrating) respond(Presence.moving);
+  if (owner.log.uncommitted.transition[slot] === PendingTransition.migrating) respond(Presence.moving);
   else if (owner.state.tasks.kind[slot] !== Kind.task) respond(Presence.ended);
   // A pending end may never be committed.
-  else if (owner.leaseTable.hasEnded(slot)) owner.settled(() => respond(Presence.ended));
+  else if (owner.queues.leaseTable.hasEnded(slot)) owner.settled(() => respond(Presence.ended));
   else use(owner, slot);
 }

@@ -75,7 +75,7 @@ export class TreeUpdates {
 
   private applyLocally(call: TaskCall<TreeMessage>, done: Done<TaskResponse<undefined>>): void {
     const { argument: message } = call;
-    if (message.kind === 'ended') for (const { trees } of call.owners) trees.reported(message);
+    if (message.kind === 'ended') for (const { trees } of call.owners) trees.writer.reported(message);
     // An ended task needs no search in other shards, which every descendant of an ended root would repeat.
     const notLive: Done<TaskResponse<undefined>> = (error, response) => {
       if (error) done(error, undefined);
@@ -83,12 +83,12 @@ export class TreeUpdates {
     };
     withLiveTask(call, notLive, (owner, slot) => {
       const now = this.clock.now();
-      if (message.kind === 'ended') owner.trees.descendantEnded(slot, message, now);
+      if (message.kind === 'ended') owner.trees.writer.descendantEnded(slot, message, now);
       else {
         // If the id was in use when the sub-task was created, the task with that id is somebody else's.
         const parent = parentOf(owner.state, slot);
         if (parent?.rootId === message.root.id && parent.rootMailbox === bareName(message.root.mailbox))
-          owner.transitions.cancel(slot, message.reason, now);
+          owner.tasks.transitions.cancel(slot, message.reason, now);
       }
       owner.settled(() => done(undefined, { presence: Presence.here }));
     });

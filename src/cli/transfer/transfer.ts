@@ -105,12 +105,13 @@ export class Transfer {
 
   /** Moves the tasks of a shard in the order of acceptance, so that they keep their order. */
   private async moveShard(owner: Owner, signal: AbortSignal): Promise<void> {
-    const { state, uncommitted } = owner;
+    const { state } = owner;
+    const { uncommitted } = owner.log;
     const { tasks } = state;
     // A tree message reaches only the tasks that are still here.
     const holdsTrees = this.hasTreeMessages();
     const isInTree = (slot: number): boolean =>
-      (tasks.flags[slot]! & Flag.child) !== 0 || owner.trees.ledgerOf(slot) !== undefined;
+      (tasks.flags[slot]! & Flag.child) !== 0 || owner.trees.writer.ledgerOf(slot) !== undefined;
     const free = (slot: number): boolean =>
       tasks.state[slot] !== State.leased &&
       uncommitted.transition[slot] === PendingTransition.none &&
@@ -163,7 +164,8 @@ export class Transfer {
         this.leave(owner, order, error);
         continue;
       }
-      if (owner.state.find(order, tag, slot) === slot) owner.transitions.markExported(slot, this.clock.now());
+      if (owner.state.find(order, tag, slot) === slot)
+        owner.tasks.transitions.markExported(slot, this.clock.now());
       if (task.content.case === 'result') this.imported.results++;
       else if (task.deadReason !== '') this.imported.deadLetters++;
       else this.imported.tasks++;

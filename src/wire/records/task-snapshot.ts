@@ -10,6 +10,7 @@ import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
 import { joinFailures } from './failure-list.ts';
 import { readOffloaded, writeOffloaded } from './offloaded.ts';
 import { decodeLedger, encodeLedger } from './tree-ledger.ts';
+import type { StateView } from '../../core/shard/state-view.ts';
 
 /**
  * The state of a task besides its entry. Copy-forward, migration and export all take it from {@link snapshotOf}, and
@@ -61,7 +62,7 @@ const Tag = {
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
-export function snapshotOf(state: ShardState, slot: number): TaskSnapshot {
+export function snapshotOf(state: StateView, slot: number): TaskSnapshot {
   const { tasks, deadLetters } = state;
   const extensions = extensionsOf(state, slot);
   return {
@@ -77,7 +78,7 @@ export function snapshotOf(state: ShardState, slot: number): TaskSnapshot {
 }
 
 /** The extensions of the task in this slot, if it has any. */
-export function extensionsOf(state: ShardState, slot: number): Extensions | undefined {
+export function extensionsOf(state: StateView, slot: number): Extensions | undefined {
   const { tasks } = state;
   const failures = state.failures.get(slot);
   const stream = state.streams.get(slot);

@@ -73,7 +73,7 @@ export function testPurging(fixture: SubtasksFixture): void {
   function isAwaited(mailbox: string): boolean {
     return fixture.deployment.brokers.some(({ broker }) => {
       const owner = broker.ownerOf(mailbox);
-      return owner && [...owner.state.tasks.slots()].some((slot) => owner.waiters.has(slot));
+      return owner && [...owner.state.tasks.slots()].some((slot) => owner.streams.waiters.has(slot));
     });
   }
 }

@@ -27,7 +27,8 @@ test.each(['accepts', 'refuses'])(
     }
 
     await agent.publish([{ id: 'next', to: 'bob' }]);
-    const { state, leaseTable } = server.broker.ownerOf('bob')!;
+    const { state } = server.broker.ownerOf('bob')!;
+    const { leaseTable } = server.broker.ownerOf('bob')!.queues;
     expect([state.tasks.count, leaseTable.count()]).toEqual([1, 0]);
 
     if (outcome === 'accepts') forward(...held[0]!);

@@ -451,5 +451,8 @@ function attachedTo(mailbox: string): boolean {
   const owner = cluster().ownerOf(mailbox)?.broker.ownerOf(mailbox);
   if (!owner) return false;
   const id = owner.state.mailboxes.find(mailbox);
-  return id >= 0 && owner.subscriptions.workers(id).length + owner.subscriptions.listeners(id).length > 0;
+  return (
+    id >= 0 &&
+    owner.queues.subscriptions.workers(id).length + owner.queues.subscriptions.listeners(id).length > 0
+  );
 }

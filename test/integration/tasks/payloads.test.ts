@@ -428,7 +428,7 @@ test('in a cluster, any broker serves an upload, old receivers fail through the 
     await until(
       () =>
         owner.broker.sessions.get(old.sessionId) === undefined &&
-        owner.broker.ownerOf('ocr')!.audience.size('') === 0,
+        owner.broker.ownerOf('ocr')!.queues.audience.size('') === 0,
     );
   }
   const listener = await attached(gateway, 'ocr', READER, { listener: true });

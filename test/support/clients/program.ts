@@ -64,7 +64,7 @@ export class Program {
 
   private listeners(mailbox: string): number {
     const owners = this.brokers.flatMap(({ broker }) => broker.ownerOf(mailbox) ?? []);
-    return owners.reduce((sum, { subscriptions, state }) => {
+    return owners.reduce((sum, { queues: { subscriptions }, state }) => {
       const id = state.mailboxes.find(mailbox);
       return sum + (id < 0 ? 0 : subscriptions.listeners(id).length);
     }, 0);

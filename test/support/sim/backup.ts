@@ -73,7 +73,7 @@ function exportAll(world: StoredTasks, owners: readonly Owner[], done: (backup: 
 /** The state of a task, including a lease that has not reached the log. A running task no longer has a start time. */
 function sourceOf(
   world: StoredTasks,
-  { shard, state, leaseTable }: Owner,
+  { shard, state, queues: { leaseTable } }: Owner,
   slot: number,
 ): NamedView | undefined {
   const task = namedViewOf(world, shard, state, slot);

@@ -120,9 +120,9 @@ export class Offloading {
 
   private purge(): void {
     const { brokers, clock } = this.world;
-    for (const { state, transitions } of brokers.flatMap(({ owners }) => owners)) {
+    for (const { state, tasks } of brokers.flatMap(({ owners }) => owners)) {
       for (const slot of state.tasks.slots())
-        if (state.tasks.state[slot] === State.dead) transitions.purge(slot, clock.now());
+        if (state.tasks.state[slot] === State.dead) tasks.transitions.purge(slot, clock.now());
     }
   }
 

@@ -33,7 +33,7 @@ test('after the rules are reverted, a task that has stayed waits for the earlier
   cluster.until(() => held().length === 2);
   broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules: SPREAD }, () => {});
   cluster.until(() => held().length === 1);
-  owner.migrator.close();
+  owner.tasks.migrator.close();
   cluster.clock.advance(100);
   expect(held()).toEqual(['second']);
 

@@ -124,7 +124,7 @@ describe('resuming a session', () => {
     const inFlight = former.deliveries.map(({ lease }) => lease);
     former.disconnect();
     world.clock.advance(2 * GRACE_MS);
-    const { watchBuffer } = broker!.broker.ownerOf('clerk')!;
+    const { watchBuffer } = broker!.broker.ownerOf('clerk')!.streams;
     const watched = { mailbox: 'clerk', types: ['runs'] };
     const { next } = watchBuffer.read(create(WatchTasksRequestSchema, watched));
     const failed = { case: 'failed', value: { error: 'no luck', retryable: true } } as const;

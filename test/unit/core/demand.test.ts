@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Gate } from '../../../src/broker/owner/throttles/gate.ts';
+import { Gate } from '../../../src/broker/owner/queues/gate.ts';
 import type { LimitLoad, PartitionLoad } from '../../../src/core/demand.ts';
 import { demandOf } from '../../../src/core/demand.ts';
 import { VirtualClock } from '../../support/clock.ts';

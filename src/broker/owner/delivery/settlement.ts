@@ -25,7 +25,9 @@ export function settle(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { leaseTable, transitions, throttling, abortedLeases, events, trees } = owner;
+  const { leaseTable, throttling, abortedLeases } = owner.queues;
+  const { transitions } = owner.tasks;
+  const { events } = owner.streams;
   abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
@@ -34,7 +36,7 @@ export function settle(
   if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.reported(slot, cost);
   // A suspension may be refused for a while, and its cost must count only once.
   const refusal = suspension && addQuestion(owner, slot, { session, lease }, suspension, now);
-  if (cost !== undefined) trees.addCost(slot, cost);
+  if (cost !== undefined) owner.trees.writer.addCost(slot, cost);
   if (refusal) {
     // A retry would ask the same again.
     const by = { executor: leaseTable.executor(slot), payload: undefined };
@@ -66,7 +68,7 @@ export function settle(
 
 /** Writes the question of a suspension. Returns the error if it can never be stored, and throws any other. */
 function addQuestion(
-  { state, events }: Owner,
+  { state, streams }: Owner,
   slot: number,
   holder: Holder,
   suspension: Uint8Array,
@@ -74,7 +76,7 @@ function addQuestion(
 ): HubError | undefined {
   if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
   try {
-    events.question(slot, holder, decode(SuspensionSchema, suspension), now);
+    streams.events.question(slot, holder, decode(SuspensionSchema, suspension), now);
     return undefined;
   } catch (error) {
     if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;

@@ -161,7 +161,7 @@ export class Compactor {
     if (period === undefined || period !== this.checkpointedIn || this.copyUntil > 0) return false;
     const { taken, limit } = this.log.usage(owner.shard);
     return (
-      owner.appliedBytes - this.checkpointedAt < this.compaction.forceTruncateBytes &&
+      owner.log.appliedBytes - this.checkpointedAt < this.compaction.forceTruncateBytes &&
       taken < limit / FORCE_TRUNCATE_SHARE
     );
   }
@@ -245,7 +245,7 @@ export class Compactor {
     // A checkpoint that does not allow further truncation would only delay the copies that do.
     const allowsTruncation = state.heldByCheckpoint && state.undropped.size <= MAX_UNDROPPED;
     if (isCheckpointDue && allowsTruncation && (isEager || !this.isTooSoon)) {
-      this.checkpointedAt = this.owner.appliedBytes;
+      this.checkpointedAt = this.owner.log.appliedBytes;
       this.checkpointedIn = this.period;
       if (copied) this.overhead += checkpointSize;
       return this.checkpoint(mode);
@@ -266,7 +266,7 @@ export class Compactor {
   private isCheckpointDue(extent: Extent, precedesCopies: boolean): boolean {
     const { checkpointBytes, checkpointShare, garbageBytes } = this.compaction;
     const { checkpointSize } = this;
-    const growth = this.owner.appliedBytes - this.checkpointedAt;
+    const growth = this.owner.log.appliedBytes - this.checkpointedAt;
     // A checkpoint in the middle of a round would follow copies that stay, and so stay too. Raise its threshold.
     const copying = this.copyBelow > 0;
     const share = copying ? Math.max(checkpointShare, 4) : checkpointShare;
@@ -326,7 +326,7 @@ export class Compactor {
   private write(write: (record: OwnerRecordWriter) => void, written: () => void): void {
     this.busy = true;
     this.quietSequence++;
-    this.owner.journal.prologue(write, written);
+    this.owner.log.journal.prologue(write, written);
   }
 
   /** Ends a step, and schedules the next one if that should not wait for its turn. */

@@ -2,8 +2,8 @@ import type { Epoch } from '../../../core/shard/state.ts';
 import type { Timer } from '../../../std/clock.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
-import type { PendingLease } from '../delivery/pending-leases.ts';
-import { PendingLeases } from '../delivery/pending-leases.ts';
+import type { PendingLease } from './pending-leases.ts';
+import { PendingLeases } from './pending-leases.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
 

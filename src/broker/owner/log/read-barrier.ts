@@ -68,13 +68,13 @@ export class ReadBarrier {
 
 /** Calls `callback` when all these owners have applied every record that is stored now, or with an error. */
 export function waitForAllEnds(
-  owners: readonly { readonly readBarrier: ReadBarrier }[],
+  owners: readonly { readonly log: { readonly readBarrier: Pick<ReadBarrier, 'waitForEnd'> } }[],
   callback: Callback,
 ): void {
   let left = owners.length;
   let failed: HubError | undefined;
-  for (const { readBarrier } of owners) {
-    readBarrier.waitForEnd((error) => {
+  for (const { log } of owners) {
+    log.readBarrier.waitForEnd((error) => {
       failed ??= error;
       if (--left === 0) callback(failed);
     });

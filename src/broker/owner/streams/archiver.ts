@@ -54,7 +54,13 @@ export class Archiver {
     this.options = options;
   }
 
-  /** Call for each pending record, then call {@link run}. */
+  /** Starts with the pending records that a former owner has left. */
+  open(): void {
+    for (const record of this.options.state.records.values()) this.add(record);
+    this.run();
+  }
+
+  /** Call for each new pending record, then call {@link run}. */
   add({ mailbox, id, sequence }: EndedRecord): void {
     const { history, clock } = this.options;
     if (history.records && history.storesPayloads(mailbox)) this.queue.add({ mailbox, id, sequence });

@@ -16,7 +16,7 @@ import { encodeEvent, writeEvent } from '../../../wire/native/stream-events.ts';
 import type { WriteScan } from '../../../wire/native/write-scan.ts';
 import { checkContent } from '../../../wire/native/write-scan.ts';
 import type { Journal } from '../log/journal.ts';
-import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 import type { StreamQuota } from './stream-quota.ts';
 
 /** A session and the lease with which it holds a task. */

@@ -19,7 +19,7 @@ import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { EventRing } from './event-ring.ts';
 import { addresseeOf, fieldsOf } from '../tasks/task-fields.ts';
-import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 
 /** How long a mailbox is recorded after its events were last read, in milliseconds. */
 const WATCH_TTL_MS = 10_000;

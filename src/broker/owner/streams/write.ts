@@ -18,9 +18,10 @@ export function applyWrite(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { state, leaseTable, transitions, events, journal, leaseSlots } = owner;
+  const { leaseTable, leaseSlots } = owner.queues;
+  const { events } = owner.streams;
   const slot = slotOfHeld(owner, session, lease);
-  if (state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
+  if (owner.state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
   const holder = { session, lease };
   const last = events.lastWrite(slot, holder);
   if (scan.number <= last) return;
@@ -28,18 +29,18 @@ export function applyWrite(
     // The client skipped a write, or the log lost one in a power failure. The output must not continue after a gap.
     const reason = `write ${last + 1} of the task's output is missing`;
     leaseTable.abort(slot, reason);
-    transitions.retry(slot, reason, 0, now);
+    owner.tasks.transitions.retry(slot, reason, 0, now);
     throw new HubError('aborted', reason);
   }
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
   events.write(slot, holder, scan, bytes, now);
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
-  journal.touch();
+  owner.log.journal.touch();
 }
 
-function slotOfHeld({ leaseTable }: Owner, session: string, lease: Lease): number {
+function slotOfHeld({ queues }: Owner, session: string, lease: Lease): number {
   try {
-    return leaseTable.slotOfHeld(lease, session);
+    return queues.leaseTable.slotOfHeld(lease, session);
   } catch (error) {
     throw new HubError('aborted', messageOf(error));
   }

@@ -3,8 +3,8 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { BusyPolicy } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Journal } from '../log/journal.ts';
-import type { KeyScheduler } from '../delivery/key-scheduler.ts';
-import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { KeyScheduler } from '../queues/key-scheduler.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 import { fieldsOf, keysOf } from './task-fields.ts';
 import type { Transitions } from './transitions.ts';
 

@@ -38,7 +38,8 @@ export class RetentionSweeper {
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */
   sweep(): void {
-    const { state, uncommitted } = this.owner;
+    const { state } = this.owner;
+    const { uncommitted } = this.owner.log;
     const { tasks } = state;
     const now = this.clock.now();
     const end = Math.min(tasks.end, this.cursor + this.slotsPerSweep);
@@ -57,7 +58,8 @@ export class RetentionSweeper {
 
   /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
   private expire(slot: number, now: number): CountLimit | undefined {
-    const { state, transitions } = this.owner;
+    const { state } = this.owner;
+    const { transitions } = this.owner.tasks;
     const { tasks } = state;
     const isResult = tasks.kind[slot] === Kind.result;
     const isDead = tasks.state[slot] === State.dead;
@@ -88,7 +90,9 @@ export class RetentionSweeper {
 
   /** Deletes the oldest dead letters with events if their events take too much of the quota, which would fail new tasks. */
   private trimStreams(now: number): void {
-    const { state, quota, transitions } = this.owner;
+    const { state } = this.owner;
+    const { quota } = this.owner.streams;
+    const { transitions } = this.owner.tasks;
     const { streams, deadLetters } = state;
     if (streams.bytes <= quota.deadLetterBytes) return;
     const oldestFirst = [...deadLetters]
@@ -104,7 +108,9 @@ export class RetentionSweeper {
 
   /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
   private trim(overLimit: ReadonlyMap<number, CountLimit>, now: number): void {
-    const { state, uncommitted, transitions } = this.owner;
+    const { state } = this.owner;
+    const { uncommitted } = this.owner.log;
+    const { transitions } = this.owner.tasks;
     const { tasks, deadLetters } = state;
     const byMailbox = new Map<number, number[]>();
     for (const slot of tasks.slots()) {

@@ -15,9 +15,9 @@ import {
 import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/task-scan.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
-import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Journal } from '../log/journal.ts';
-import type { OutboxWriter } from '../outbox/outbox-writer.ts';
+import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { TaskTimers } from './task-timers.ts';
 
 /** The flags that a run inherits from its schedule. */

@@ -22,14 +22,15 @@ import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-quota.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import type { StateView } from '../../../core/shard/state-view.ts';
 
 /** Decodes the fields of the task in this slot. */
-export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
+export function fieldsOf({ tasks, batches }: StateView, slot: number): TaskFields {
   return readTaskFields(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
 /** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
-export function keysOf(state: ShardState, slot: number): TaskKeys {
+export function keysOf(state: StateView, slot: number): TaskKeys {
   const { tasks, batches } = state;
   if ((tasks.flags[slot]! & KEY_FLAGS) === 0 && !state.isKept(slot)) return NO_KEYS;
   const bytes = batches.bytes(tasks.batch[slot]!);
@@ -38,14 +39,14 @@ export function keysOf(state: ShardState, slot: number): TaskKeys {
 }
 
 /** Decodes the parent of the task in this slot, if it is a sub-task. */
-export function parentOf({ tasks, batches }: ShardState, slot: number): TaskParent | undefined {
+export function parentOf({ tasks, batches }: StateView, slot: number): TaskParent | undefined {
   if ((tasks.flags[slot]! & Flag.child) === 0) return undefined;
   const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   return readTaskParent(task, 0, task.length);
 }
 
 /** How the task in this slot has ended, if it is a dead letter. */
-export function deadLetterOutcome(state: ShardState, slot: number): ResultOutcome | undefined {
+export function deadLetterOutcome(state: StateView, slot: number): ResultOutcome | undefined {
   const deadLetter = state.deadLetters.get(slot);
   if (deadLetter === undefined) return undefined;
   const { error, executor } = readFailure(deadLetter.error);
@@ -61,7 +62,7 @@ export function deadLetterOutcome(state: ShardState, slot: number): ResultOutcom
 }
 
 /** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
-export function addresseeOf(state: ShardState, slot: number): string {
+export function addresseeOf(state: StateView, slot: number): string {
   const { tasks, mailboxes } = state;
   const held = mailboxes.name(tasks.mailbox[slot]!);
   const name = tasks.state[slot] === State.dead ? sourceMailbox(held) : held;
@@ -71,13 +72,13 @@ export function addresseeOf(state: ShardState, slot: number): string {
 }
 
 /** Id of the session that published the task, or ''. */
-export function originOf({ tasks, batches }: ShardState, slot: number): string {
+export function originOf({ tasks, batches }: StateView, slot: number): string {
   return entryOrigin(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
 }
 
 /** The recipient of the result: `agent#session`, or `agent` if any session of the agent may receive it. */
 export function recipientOf(
-  state: ShardState,
+  state: StateView,
   slot: number,
   { requester }: TaskFields = fieldsOf(state, slot),
 ): string {
@@ -86,13 +87,13 @@ export function recipientOf(
 }
 
 /** The entry of the task in this slot. It lacks the payload if it is offloaded. */
-export function entryOf({ tasks, batches }: ShardState, slot: number): Uint8Array {
+export function entryOf({ tasks, batches }: StateView, slot: number): Uint8Array {
   const offset = tasks.offset[slot]!;
   return batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!);
 }
 
 /** The size of the payload that the entry in this slot lacks; 0 if the entry is not offloaded. */
-export function offloadedPayloadBytes(state: ShardState, slot: number): number {
+export function offloadedPayloadBytes(state: StateView, slot: number): number {
   return removedPayloadBytes(state.entryBytes(slot) - state.tasks.length[slot]!);
 }
 

@@ -18,13 +18,13 @@ import type { ResultOutcome, ResultPayload } from '../../../wire/native/result.t
 import { outputText } from '../../../wire/native/result.ts';
 import { endedState } from '../../../wire/native/task-state.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
-import type { LeaseTable } from '../delivery/lease-table.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { Journal } from '../log/journal.ts';
-import type { OutboxWriter } from '../outbox/outbox-writer.ts';
+import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { Suspect, PoisonDetector } from '../delivery/poison-detector.ts';
-import type { EndedTasks } from '../streams/ended-tasks.ts';
+import type { EndedTasks } from './ended-tasks.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';

@@ -1,5 +1,4 @@
 import type { ShardState } from '../../../core/shard/state.ts';
-import { Outcome } from '../../../core/shard/state.ts';
 import { NONE } from '../../../core/shard/task-table.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
@@ -7,8 +6,7 @@ import type { HubError } from '../../../std/errors.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import type { TreeMessage } from '../../../wire/records/tree-message.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
-import type { OutboxWriter } from '../outbox/outbox-writer.ts';
-import type { Transitions } from '../tasks/transitions.ts';
+import type { OutboxWriter } from '../log/outbox-writer.ts';
 
 /** Applies a message at the owners of its tasks, which is idempotent. `done` is called when that is committed. */
 export type ApplyTreeMessage = (message: TreeMessage, done: (error: HubError | undefined) => void) => void;
@@ -17,7 +15,8 @@ export type ApplyTreeMessage = (message: TreeMessage, done: (error: HubError | u
 export interface TreeMessagesOptions {
   readonly state: ShardState;
   readonly outbox: OutboxWriter;
-  readonly transitions: Transitions;
+  /** Removes an applied message from the shard. */
+  readonly finish: (slot: number, now: number) => void;
   readonly applyTreeMessage: ApplyTreeMessage;
   readonly clock: Clock;
   readonly random: Random;
@@ -60,7 +59,7 @@ export class TreeMessages {
   }
 
   private process(order: number, attempt: number): void {
-    const { state, outbox, transitions, applyTreeMessage, clock, random } = this.options;
+    const { state, outbox, finish, applyTreeMessage, clock, random } = this.options;
     const { tasks, batches, types } = state;
     const slot = state.at(order);
     if (!this.isOpen || slot === NONE) return;
@@ -76,7 +75,7 @@ export class TreeMessages {
       const now = clock.now();
       if (message.kind === 'ended' && message.recipient !== '')
         outbox.sendEncodedResult(message.recipient, types.text(tasks.type[slot]!), result, now);
-      transitions.finishSilently(slot, Outcome.delivered, now);
+      finish(slot, now);
     });
   }
 }

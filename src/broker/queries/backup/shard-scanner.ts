@@ -37,7 +37,7 @@ export class ShardScanner {
 
   /** Reads the page at a position. Rejects with `aborted` while messages to other shards are stuck. */
   async page(owner: Owner, position: ShardPosition): Promise<ShardPage> {
-    await succeeded((done) => owner.readBarrier.waitForEnd(done));
+    await succeeded((done) => owner.log.readBarrier.waitForEnd(done));
     switch (position.step) {
       case 'tasks':
         return this.#tasks(owner, position);
@@ -114,9 +114,9 @@ export class ShardScanner {
     return { items, next: { step: 'scanned', until } };
   }
 
-  async #record({ contents }: Owner, { mailbox, id, bytes }: EndedRecord): Promise<BackupItem> {
+  async #record({ offload }: Owner, { mailbox, id, bytes }: EndedRecord): Promise<BackupItem> {
     try {
-      const whole = await promised<Uint8Array>((done) => contents.loadRecord(bytes, done));
+      const whole = await promised<Uint8Array>((done) => offload.contents.loadRecord(bytes, done));
       const value = this.#broker.history.storesPayloads(mailbox) ? whole : withoutPayloads(whole);
       return itemOf({ case: 'record', value });
     } catch (cause) {

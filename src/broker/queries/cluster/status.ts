@@ -74,7 +74,7 @@ export class BrokerStatus {
     const { broker, clock } = this.options;
     let rate = this.shardRates.get(shard);
     if (!rate) {
-      rate = new Rate(clock, () => broker.shards.owner(shard)?.arrivals ?? 0);
+      rate = new Rate(clock, () => broker.shards.owner(shard)?.tasks.arrivals ?? 0);
       this.shardRates.set(shard, rate);
     }
     return rate.perSecond();
@@ -126,7 +126,7 @@ export class BrokerStatus {
   private sampleTraffic(owner: Owner): MailboxTraffic {
     const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
     this.traffic.set(owner, traffic);
-    traffic.sample(owner, this.options.clock.elapsed());
+    traffic.sample({ state: owner.state, arrivals: owner.tasks.arrivals }, this.options.clock.elapsed());
     return traffic;
   }
 

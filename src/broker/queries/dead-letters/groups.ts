@@ -33,7 +33,7 @@ export class DeadLetterGroups {
       { name: 'ListDeadLetterGroups', request: scoped(text), response: groupListCodec },
       true,
       (request, owners, done) => {
-        const indexes = owners.map(({ deadLetterIndex }) => deadLetterIndex);
+        const indexes = owners.map(({ tasks }) => tasks.deadLetterIndex);
         const size = broker.shardMap.neverHadRules ? MAX_GROUPS : MAX_PARTIAL_GROUPS;
         runSliced(clock, scanGroups(indexes, request, size), done);
       },

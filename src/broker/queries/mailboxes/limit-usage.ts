@@ -14,15 +14,10 @@ import type { Owner } from '../../owner/owner.ts';
 type Controls = Pick<MailboxView, 'paused' | 'limits' | 'usage' | 'heldUntilMs'>;
 
 /** The pause, the hold and the limits of a mailbox. Of a shared limit, its owner knows only the mailbox's own usage. */
-export function controlsOf(
-  { throttling }: Owner,
-  throttles: Throttles,
-  mailbox: string,
-  now: number,
-): Controls {
+export function controlsOf({ queues }: Owner, throttles: Throttles, mailbox: string, now: number): Controls {
   // A glob may match a mailbox of dead letters, which are never delivered anyway.
   const found = sourceMailbox(mailbox) === mailbox ? throttles.of(mailbox) : undefined;
-  const gate = throttling.existingGate(mailbox);
+  const gate = queues.throttling.existingGate(mailbox);
   const limits = new Map(found?.limits.map((limit) => [formatLimit(limit), limit]));
   const heldMs = gate?.heldMs ?? 0;
   return {

@@ -66,7 +66,7 @@ function addMailbox(sum: MailboxTotals, load: ShardLoad, id: number, now: number
   sum.queued += queued;
   const seconds = (load.oldestMs(id, now) ?? 0) / 1000;
   sum.oldestSeconds = Math.max(sum.oldestSeconds, seconds);
-  if (owner.subscriptions.hasFreeWorker(id)) sum.backlog += load.ready(id);
+  if (owner.queues.subscriptions.hasFreeWorker(id)) sum.backlog += load.ready(id);
   const unserved = load.unserved(id);
   if (unserved === 0) return;
   sum.unserved += unserved;
@@ -107,7 +107,8 @@ export async function oldestHeld(
   labelOf: (type: string) => string,
 ): Promise<ReadonlyMap<string, number>> {
   const oldest = new Map<string, number>();
-  const scan = scanOwners(owners, ({ state, leaseTable }) => {
+  const scan = scanOwners(owners, ({ state, queues }) => {
+    const { leaseTable } = queues;
     const { tasks, types } = state;
     const since = new Map<number, number>();
     leaseTable.forEach((slot) => {
@@ -136,8 +137,8 @@ export interface AttachmentTotals {
 /** Counts the attachments to all mailboxes of these owners. */
 export async function attached(owners: readonly Owner[], clock: TickClock): Promise<AttachmentTotals> {
   const sum: AttachmentTotals = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
-  const scan = scanOwners(owners, ({ subscriptions }) => {
-    subscriptions.forEach(({ listener, inFlight, free }) => {
+  const scan = scanOwners(owners, ({ queues }) => {
+    queues.subscriptions.forEach(({ listener, inFlight, free }) => {
       if (listener) sum.listeners++;
       else {
         sum.workers++;

@@ -6,7 +6,8 @@ import { mergeLoads } from '../shard-load.ts';
 
 /** The view of a mailbox in one shard, without its pause and its limits. */
 export function viewMailbox(load: ShardLoad, mailbox: string, now: number): MailboxView {
-  const { shard, subscriptions } = load.owner;
+  const { shard } = load.owner;
+  const { subscriptions } = load.owner.queues;
   const id = load.mailboxes.find(mailbox);
   if (id < 0) return create(MailboxViewSchema, { mailbox, shard });
   return create(MailboxViewSchema, {

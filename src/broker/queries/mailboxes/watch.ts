@@ -20,7 +20,7 @@ export class TaskWatch {
     this.rpc = router.defineShardRpc(
       rpcMethodOf(BrokerDescriptor.method.watchTasks),
       true,
-      (request, [owner], done) => done(undefined, owner.watchBuffer.read(request)),
+      (request, [owner], done) => done(undefined, owner.streams.watchBuffer.read(request)),
     );
   }
 

@@ -1,20 +1,21 @@
-import { AbortedLeases } from '../../../../src/broker/owner/delivery/aborted-leases.ts';
+import { AbortedLeases } from '../../../../src/broker/owner/queues/aborted-leases.ts';
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
-import { Audience } from '../../../../src/broker/owner/broadcasts/audience.ts';
-import { Broadcasts } from '../../../../src/broker/owner/broadcasts/broadcasts.ts';
+import { Audience } from '../../../../src/broker/owner/queues/audience.ts';
+import { Broadcasts } from '../../../../src/broker/owner/tasks/broadcasts.ts';
 import { StateMachine } from '../../../../src/broker/owner/log/state-machine.ts';
 import type { Checkpoint } from '../../../../src/broker/owner/log/checkpoint.ts';
 import { Consumer } from '../../../../src/broker/owner/delivery/consumer.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
-import { OutboxRelay } from '../../../../src/broker/owner/outbox/outbox-relay.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import { OutboxRelay } from '../../../../src/broker/owner/log/outbox-relay.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import type { Waiter } from '../../../../src/broker/owner/log/journal.ts';
 import { Journal } from '../../../../src/broker/owner/log/journal.ts';
 import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
+import { TaskListener } from '../../../../src/broker/owner/listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { OutboxWriter } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
 import { Schedules } from '../../../../src/broker/owner/tasks/schedules.ts';
-import { Throttling } from '../../../../src/broker/owner/throttles/throttling.ts';
+import { Throttling } from '../../../../src/broker/owner/queues/throttling.ts';
 import { PoisonDetector } from '../../../../src/broker/owner/delivery/poison-detector.ts';
 import { RetainedRecords } from '../../../../src/core/shard/retained-records.ts';
 import { PartialBroadcasts } from '../../../../src/core/shard/partial-broadcasts.ts';
@@ -105,7 +106,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
   },
   'a duplicate is not dropped in the log': {
-    plant: () => replace(Owner, 'duplicate', () => undefined),
+    plant: () => replace(TaskListener, 'duplicate', () => undefined),
     simulation: 'worlds',
     hint: 1,
   },

@@ -1,13 +1,13 @@
 import { LayoutFollower } from '../../../../src/broker/layout.ts';
-import { Migrator } from '../../../../src/broker/owner/outbox/migrator.ts';
+import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { TakeoverBarrier } from '../../../../src/broker/remote/takeover-barrier.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { RemoteGateway } from '../../../../src/broker/remote/remote-gateway.ts';
 import { FencedAppends } from '../../../../src/broker/owner/log/fenced-appends.ts';
 import { TaskAppender } from '../../../../src/broker/ingress/appender.ts';
 import type { Journal } from '../../../../src/broker/owner/log/journal.ts';
-import { PendingLeases } from '../../../../src/broker/owner/delivery/pending-leases.ts';
-import { OutboxWriter } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
+import { PendingLeases } from '../../../../src/broker/owner/log/pending-leases.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
 import { Schedules } from '../../../../src/broker/owner/tasks/schedules.ts';
 import { PendingSettlements } from '../../../../src/broker/remote/pending-settlements.ts';
 import { RelayClient } from '../../../../src/broker/remote/relay-client.ts';

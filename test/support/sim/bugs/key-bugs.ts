@@ -1,6 +1,6 @@
 import { BusyPolicies } from '../../../../src/broker/owner/tasks/busy-policies.ts';
-import type { KeySchedulerOptions } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
-import { KeyScheduler } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
+import type { KeySchedulerOptions } from '../../../../src/broker/owner/queues/key-scheduler.ts';
+import { KeyScheduler } from '../../../../src/broker/owner/queues/key-scheduler.ts';
 import type { StoredTasks } from '../../../../src/core/shard/admission.ts';
 import { Admission } from '../../../../src/core/shard/admission.ts';
 import { RejectionCheck } from '../../../../src/broker/tasks/rejection-check.ts';

@@ -1,8 +1,8 @@
 import { TaskImporter } from '../../../../src/broker/ingress/import-export.ts';
 import { KeyMigration } from '../../../../src/broker/key-migration.ts';
 import { MaintenanceScheduler } from '../../../../src/broker/maintenance-scheduler.ts';
-import { KeyScheduler } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
-import { Migrator } from '../../../../src/broker/owner/outbox/migrator.ts';
+import { KeyScheduler } from '../../../../src/broker/owner/queues/key-scheduler.ts';
+import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { Overdraft } from '../../../../src/broker/owner/trees/overdraft.ts';
 import { Schedules } from '../../../../src/broker/owner/tasks/schedules.ts';

@@ -1,13 +1,13 @@
-import { Migrator } from '../../../../src/broker/owner/outbox/migrator.ts';
-import type { MigratorOptions } from '../../../../src/broker/owner/outbox/migrator.ts';
+import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
+import type { MigratorOptions } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { ContentCache } from '../../../../src/broker/owner/offload/content-cache.ts';
 import { Offloader } from '../../../../src/broker/owner/offload/offloader.ts';
 import { PackPlan } from '../../../../src/broker/owner/offload/pack-plan.ts';
 import { PackReader } from '../../../../src/broker/owner/offload/pack-reader.ts';
 import type { PackStoreOptions } from '../../../../src/broker/owner/offload/pack-store.ts';
 import { PackStore } from '../../../../src/broker/owner/offload/pack-store.ts';
-import type { PrefetcherOptions } from '../../../../src/broker/owner/offload/prefetcher.ts';
-import { Prefetcher } from '../../../../src/broker/owner/offload/prefetcher.ts';
+import type { PrefetcherOptions } from '../../../../src/broker/owner/delivery/prefetcher.ts';
+import { Prefetcher } from '../../../../src/broker/owner/delivery/prefetcher.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { TaskContents } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';

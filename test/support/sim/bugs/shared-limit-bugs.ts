@@ -1,4 +1,4 @@
-import { Gate } from '../../../../src/broker/owner/throttles/gate.ts';
+import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
 import type { UsageReport } from '../../../../src/core/shared-limit.ts';
 import { SharedLimit } from '../../../../src/core/shared-limit.ts';
 import type { PlantedBug } from './planted-bug.ts';

@@ -1,7 +1,7 @@
 import { Archiver } from '../../../../src/broker/owner/streams/archiver.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
-import { Migrator } from '../../../../src/broker/owner/outbox/migrator.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
+import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Compactor } from '../../../../src/broker/owner/log/compactor.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { EndedRecord } from '../../../../src/core/shard/pending-records.ts';

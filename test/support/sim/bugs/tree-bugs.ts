@@ -1,8 +1,9 @@
-import { LeaseSlots } from '../../../../src/broker/owner/delivery/lease-slots.ts';
-import { Gate } from '../../../../src/broker/owner/throttles/gate.ts';
-import type { OutboxWriterOptions, TreeReport } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
-import { OutboxWriter } from '../../../../src/broker/owner/outbox/outbox-writer.ts';
-import type { OwnerOptions } from '../../../../src/broker/owner/owner.ts';
+import { LeaseSlots } from '../../../../src/broker/owner/queues/lease-slots.ts';
+import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
+import type { TreeReport } from '../../../../src/broker/owner/log/outbox-writer.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
+import { Owner } from '../../../../src/broker/owner/owner.ts';
+import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/result.ts';
@@ -12,7 +13,7 @@ import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records
 import type { TaskEnded, TreeMessage } from '../../../../src/wire/records/tree-message.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import type { Remove } from './planted.ts';
-import { replace } from './planted.ts';
+import { replace, together } from './planted.ts';
 
 /** The bugs, by description. */
 export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
@@ -90,18 +91,21 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
 
 /** Applies cancellations by RPC once they are committed, instead of sending them through the outbox behind their tasks. */
 function cancelDirectly(): Remove {
-  return replace<{ options: OutboxWriterOptions & OwnerOptions }, [number, TreeMessage]>(
-    OutboxWriter,
-    'sendTreeMessage',
-    (self, original, args) => {
+  const owners = new WeakMap<OutboxWriter, OwnerOptions & Pick<Owner['log'], 'journal'>>();
+  return together(
+    replace<Pick<Owner, 'log'> & { options: OwnerOptions }>(Owner, 'begin', (self, original, args) => {
+      owners.set(self.log.outbox, { ...self.options, journal: self.log.journal });
+      original(...args);
+    }),
+    replace<OutboxWriter, [number, TreeMessage]>(OutboxWriter, 'sendTreeMessage', (self, original, args) => {
       const [, message] = args;
       if (message.kind !== 'cancel') return original(...args);
-      const { applyTreeMessage, clock, journal } = self.options;
+      const { journal, applyTreeMessage, clock } = owners.get(self)!;
       const apply = (): void => {
         if (!journal.idle) return void clock.after(1, apply);
         applyTreeMessage(message, (error) => error && clock.after(50, apply));
       };
       return clock.soon(apply);
-    },
+    }),
   );
 }

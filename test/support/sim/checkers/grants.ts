@@ -1,7 +1,7 @@
-import type { Recipient } from '../../../../src/broker/owner/broadcasts/audience.ts';
-import { Audience } from '../../../../src/broker/owner/broadcasts/audience.ts';
+import type { Recipient } from '../../../../src/broker/owner/queues/audience.ts';
+import { Audience } from '../../../../src/broker/owner/queues/audience.ts';
 import type { Consumer } from '../../../../src/broker/owner/delivery/consumer.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';

@@ -1,6 +1,6 @@
-import type { KeySchedulerOptions } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
-import { KeyScheduler } from '../../../../src/broker/owner/delivery/key-scheduler.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import type { KeySchedulerOptions } from '../../../../src/broker/owner/queues/key-scheduler.ts';
+import { KeyScheduler } from '../../../../src/broker/owner/queues/key-scheduler.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import type { TransitionsOptions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';

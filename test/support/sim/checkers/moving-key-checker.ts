@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { LeaseTableOptions } from '../../../../src/broker/owner/delivery/lease-table.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
 import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';

@@ -1,5 +1,5 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { LeaseTable, LeaseTableOptions } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import type { LeaseTable, LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
 import { Flag, Kind, State } from '../../../../src/core/shard/task-table.ts';
 import type { Task } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';

@@ -1,5 +1,5 @@
 import { Broker } from '../../../../src/broker/broker.ts';
-import { LeaseTable } from '../../../../src/broker/owner/delivery/lease-table.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { SharedLimits } from '../../../../src/broker/shared-limits.ts';
@@ -83,8 +83,8 @@ export class SharedLimitChecker {
   }
 
   private served(owner: Owner): void {
-    this.owners.set(owner.leaseTable, owner);
-    this.leased.set(owner.leaseTable, new Map());
+    this.owners.set(owner.queues.leaseTable, owner);
+    this.leased.set(owner.queues.leaseTable, new Map());
     if (owner.currentEpoch.counter > (this.latest.get(owner.shard)?.owner.currentEpoch.counter ?? -1))
       this.latest.set(owner.shard, { owner, since: this.options.clock.now(), heard: new Set() });
   }
@@ -109,7 +109,7 @@ export class SharedLimitChecker {
   private granted(owner: Owner, slot: number): void {
     const { to: mailbox, cost: estimate } = fieldsOf(owner.state, slot);
     const start = { owner, mailbox, estimate, at: this.options.clock.now() };
-    this.leased.get(owner.leaseTable)!.set(slot, start);
+    this.leased.get(owner.queues.leaseTable)!.set(slot, start);
     this.checkRate(start);
     this.checkConcurrency();
     this.starts.push(start);
@@ -138,9 +138,9 @@ export class SharedLimitChecker {
   private checkConcurrency(): void {
     const { concurrency } = this.options;
     const { max } = concurrency;
-    const running = [...this.latest.values()].flatMap(({ owner: { leaseTable } }) =>
-      [...this.leased.get(leaseTable)!].filter(
-        ([slot, start]) => leaseTable.isHeld(slot) && !this.isMissed(concurrency, start),
+    const running = [...this.latest.values()].flatMap(({ owner: { queues } }) =>
+      [...this.leased.get(queues.leaseTable)!].filter(
+        ([slot, start]) => queues.leaseTable.isHeld(slot) && !this.isMissed(concurrency, start),
       ),
     ).length;
     if (running > max) this.fail(`the concurrency limit of ${max} is exceeded: ${running} tasks run`);

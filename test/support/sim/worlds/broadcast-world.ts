@@ -1,6 +1,6 @@
 import { Compactor } from '../../../../src/broker/owner/log/compactor.ts';
 import type { Consumer, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
-import { FanOutPacer } from '../../../../src/broker/owner/broadcasts/fan-out-pacer.ts';
+import { FanOutPacer } from '../../../../src/broker/owner/tasks/fan-out-pacer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
@@ -175,8 +175,8 @@ export class BroadcastWorld implements Tap {
     const { owner } = this.host;
     for (const slot of owner.state.tasks.slots()) {
       if (owner.state.tasks.kind[slot] === Kind.task) {
-        if (!owner.leaseTable.hasEnded(slot) && random.chance(0.8))
-          owner.transitions.succeed(slot, '', undefined, clock.now());
+        if (!owner.queues.leaseTable.hasEnded(slot) && random.chance(0.8))
+          owner.tasks.transitions.succeed(slot, '', undefined, clock.now());
       } else if (random.chance(plan.cancel) && owner.cancel(slot, '', () => {})) {
         const { id } = fieldsOf(owner.state, slot);
         const copies = this.copies.get(id)!;

@@ -1,5 +1,5 @@
 import type { Broker } from '../../../../src/broker/broker.ts';
-import type { Audience } from '../../../../src/broker/owner/broadcasts/audience.ts';
+import type { Audience } from '../../../../src/broker/owner/queues/audience.ts';
 import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { RelayedLeases } from '../../../../src/broker/remote/relayed-leases.ts';
@@ -701,8 +701,8 @@ export class ClusterWorld implements StreamEnvironment {
         if (!history) continue;
         // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
-          if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
+          if (owner.tasks.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
+        } else if (owner.tasks.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }
@@ -766,7 +766,7 @@ export class ClusterWorld implements StreamEnvironment {
       !former ||
       last.fenced ||
       last.sawLostRecords === true ||
-      former.broker.shards.at(shard)?.journal.idle === false ||
+      former.broker.shards.at(shard)?.log.journal.idle === false ||
       former.processClock.paused
     )
       this.ledger.ownerChanged();
@@ -834,9 +834,9 @@ export class ClusterWorld implements StreamEnvironment {
 
   private isVoid({ leaseTable, shard }: Grant): boolean {
     for (const [node, owner] of this.serving()) {
-      if (owner.leaseTable !== leaseTable) continue;
+      if (owner.queues.leaseTable !== leaseTable) continue;
       const current = this.isCurrent(owner);
-      if (!current && owner.journal.confirmedAt < (this.resumedAt.get(node) ?? -Infinity))
+      if (!current && owner.log.journal.confirmedAt < (this.resumedAt.get(node) ?? -Infinity))
         throw new InvariantViolation(
           `${node.id} was suspended, and delivers from shard ${shard}, which was taken over`,
         );
@@ -860,9 +860,10 @@ export class ClusterWorld implements StreamEnvironment {
   private checkFanOut(audience: Audience): void {
     const since = this.clock.now() - LAG_MS;
     const owners = this.nodes.flatMap(({ broker }) => this.owners.map((_, shard) => broker.shards.at(shard)));
-    const owner = owners.find((one) => one?.audience === audience)!;
+    const owner = owners.find((one) => one?.queues.audience === audience)!;
     if (!this.isCurrent(owner) || !this.wasConnected(since)) return;
-    const { shard, state, subscriptions } = owner;
+    const { shard, state } = owner;
+    const { subscriptions } = owner.queues;
     for (const mailbox of this.ledger.attachedAgents(since)) {
       const isInShard = this.nodes[0]!.broker.shardOf(mailbox) === shard;
       if (isInShard && !subscriptions.attachedTo(state.mailboxes.find(mailbox)))
@@ -1078,7 +1079,7 @@ export class ClusterWorld implements StreamEnvironment {
 
   private *unfinished(
     { id }: Node,
-    { state, shard, journal, leaseTable, uncommitted, ready }: Owner,
+    { state, shard, log: { journal, uncommitted }, queues: { leaseTable, ready } }: Owner,
   ): Generator<string> {
     if (!journal.idle) yield `${id} has something to write to shard ${shard}`;
     // Forwarded messages count as received once they are in the log.

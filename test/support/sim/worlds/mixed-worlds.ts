@@ -139,14 +139,14 @@ function administerTrees(world: StreamEnvironment, traffic: TreeTraffic, everyMs
   const { clock, random, ledger } = world;
   clock.after(random.float() * 2 * everyMs, () => {
     if (world.faultsStopped) return;
-    for (const { state, transitions } of world.brokers.flatMap(({ owners }) => owners)) {
+    for (const { state, tasks } of world.brokers.flatMap(({ owners }) => owners)) {
       for (const slot of state.tasks.slots()) {
         if (state.tasks.state[slot] !== State.dead || state.tasks.kind[slot] !== Kind.task) continue;
         const task = traffic.tasks.get(fieldsOf(state, slot).id);
         if (!task) continue;
         const isReplayable = !task.parent && task.openBatches === 0;
-        if (random.chance(0.2)) task.history.purgeRequested ||= transitions.purge(slot, clock.now());
-        else if (isReplayable && transitions.redrive(slot, clock.now())) ledger.redriving(task.history);
+        if (random.chance(0.2)) task.history.purgeRequested ||= tasks.transitions.purge(slot, clock.now());
+        else if (isReplayable && tasks.transitions.redrive(slot, clock.now())) ledger.redriving(task.history);
       }
     }
     administerTrees(world, traffic, everyMs);

@@ -121,7 +121,8 @@ export class ScheduleWorld implements Tap {
     const live = new Map<string, string[]>();
     this.ending.clear();
     for (const owner of this.owners) {
-      const { state, leaseTable } = owner;
+      const { state } = owner;
+      const { leaseTable } = owner.queues;
       for (const slot of state.tasks.slots()) {
         const { id } = fieldsOf(state, slot);
         const [name = '', time] = id.split('@');
@@ -241,10 +242,10 @@ export class ScheduleWorld implements Tap {
     const { tasks } = owner.state;
     for (const slot of [...tasks.slots()]) {
       const isOpen = tasks.kind[slot] === Kind.task && tasks.state[slot] === State.queued;
-      if (!isOpen || owner.leaseTable.hasEnded(slot) || !random.chance(plan.work)) continue;
+      if (!isOpen || owner.queues.leaseTable.hasEnded(slot) || !random.chance(plan.work)) continue;
       const end = random.float();
-      if (end < 0.8) owner.transitions.succeed(slot, '', undefined, clock.now());
-      else if (end < 0.9) owner.transitions.deadLetter(slot, 'rejected', 'no luck', clock.now());
+      if (end < 0.8) owner.tasks.transitions.succeed(slot, '', undefined, clock.now());
+      else if (end < 0.9) owner.tasks.transitions.deadLetter(slot, 'rejected', 'no luck', clock.now());
       else owner.cancel(slot, '', () => {});
     }
   }

@@ -141,8 +141,8 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
   }
 
   private hasReadyTask(): boolean {
-    const { state, ready } = this.process.broker!.servedHere(MAILBOX);
-    return [...state.tasks.slots()].some((slot) => ready.has(slot));
+    const { state, queues } = this.process.broker!.servedHere(MAILBOX);
+    return [...state.tasks.slots()].some((slot) => queues.ready.has(slot));
   }
 
   private cancelOne(): void {

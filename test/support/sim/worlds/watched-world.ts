@@ -28,7 +28,7 @@ export function runWatched(seed: number, trace: (line: string) => void = () => {
     throw new InvariantViolation(`the run without watchers had this event instead:\n${unwatched[first]}`);
 }
 
-function readEvents({ watchBuffer }: Owner): void {
+function readEvents({ streams: { watchBuffer } }: Owner): void {
   for (const mailbox of MAILBOXES)
     watchBuffer.read(create(WatchTasksRequestSchema, { mailbox, after: 'from the beginning' }));
 }

@@ -399,8 +399,8 @@ export class World implements StreamEnvironment, Tap {
         const history = this.historyAt(owner, slot);
         if (!history) continue;
         if (random.chance(0.3)) {
-          if (owner.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
+          if (owner.tasks.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
+        } else if (owner.tasks.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }
@@ -580,7 +580,7 @@ export class World implements StreamEnvironment, Tap {
 
   private hasConverged(): boolean {
     if (!this.process?.ready || !this.clients.every((client) => client.isIdle)) return false;
-    return this.owners.every(({ state, journal }) => {
+    return this.owners.every(({ state, log: { journal } }) => {
       if (!journal.idle || state.outbox.size > 0 || state.records.bytes > 0) return false;
       for (const slot of state.tasks.slots()) if (state.tasks.state[slot] !== State.dead) return false;
       return true;
@@ -607,7 +607,8 @@ export class World implements StreamEnvironment, Tap {
         );
     }
     for (const owner of this.owners) {
-      const { state, shard, journal } = owner;
+      const { state, shard } = owner;
+      const { journal } = owner.log;
       if (!journal.idle) why.push(`shard ${shard} has something to write`);
       if (state.records.bytes > 0) why.push(`shard ${shard} has task records to store`);
       if (state.outbox.size > 0) why.push(`shard ${shard} has ${state.outbox.size} outbox messages`);
@@ -615,7 +616,7 @@ export class World implements StreamEnvironment, Tap {
         if (state.tasks.state[slot] === State.dead) continue;
         const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
         why.push(
-          `${shard}/${state.tasks.order[slot]}/${state.tasks.tag[slot]} in ${mailbox} is ${state.tasks.state[slot] === State.leased ? `leased by ${owner.leaseTable.holderOf(slot)}` : 'queued'} (decided ${owner.uncommitted.transition[slot]}, ready ${owner.ready.has(slot)}, kind ${state.tasks.kind[slot]})`,
+          `${shard}/${state.tasks.order[slot]}/${state.tasks.tag[slot]} in ${mailbox} is ${state.tasks.state[slot] === State.leased ? `leased by ${owner.queues.leaseTable.holderOf(slot)}` : 'queued'} (decided ${owner.log.uncommitted.transition[slot]}, ready ${owner.queues.ready.has(slot)}, kind ${state.tasks.kind[slot]})`,
         );
       }
     }

@@ -58,7 +58,7 @@ test('a task does not expire at a new owner before its holder has had the chance
   expect(owner.reconcile(sink, [lease], 'all')).toEqual([]);
   owner.deliver();
   clock.advance(100);
-  expect(owner.leaseTable.count()).toBe(1);
+  expect(owner.queues.leaseTable.count()).toBe(1);
   expect([...owner.state.deadLetters.keys()]).toEqual([1]);
 });
 
@@ -73,7 +73,7 @@ test('a hand-over with a pending prologue completes although another broker has 
   const late = new OwnerRecordWriter().finishRecord(1, { revision: 0, counter: 9 }, clock.now(), true);
   log.append(0, { subject: 'owner', bytes: late, id: '' }, () => {});
   clock.advance(100);
-  owner.journal.prologue(
+  owner.log.journal.prologue(
     (record) => record.forwarded(0, 0),
     () => {},
   );

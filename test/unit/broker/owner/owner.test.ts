@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
-import type { OwnerOptions } from '../../../../src/broker/owner/owner.ts';
+import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { DEFAULT_NAMESPACE } from '../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
@@ -66,12 +66,12 @@ test('detaching an attachment of an ended session again does not affect other at
   owner.endSession('000000000000000b', true);
   // As happens when the link that reported the attachment closes.
   owner.detach(gone);
-  expect(owner.audience.size(DEFAULT_NAMESPACE)).toBe(1);
+  expect(owner.queues.audience.size(DEFAULT_NAMESPACE)).toBe(1);
 });
 
 test('a reported lease counts in the window of an earlier attachment', () => {
   const { owner } = serving();
-  owner.dispatcher.pause(true);
+  owner.delivery.dispatcher.pause(true);
   const spec = worker('000000000000000d');
   const consumer = owner.attach('ann', spec);
   const { order, tag } = owner.state.tasks;
@@ -86,11 +86,11 @@ test('an inherited lease is not reachable until its holder has reported it', () 
   const spec = worker('000000000000000e');
   owner.attach('ann', spec);
   clock.advance(100);
-  const [lease] = owner.leaseTable.reachableLeases();
+  const [lease] = owner.queues.leaseTable.reachableLeases();
   const next = ownerOf(log, clock);
-  expect([...next.leaseTable.reachableLeases()]).toEqual([]);
+  expect([...next.queues.leaseTable.reachableLeases()]).toEqual([]);
   next.reconcile(spec.sink, [lease!], 'all');
-  expect([...next.leaseTable.reachableLeases()]).toMatchObject([{ epoch: lease!.epoch }]);
+  expect([...next.queues.leaseTable.reachableLeases()]).toMatchObject([{ epoch: lease!.epoch }]);
 });
 
 test('an inherited lease keeps its age, and is revoked when the task exceeds its run-time limit', () => {
@@ -102,7 +102,7 @@ test('an inherited lease keeps its age, and is revoked when the task exceeds its
   const { attempts } = next.state.tasks;
   next.attach('ann', worker('000000000000000f'));
   // A lease is logged shortly after the delivery.
-  expect(Math.abs(next.leaseTable.since(0) - since)).toBeLessThan(1000);
+  expect(Math.abs(next.queues.leaseTable.since(0) - since)).toBeLessThan(1000);
   expect(attempts[0]).toBe(0);
   clock.advance(10_000);
   expect(attempts[0]).toBe(1);
@@ -116,8 +116,8 @@ test('the inherited lease of a result keeps its age', () => {
   const since = clock.now();
   clock.advance(5000);
   const next = ownerOf(log, clock);
-  expect(next.leaseTable.count()).toBe(1);
-  expect(Math.abs(next.leaseTable.since(0) - since)).toBeLessThan(1000);
+  expect(next.queues.leaseTable.count()).toBe(1);
+  expect(Math.abs(next.queues.leaseTable.since(0) - since)).toBeLessThan(1000);
 });
 
 test('a task without a run-time limit gets the default one, which its worker can extend', () => {
@@ -127,8 +127,8 @@ test('a task without a run-time limit gets the default one, which its worker can
   const session = '00000000000000a0';
   owner.attach('ann', worker(session));
   clock.advance(9000);
-  const [lease] = owner.leaseTable.reachableLeases();
-  owner.leaseTable.extend(lease!, session, 0);
+  const [lease] = owner.queues.leaseTable.reachableLeases();
+  owner.queues.leaseTable.extend(lease!, session, 0);
   clock.advance(9000);
   expect(owner.state.tasks.attempts[0]).toBe(0);
   clock.advance(2000);
@@ -178,15 +178,15 @@ test('the result for a session that may still resume is not delivered to listene
   clock.advance(1000);
   expect(got).toEqual([]);
   alive.clear();
-  owner.dispatcher.pollReplyQueues();
+  owner.delivery.dispatcher.pollReplyQueues();
   expect(got).toEqual(['00000000000000b2']);
 });
 
 /** Starts counting how often the owner checks a mailbox for deliverable tasks. */
 function countChecks(owner: Owner): () => number {
   let checks = 0;
-  const count = owner.ready.count.bind(owner.ready);
-  owner.ready.count = (mailbox) => (checks++, count(mailbox));
+  const count = owner.queues.ready.count.bind(owner.queues.ready);
+  owner.queues.ready.count = (mailbox) => (checks++, count(mailbox));
   return () => checks;
 }
 
@@ -238,9 +238,9 @@ test("a settlement does not scan the reply queues of the agent's other sessions"
   attachAll(owner, sessions, worker);
   clock.advance(100);
   const checks = countChecks(owner);
-  const [lease] = owner.leaseTable.reachableLeases();
-  const slot = owner.leaseTable.slotOfHeld(lease!, lease!.sink.session);
-  owner.transitions.succeed(slot, '', undefined, clock.now());
+  const [lease] = owner.queues.leaseTable.reachableLeases();
+  const slot = owner.queues.leaseTable.slotOfHeld(lease!, lease!.sink.session);
+  owner.tasks.transitions.succeed(slot, '', undefined, clock.now());
   owner.settled(() => {});
   expect(checks()).toBeLessThan(10);
 });
@@ -252,12 +252,12 @@ test('a new attachment does not reconsider the empty reply queues of its agent',
   attachAll(owner, sessions, worker);
   clock.advance(100);
   for (const slot of [...owner.state.tasks.slots()])
-    owner.transitions.succeed(slot, '', undefined, clock.now());
+    owner.tasks.transitions.succeed(slot, '', undefined, clock.now());
   owner.settled(() => {});
   clock.advance(100);
   let checks = 0;
-  const reconsider = owner.ready.reconsider.bind(owner.ready);
-  owner.ready.reconsider = (mailbox) => (checks++, reconsider(mailbox));
+  const reconsider = owner.queues.ready.reconsider.bind(owner.queues.ready);
+  owner.queues.ready.reconsider = (mailbox) => (checks++, reconsider(mailbox));
   owner.attach('reply:ann', worker('00000000000000c2'));
   expect(checks).toBeLessThan(10);
 });

@@ -80,7 +80,7 @@ test('a task whose delay has ended is not shown as delayed after the clock was s
   const fixture = new ClockFixture(delayed(new VirtualClock(), 5000));
   const { clock, owner } = fixture;
   const view = () => [stateOf(owner, 0, clock.now()), waitOf(owner, 0, clock.now())?.cause];
-  owner.dispatcher.pause(true);
+  owner.delivery.dispatcher.pause(true);
   clock.set(-HOUR);
   expect(view()).toEqual([TaskState.DELAYED, WaitCause.DELAY]);
   clock.advance(5000);
@@ -100,18 +100,18 @@ test('a task with an absolute start time follows the clock when it is set', () =
 test('a back-off ends on time although the clock was set back', () => {
   const { clock, owner, ...fixture } = new ClockFixture({});
   expect(fixture.deliveries).toBe(1);
-  owner.transitions.retry(0, 'no luck', 5000, clock.now());
+  owner.tasks.transitions.retry(0, 'no luck', 5000, clock.now());
   clock.advance(10);
   clock.set(-HOUR);
   clock.advance(4900);
-  expect(owner.leaseTable.count()).toBe(0);
+  expect(owner.queues.leaseTable.count()).toBe(0);
   clock.advance(100);
-  expect(owner.leaseTable.count()).toBe(1);
+  expect(owner.queues.leaseTable.count()).toBe(1);
 });
 
 test('a back-off ends on time at the next owner although the clock was set back', () => {
   const fixture = new ClockFixture({});
-  fixture.owner.transitions.retry(0, 'no luck', 5000, fixture.clock.now());
+  fixture.owner.tasks.transitions.retry(0, 'no luck', 5000, fixture.clock.now());
   fixture.clock.advance(100);
   fixture.owner.stop();
   fixture.clock.set(-HOUR);
@@ -133,7 +133,7 @@ test('setting the clock forward does not shorten a run-time limit', () => {
 test('a task whose delay ended after the clock was set back still expires', () => {
   const clock = new VirtualClock();
   const fixture = new ClockFixture({ ...delayed(clock, 5000), deadlineMs: clock.now() + HOUR });
-  fixture.owner.dispatcher.pause(true);
+  fixture.owner.delivery.dispatcher.pause(true);
   fixture.clock.set(-HOUR);
   fixture.clock.advance(5000);
   expect(fixture.owner.state.tasks.count).toBe(1);

@@ -26,7 +26,7 @@ class FakeOwner {
   /** Whether its log acknowledges appends. */
   isLogAvailable = true;
   private readonly done = new Set<number>();
-  readonly leaseTable = {
+  private readonly leaseTable = {
     slotOfLive: ({ order }: LeaseId): number => {
       if (this.done.has(order)) throw new HubError('precondition', 'the lease has ended');
       return order;
@@ -34,10 +34,10 @@ class FakeOwner {
     isHolder: () => true,
     executor: () => '',
   };
-  readonly transitions = { succeed: (slot: number) => this.done.add(slot) };
+  readonly queues = { leaseTable: this.leaseTable, abortedLeases: { settled: () => {} } };
+  readonly tasks = { transitions: { succeed: (slot: number) => this.done.add(slot) } };
   readonly state = { tasks: {} };
-  readonly events = { count: () => 0 };
-  readonly abortedLeases = { settled: () => {} };
+  readonly streams = { events: { count: () => 0 } };
 
   settled(durable: () => void): void {
     if (this.isLogAvailable) durable();

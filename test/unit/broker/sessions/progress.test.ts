@@ -19,7 +19,7 @@ class ProgressFixture {
   readonly progress = new ProgressFanout(
     this.sessions,
     // The fan-out needs only the subscriptions of an owner.
-    () => ({ state: this.state, subscriptions: this.subscriptions }) as unknown as Owner,
+    () => ({ state: this.state, queues: { subscriptions: this.subscriptions } }) as unknown as Owner,
     this.clock,
     new Metrics({ clock: this.clock, taskTypes: 10 }),
   );

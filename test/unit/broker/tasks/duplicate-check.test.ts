@@ -19,7 +19,7 @@ function twoBrokers() {
     const owners = [0, 1].map((shard) => ({
       shard,
       isKnown: ([first]: Uint32Array) => first === 7,
-      readBarrier,
+      log: { readBarrier },
     }));
     const shards = { count: 2, owner: (shard: number) => peers.owner(shard) && owners[shard] };
     return new DuplicateCheck(new Router({ cluster: peers.cluster, peers, clock, shards }));
@@ -80,8 +80,8 @@ test('a task that is in the log is known before its owner has read it', () => {
   );
   clock.advance(10);
   const hashes = new Uint32Array(8);
-  taskHash(owner.idKey, 'ann', 'said', hashes.subarray(0, 4));
-  taskHash(owner.idKey, 'ann', 'unsaid', hashes.subarray(4));
+  taskHash(owner.log.idKey, 'ann', 'said', hashes.subarray(0, 4));
+  taskHash(owner.log.idKey, 'ann', 'unsaid', hashes.subarray(4));
   const results: unknown[] = [];
   tasks.check(0, hashes, (_error, known) => results.push(known));
   clock.advance(10);

@@ -36,7 +36,7 @@ describe('workers with type filters', () => {
     const program = new WorkersFixture();
     program.attach(1, 'ann', ['ocr']);
     program.publish(1000, (index) => `other-${index}`);
-    const choose = jest.spyOn(program.owner.subscriptions, 'choose');
+    const choose = jest.spyOn(program.owner.queues.subscriptions, 'choose');
     program.publish(1, () => 'ocr');
     program.complete(0);
     program.attach(1, 'bob', ['other-7']);

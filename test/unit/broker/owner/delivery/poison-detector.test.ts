@@ -86,7 +86,12 @@ class PoisonFixture {
   complete(session: string, index: number): void {
     const { lease } = this.running.get(session)!.splice(index, 1)[0]!;
     const owner = this.owners[lease.shard]!;
-    owner.transitions.succeed(owner.leaseTable.slotOfLive(lease), 'ann', undefined, this.clock.now());
+    owner.tasks.transitions.succeed(
+      owner.queues.leaseTable.slotOfLive(lease),
+      'ann',
+      undefined,
+      this.clock.now(),
+    );
     owner.settled(() => {});
     this.clock.advance(10);
   }

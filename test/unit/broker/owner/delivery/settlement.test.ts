@@ -90,9 +90,9 @@ test('the executor of a result is the worker that completed the task, even if it
   const waiting = new SettlementFixture();
   waiting.attach('ann');
   waiting.clock.advance(RUN_MS - 100);
-  waiting.owner.dispatcher.pause(true);
+  waiting.owner.delivery.dispatcher.pause(true);
   waiting.clock.advance(1000);
-  expect(waiting.owner.leaseTable.count()).toBe(0);
+  expect(waiting.owner.queues.leaseTable.count()).toBe(0);
   waiting.complete('ann');
   expect(waiting.executors).toEqual(['ann']);
 });

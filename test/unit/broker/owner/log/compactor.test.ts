@@ -70,7 +70,8 @@ describe('compaction', () => {
     expect(shard.first).toBeGreaterThan(40);
     shard.restart();
     expect([shard.orders('planner'), shard.orders('dead:planner')]).toEqual([ordered, [ordered[0]! + 1]]);
-    const { state, ready } = shard.owner;
+    const { state } = shard.owner;
+    const { ready } = shard.owner.queues;
     expect(ready.peek(state.mailboxes.find('planner'))).toBe(shard.tasks.get('old'));
     expect(state.deadLetters.get(shard.tasks.get('dead')!)?.error).toBe('too late');
   });
@@ -276,10 +277,10 @@ describe('garbage that piles up', () => {
     const { last } = shard.log.extent(0);
     for (let number = 0; number < 10; number++)
       shard.publish({ id: `${number}`, payload: 'x'.repeat(20_000) });
-    const before = shard.owner.appliedBytes;
+    const before = shard.owner.log.appliedBytes;
     shard.maintain(30);
     expect(shard.first).toBe(last + 1);
-    expect(shard.owner.appliedBytes - before).toBeLessThan(20_000);
+    expect(shard.owner.log.appliedBytes - before).toBeLessThan(20_000);
   });
 
   test('moderate garbage gets one step per turn', () => {

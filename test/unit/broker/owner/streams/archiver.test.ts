@@ -84,10 +84,10 @@ test('replaying a dead letter discards the pending record of its failure', () =>
   const fixture = new ArchiverFixture();
   const { owner, clock } = fixture;
   const slot = fixture.publish('a');
-  owner.transitions.expire(slot, 'deadline', 'too late', clock.now());
+  owner.tasks.transitions.expire(slot, 'deadline', 'too late', clock.now());
   clock.advance(10);
   expect(fixture.pending).toEqual(['a']);
-  owner.transitions.redrive(slot, clock.now());
+  owner.tasks.transitions.redrive(slot, clock.now());
   clock.advance(10);
   expect(fixture.pending).toEqual([]);
 });
@@ -127,7 +127,7 @@ test.each([
 
 test('a shard refuses retained tasks and delays writes while its pending records exceed the quota', () => {
   const fixture = new ArchiverFixture({}, 100);
-  const { quota } = fixture.owner;
+  const { quota } = fixture.owner.streams;
   for (const id of ['a', 'b', 'c']) fixture.end(id);
   const refusal = { code: 'exhausted', limit: 'limits.shardStreamBytes', retryAfterMs: expect.any(Number) };
   expect(quota.recordsFull()).toMatchObject(refusal);
@@ -140,7 +140,7 @@ test('a shard refuses retained tasks and delays writes while its pending records
 
 test('while the pending records of one namespace fill the quota, other namespaces may exceed it by half', () => {
   const fixture = new ArchiverFixture({}, 1000);
-  const { quota } = fixture.owner;
+  const { quota } = fixture.owner.streams;
   const refused = () => ['', 'quiet'].map((namespace) => quota.recordsFull(namespace) !== undefined);
   let count = 0;
   while (quota.fill < 1) fixture.end(`${count++}`);

@@ -7,7 +7,7 @@ import { TaskState, WatchTasksRequestSchema } from '../../../../../src/wire/gen/
 import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 let pools: PoolsFixture;
-const watchBuffer = (): WatchBuffer => pools.owners[pools.gatewayMap.shardOf('planner')]!.watchBuffer;
+const watchBuffer = (): WatchBuffer => pools.owners[pools.gatewayMap.shardOf('planner')]!.streams.watchBuffer;
 const read = (after = '', types: string[] = [], mailbox = 'planner'): WatchTasksResponse =>
   watchBuffer().read(create(WatchTasksRequestSchema, { mailbox, types, after }));
 const ids = ({ events }: WatchTasksResponse): string[] => events.map(({ id }) => id);

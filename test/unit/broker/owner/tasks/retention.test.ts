@@ -29,17 +29,18 @@ describe('retention', () => {
   });
 
   test.each([
-    ['is released', (owner: Owner, slot: number, now: number) => owner.transitions.requeue(slot, now)],
+    ['is released', (owner: Owner, slot: number, now: number) => owner.tasks.transitions.requeue(slot, now)],
     [
       'loses its worker to another task',
       (owner: Owner, slot: number, now: number) =>
-        owner.transitions.workerLost(slot, { shard: 1, order: 0 }, now),
+        owner.tasks.transitions.workerLost(slot, { shard: 1, order: 0 }, now),
     ],
   ])('taskMs starts again for a task that %s', (_, comeBack) => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' });
     const slot = shard.tasks.get('a')!;
-    const { state, journal } = shard.owner;
+    const { state } = shard.owner;
+    const { journal } = shard.owner.log;
     journal.record.lease('00000000000000a1', state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, false);
     journal.touch();
     shard.clock.advance(2 * RETENTION.taskMs);
@@ -122,7 +123,7 @@ describe('retention', () => {
     shard.maintain();
     expect(shard.orders('dead:planner')).toHaveLength(1);
     shard.clock.advance(RETENTION.taskMs);
-    shard.owner.transitions.redrive(shard.tasks.get('died')!);
+    shard.owner.tasks.transitions.redrive(shard.tasks.get('died')!);
     shard.clock.advance(RETENTION.taskMs - DAY);
     shard.maintain();
     expect(shard.orders('planner')).toHaveLength(2);
@@ -135,7 +136,7 @@ describe('retention', () => {
     const shard = new MaintenanceFixture(NEVER);
     // Reuse a slot, so that slot order differs from age.
     for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
-    shard.owner.transitions.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
+    shard.owner.tasks.transitions.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
     shard.clock.advance(100);
     for (let number = 0; number < 3; number++) shard.result('reply:asker');
     const before = shard.orders('reply:asker');
@@ -170,7 +171,7 @@ describe('retention', () => {
     for (const slot of shard.tasks.values())
       shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
     shard.publish({ id: 'only-cost', to: 'other' });
-    shard.owner.trees.addCost(shard.tasks.get('only-cost')!, 5);
+    shard.owner.trees.writer.addCost(shard.tasks.get('only-cost')!, 5);
     shard.deadLetter('only-cost');
     shard.maintain();
     shard.deadLetter('b');

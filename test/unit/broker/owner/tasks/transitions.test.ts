@@ -4,10 +4,10 @@ import { describe, expect, test } from '@jest/globals';
 import { ShardMap } from '../../../../../src/core/placement/shard-map.ts';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
 import { Transitions } from '../../../../../src/broker/owner/tasks/transitions.ts';
-import { LeaseTable } from '../../../../../src/broker/owner/delivery/lease-table.ts';
+import { LeaseTable } from '../../../../../src/broker/owner/queues/lease-table.ts';
 import { PendingTransition, Uncommitted } from '../../../../../src/broker/owner/log/uncommitted.ts';
 import { Journal } from '../../../../../src/broker/owner/log/journal.ts';
-import { OutboxWriter } from '../../../../../src/broker/owner/outbox/outbox-writer.ts';
+import { OutboxWriter } from '../../../../../src/broker/owner/log/outbox-writer.ts';
 import { TaskTimers } from '../../../../../src/broker/owner/tasks/task-timers.ts';
 import { WatchBuffer } from '../../../../../src/broker/owner/streams/watch-buffer.ts';
 import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
@@ -34,7 +34,7 @@ import {
   taskBytes,
   taskRecord,
 } from '../../../../support/tasks.ts';
-import type { EndedTasks } from '../../../../../src/broker/owner/streams/ended-tasks.ts';
+import type { EndedTasks } from '../../../../../src/broker/owner/tasks/ended-tasks.ts';
 import type { EventWriter } from '../../../../../src/broker/owner/streams/event-writer.ts';
 
 const NOW = 5000;

@@ -1,0 +1,229 @@
+import type { ShardMap } from '../../../core/placement/shard-map.ts';
+import { mix } from '../../../std/hash/murmur3.ts';
+import { keptMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
+import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
+import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import { ResultFieldsScan } from '../../../wire/native/task-scan.ts';
+import {
+  encodeEntry,
+  entryBodyStart,
+  entryHead,
+  entryHash,
+  entryLength,
+  resultHead,
+  writeOrigin,
+} from '../../../wire/records/entry.ts';
+import type { OutboxMessageFields } from '../../../wire/records/owner-record.ts';
+import type { ResultOutcome, ResultPayload } from '../../../wire/native/result.ts';
+import { outputBytes, writeResult } from '../../../wire/native/result.ts';
+import type { TextCache } from '../../../wire/codec/text-cache.ts';
+import { writePartitionKey } from '../../../wire/native/task-keys.ts';
+import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
+import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
+import type { Journal } from './journal.ts';
+import { keysOf } from '../tasks/task-fields.ts';
+
+/** The minimum silence of an owner before its shard can be taken over, in microseconds. */
+const PAUSE_US = 1_000_000;
+/** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
+const MAX_KEPT_BYTES = 3 * 1024 * 1024;
+/** Older brokers read kept results as dead letters, which need a reason. */
+const KEPT = { reason: 'retention', error: '' } as const;
+
+const REPLY = replyMailbox('');
+
+/** The report of a sub-task's end, and the shard of its root. */
+export interface TreeReport {
+  readonly destination: number;
+  readonly message: TaskEnded;
+}
+
+/** Options of {@link OutboxWriter}. */
+export interface OutboxWriterOptions {
+  readonly shard: number;
+  readonly shardMap: ShardMap;
+  readonly state: ShardState;
+  readonly journal: Journal;
+  /** Caches decoded names. */
+  readonly textCache: TextCache;
+}
+
+/**
+ * The writing side of a shard's transactional outbox: adds results, tasks and tree messages to the journal, and
+ * stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
+ */
+export class OutboxWriter {
+  private readonly options: OutboxWriterOptions;
+  /** The last number for each destination, including uncommitted messages. */
+  private readonly issued: number[] = [];
+  private readonly head = resultHead();
+  private readonly fields = new ResultFieldsScan();
+  private readonly address = new ByteWriter(512);
+
+  constructor(options: OutboxWriterOptions) {
+    this.options = options;
+  }
+
+  /** Why the result of a `keep_result` task can't be kept; '' if it can, or need not be. */
+  keepError(slot: number, output: ResultPayload | undefined): string {
+    const bytes = output ? outputBytes(output) : 0;
+    if (bytes <= MAX_KEPT_BYTES) return '';
+    const { tasks, batches } = this.options.state;
+    if (!this.wantsResult(slot) || tasks.flags[slot]! & Flag.once) return '';
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    if (!this.fields.keepResult) return '';
+    return `its result has ${bytes} bytes, and at most ${MAX_KEPT_BYTES} can be kept; return it as an upload`;
+  }
+
+  /**
+   * Sends the result of a task to its requester. That of a sub-task goes with the `report` to its root first. Returns
+   * false if the requester wants no result.
+   */
+  sendResult(
+    slot: number,
+    outcome: ResultOutcome,
+    output: ResultPayload | undefined,
+    report?: TreeReport,
+  ): boolean {
+    const { state, journal, shardMap, textCache } = this.options;
+    const { tasks, types, batches } = state;
+    const now = outcome.finishedAtMs;
+    if (!this.wantsResult(slot)) {
+      if (report) this.sendTreeMessage(report.destination, report.message, now);
+      return false;
+    }
+    const { address, fields } = this;
+    const record = batches.bytes(tasks.batch[slot]!);
+    const at = tasks.offset[slot]!;
+    this.scan(record, at);
+    address.length = 0;
+    address.utf8(REPLY);
+    address.bytes(record, fields.requesterStart, fields.requesterEnd);
+    if (!(tasks.flags[slot]! & Flag.shared)) writeOrigin(address, '#', record, at);
+    const reply = address.written();
+    const to = textCache.get(reply, 0, reply.length);
+    const type = types.text(tasks.type[slot]!);
+    const writer = report
+      ? this.beginTreeMessage(
+          report.destination,
+          { ...report.message, recipient: to.slice(REPLY.length) },
+          type,
+          now,
+        )
+      : this.begin(Kind.result, shardMap.shardOfBytes(reply, to), to, type, now);
+    writeResult(writer, record, fields, outcome, output);
+    journal.record.endPost();
+    return true;
+  }
+
+  /** Whether the requester wants a result. */
+  private wantsResult(slot: number): boolean {
+    const { flags, kind } = this.options.state.tasks;
+    return (flags[slot]! & Flag.wantsResult) !== 0 && kind[slot] === Kind.task;
+  }
+
+  private scan(record: Uint8Array, at: number): void {
+    this.fields.read(record, entryBodyStart(record, at), at + entryLength(record, at));
+  }
+
+  /**
+   * If the task whose result was just sent has `keep_result`, stores the result in place of the task, so that the id
+   * stays known and leads to the result. The task's `finish` must precede it in the same record.
+   */
+  keepResult(slot: number, resultOutcome: ResultOutcome, output: ResultPayload | undefined): void {
+    const { state, journal } = this.options;
+    const { tasks, mailboxes, types, batches } = state;
+    if (!this.fields.keepResult || tasks.flags[slot]! & Flag.once) return;
+    const record = batches.bytes(tasks.batch[slot]!);
+    const encoded = new ByteWriter(256);
+    writeResult(encoded, record, this.fields, resultOutcome, output);
+    writePartitionKey(encoded, keysOf(state, slot));
+    journal.record.copy(
+      {
+        order: tasks.order[slot]!,
+        tag: tasks.tag[slot]!,
+        slot: NONE,
+        mailbox: keptMailbox(sourceMailbox(mailboxes.name(tasks.mailbox[slot]!))),
+        type: types.text(tasks.type[slot]!),
+        accepted: tasks.accepted[slot]!,
+        attempts: tasks.attempts[slot]!,
+        deliveries: tasks.deliveries[slot]!,
+        notBefore: 0,
+        deadline: 0,
+        flags: 0,
+        session: '',
+        deadLetter: { ...KEPT, at: resultOutcome.finishedAtMs },
+      },
+      encodeEntry(
+        entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!)),
+        encoded.written(),
+      ),
+    );
+  }
+
+  /** Like {@link keepResult}, for a dead letter, whose failure was sent when its task ended. */
+  keepFailure(slot: number, failure: ResultOutcome): void {
+    const { tasks, batches } = this.options.state;
+    if (!this.wantsResult(slot)) return;
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    this.keepResult(slot, failure, undefined);
+  }
+
+  /** Sends a serialized result to `agent#session`, or `agent`. */
+  sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number): void {
+    const { shardMap, journal } = this.options;
+    const reply = replyMailbox(recipient);
+    this.begin(Kind.result, shardMap.shardOf(reply), reply, type, now).bytes(encoded);
+    journal.record.endPost();
+  }
+
+  /** Sends an entry unchanged. */
+  send(message: Omit<OutboxMessageFields, 'number'>, now: number): void {
+    this.options.journal.record.post({ ...message, number: this.nextNumber(message.destination, now) });
+  }
+
+  /** Sends a tree message without a result. */
+  sendTreeMessage(destination: number, message: TreeMessage, now: number): void {
+    this.beginTreeMessage(destination, message, '', now);
+    this.options.journal.record.endPost();
+  }
+
+  private beginTreeMessage(destination: number, message: TreeMessage, type: string, now: number): ByteWriter {
+    const writer = this.begin(Kind.treeMessage, destination, TREE_MESSAGES_MAILBOX, type, now);
+    writeTreeMessage(writer, message);
+    return writer;
+  }
+
+  /** Begins a message with a new entry, whose body the caller must write to the returned writer. */
+  private begin(kind: number, destination: number, mailbox: string, type: string, now: number): ByteWriter {
+    const { shard, journal } = this.options;
+    const number = this.nextNumber(destination, now);
+    const { hash } = this.head;
+    this.head.kind = kind;
+    // Source, destination and number make the id unique, and it stays the same if the result is migrated later. The
+    // first word is mixed like the hash of an id, so that consecutive numbers don't cluster in hash tables.
+    hash[0] = mix(mix(shard + 1) ^ number);
+    hash[1] = (shard | (destination << 16)) >>> 0;
+    hash[2] = number % 0x1_0000_0000;
+    hash[3] = Math.floor(number / 0x1_0000_0000);
+    return journal.record.beginPost(destination, number, mailbox, type, this.head);
+  }
+
+  /**
+   * Numbering starts at the current time in microseconds, not at the last number in the log. If the log has lost its
+   * tail, other shards have received numbers that it does not contain, and would ignore new messages with those
+   * numbers. After a pause, numbering restarts at the current time: the process may have been suspended while another
+   * one owned the shard.
+   */
+  private nextNumber(destination: number, now: number): number {
+    const time = Math.floor(now) * 1000;
+    const last = this.issued[destination];
+    const continues = last !== undefined && time - last < PAUSE_US;
+    const number =
+      1 + (continues ? last : Math.max(time, last ?? this.options.state.outbox.issued(destination)));
+    this.issued[destination] = number;
+    return number;
+  }
+}

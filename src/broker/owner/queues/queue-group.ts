@@ -1,0 +1,122 @@
+import { FairTurns } from '../../../core/shard/fair-turns.ts';
+import { ReadyQueues } from '../../../core/shard/ready-queues.ts';
+import { SerialKeys } from '../../../core/shard/serial-keys.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Subscriptions } from '../../../core/shard/subscription.ts';
+import type { Consumer } from '../delivery/consumer.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import type { LogGroup } from '../log/log-group.ts';
+import type { OwnerOptions } from '../options.ts';
+import { keysOf } from '../tasks/task-fields.ts';
+import { TaskTimers } from '../tasks/task-timers.ts';
+import { AbortedLeases } from './aborted-leases.ts';
+import { Audience } from './audience.ts';
+import type { KeySchedulerOptions } from './key-scheduler.ts';
+import { KeyScheduler } from './key-scheduler.ts';
+import { LeaseSlots } from './lease-slots.ts';
+import type { LeaseTableOptions } from './lease-table.ts';
+import { LeaseTable } from './lease-table.ts';
+import { Throttling } from './throttling.ts';
+
+/** The calls from the queues to groups that are built later. */
+interface QueueCallbacks
+  extends Pick<KeySchedulerOptions, 'mark' | 'poll'>, Pick<LeaseTableOptions, 'freed' | 'reclaimed'> {
+  /** Gets the slots of the tasks whose timers have expired. */
+  readonly timersFired: (slots: Iterable<number>) => void;
+}
+
+/** Tracks which tasks wait, who is attached and who holds which task, and enforces serial keys and throttles. */
+export class QueueGroup implements Lifecycle {
+  readonly ready: ReadyQueues;
+  readonly timers: TaskTimers;
+  readonly subscriptions: Subscriptions<Consumer>;
+  readonly audience: Audience;
+  readonly leaseTable: LeaseTable;
+  readonly leaseSlots: LeaseSlots;
+  readonly abortedLeases: AbortedLeases;
+  readonly serialKeys: SerialKeys;
+  readonly keyScheduler: KeyScheduler;
+  readonly throttling: Throttling;
+
+  constructor(
+    options: Pick<
+      OwnerOptions,
+      | 'shard'
+      | 'balance'
+      | 'delivery'
+      | 'abortGraceMs'
+      | 'poisonDetector'
+      | 'isKeyMoving'
+      | 'throttles'
+      | 'reportUsage'
+      | 'clock'
+    >,
+    state: ShardState,
+    { journal, uncommitted }: LogGroup,
+    { mark, poll, freed, reclaimed, timersFired }: QueueCallbacks,
+  ) {
+    const { shard, abortGraceMs, poisonDetector, isKeyMoving, throttles, reportUsage, clock } = options;
+    const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
+    const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
+    const ready = (this.ready = new ReadyQueues(state, serialKeys, fairTurns));
+    const timers = (this.timers = new TaskTimers(state, clock, timersFired));
+    const subscriptions = (this.subscriptions = new Subscriptions(options.balance));
+    const abortedLeases = (this.abortedLeases = new AbortedLeases({ clock, abortGraceMs }));
+    const leaseTable = (this.leaseTable = new LeaseTable({
+      shard,
+      state,
+      ready,
+      timers,
+      subscriptions,
+      uncommitted,
+      journal,
+      poisonDetector,
+      maxRunMs: options.delivery.maxRunMs,
+      allowsReclaim: (slot) => this.keyScheduler.allowsReclaim(slot),
+      reclaimed: (slot) => {
+        this.keyScheduler.reclaimed(slot);
+        this.throttling.reclaimed(slot);
+        this.leaseSlots.restore(slot);
+        reclaimed(slot);
+      },
+      aborted: (slot) => {
+        this.throttling.aborted(slot);
+        this.keyScheduler.aborted(slot);
+      },
+      freed,
+      ended: (slot) => {
+        this.throttling.ended(slot);
+        mark(state.tasks.mailbox[slot]!);
+      },
+    }));
+    this.audience = new Audience(state, subscriptions);
+    this.keyScheduler = new KeyScheduler({
+      state,
+      serialKeys,
+      ready,
+      leaseTable,
+      uncommitted,
+      abortedLeases,
+      clock,
+      isKeyMoving,
+      mark,
+      poll,
+    });
+    this.throttling = new Throttling({
+      shard,
+      state,
+      leaseTable,
+      abortedLeases,
+      throttles,
+      reportUsage,
+      poll,
+      clock,
+    });
+    this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
+  }
+
+  stop(): void {
+    this.throttling.close();
+    this.abortedLeases.close();
+  }
+}

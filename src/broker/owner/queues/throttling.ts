@@ -1,0 +1,211 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Grant, UsageReport } from '../../../core/shared-limit.ts';
+import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
+import { sharedName, Throttles } from '../../../core/throttles.ts';
+import type { Clock, Timer } from '../../../std/clock.ts';
+import type { Done } from '../../../std/done.ts';
+import type { AbortedLeases } from './aborted-leases.ts';
+import { leaseKey } from './aborted-leases.ts';
+import { Gate } from './gate.ts';
+import type { LeaseTable } from './lease-table.ts';
+import type { Amounts } from './shared-credit.ts';
+import { fieldsOf } from '../tasks/task-fields.ts';
+
+/** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
+const MIN_PRUNE_SIZE = 1000;
+/** The longest hold of a mailbox, in milliseconds. It is bounded because no command ends a hold. */
+const MAX_HOLD_MS = 3_600_000;
+
+const NO_LIMITS: MailboxLimits = { paused: false, limits: [] };
+
+/** Sends a report to the shard that divides the shared limit with this name. `done` is called once. */
+export type ReportUsage = (name: string, report: UsageReport, done: Done<Grant>) => void;
+
+/** Options of {@link Throttling}. */
+export interface ThrottlingOptions {
+  readonly shard: number;
+  readonly state: ShardState;
+  readonly leaseTable: LeaseTable;
+  readonly abortedLeases: AbortedLeases;
+  /** Returns the current throttles. Each change yields a new object. */
+  readonly throttles: () => Throttles;
+  readonly reportUsage: ReportUsage;
+  /** Dispatches the mailbox. */
+  readonly poll: (mailbox: number) => void;
+  readonly clock: Clock;
+}
+
+/**
+ * Keeps a {@link Gate} for each throttled, paused or held mailbox of a shard. A mailbox's own limits are exact across the
+ * cluster, because only one broker delivers its tasks. When another broker takes over the shard, holds and the usage of
+ * the current period are forgotten. Running tasks still count.
+ *
+ * An aborted task counts as running for as long as its lease is in {@link AbortedLeases}.
+ */
+export class Throttling {
+  private readonly options: ThrottlingOptions;
+  private throttles = Throttles.none;
+  private readonly gates = new Map<string, Gate>();
+  /** The aborted leases that count as running, by {@link leaseKey}. */
+  private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly cost: number }>();
+  /** The timers that remove the gates of held mailboxes, by name. */
+  private readonly holdTimers = new Map<string, Timer>();
+  private pruneAt = MIN_PRUNE_SIZE;
+  private reports = 0;
+  private isClosed = false;
+
+  constructor(options: ThrottlingOptions) {
+    this.options = options;
+  }
+
+  /** The gate that the tasks of the mailbox have to pass, or `undefined` if there is none. */
+  gate(mailbox: number): Gate | undefined {
+    this.refresh();
+    if (this.throttles.empty && this.gates.size === 0) return undefined;
+    return this.gateOf(this.options.state.mailboxes.name(mailbox));
+  }
+
+  /** Like {@link gate}, but creates none. A mailbox without a gate uses nothing of its limits. */
+  existingGate(name: string): Gate | undefined {
+    return this.gates.get(name);
+  }
+
+  /** Applies the current throttles, if they have changed. Running tasks count against the new ones. */
+  refresh(): void {
+    const throttles = this.options.throttles();
+    if (throttles === this.throttles) return;
+    this.throttles = throttles;
+    for (const [name, gate] of this.gates) {
+      gate.configure(throttles.of(name) ?? NO_LIMITS);
+      this.deleteIfUnlimited(name);
+    }
+    if (throttles.empty) return;
+    this.options.leaseTable.forEach((slot) => this.reclaimed(slot));
+    for (const [key, { mailbox, cost }] of this.abortedRuns) this.gateOf(mailbox)?.addRunning(key, cost);
+  }
+
+  /** Whether the mailbox is paused. */
+  isPaused(mailbox: number): boolean {
+    const { throttles, state } = this.options;
+    return throttles().of(state.mailboxes.name(mailbox))?.paused === true;
+  }
+
+  /** Lets no task of the mailbox start for this long. */
+  hold(mailbox: number, ms: number): void {
+    const { state, clock } = this.options;
+    const name = state.mailboxes.name(mailbox);
+    const heldMs = (this.gate(mailbox) ?? this.createGate(name, NO_LIMITS)).hold(Math.min(ms, MAX_HOLD_MS));
+    this.holdTimers.get(name)?.cancel();
+    // Later than the hold, because timers may fire a little early.
+    const timer = clock.after(heldMs + 100, () => {
+      this.holdTimers.delete(name);
+      this.deleteIfUnlimited(name);
+    });
+    this.holdTimers.set(name, timer);
+  }
+
+  /** Call when a task runs that this owner has not delivered. */
+  reclaimed(slot: number): void {
+    const { state, leaseTable } = this.options;
+    const gate = this.gate(state.tasks.mailbox[slot]!);
+    gate?.addRunning(slot, fieldsOf(state, slot).cost);
+    if (leaseTable.windows.isWaiting(slot)) gate?.releaseSlot(slot);
+  }
+
+  /** Call when the handler of a task begins to wait for sub-tasks. */
+  releaseSlot(slot: number): void {
+    this.gate(this.options.state.tasks.mailbox[slot]!)?.releaseSlot(slot);
+  }
+
+  /** Whether such a handler may continue. If not, call again later. */
+  acquireSlot(slot: number): boolean {
+    return this.gate(this.options.state.tasks.mailbox[slot]!)?.acquireSlot(slot) ?? true;
+  }
+
+  /** Call when the holder of a task has reported its real cost, before the task is settled. */
+  reported(slot: number, cost: number): void {
+    this.gate(this.options.state.tasks.mailbox[slot]!)?.correct(slot, cost);
+  }
+
+  /** Call when a task has stopped running. */
+  ended(slot: number): void {
+    if (this.gates.size === 0) return;
+    const { tasks, mailboxes } = this.options.state;
+    this.gates.get(mailboxes.name(tasks.mailbox[slot]!))?.ended(slot);
+  }
+
+  /** Call when the holder of a task is told to abort. The lease keeps counting against a concurrency limit. */
+  aborted(slot: number): void {
+    const { state, leaseTable, abortedLeases, clock } = this.options;
+    const gate = this.gate(state.tasks.mailbox[slot]!);
+    if (!gate) return;
+    const lease = leaseTable.leaseOf(slot);
+    const key = leaseKey(lease);
+    const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
+    const { cost } = fieldsOf(state, slot);
+    gate.addRunning(key, cost);
+    this.abortedRuns.set(key, { mailbox, cost });
+    abortedLeases.whenStopped(lease, leaseTable.isReachable(slot), () => {
+      this.abortedRuns.delete(key);
+      this.gates.get(mailbox)?.ended(key);
+      // Deferred, because the caller may be in the middle of a batch of settlements.
+      clock.soon(() => this.poll(mailbox));
+    });
+  }
+
+  /** Stops all timers, and sends the last reports. No task may start afterwards. */
+  close(): void {
+    for (const timer of this.holdTimers.values()) timer.cancel();
+    for (const gate of this.gates.values()) gate.close();
+    this.isClosed = true;
+  }
+
+  private gateOf(name: string): Gate | undefined {
+    const gate = this.gates.get(name);
+    if (gate !== undefined) return gate;
+    const limits = this.throttles.of(name);
+    return limits && this.createGate(name, limits);
+  }
+
+  private createGate(name: string, limits: MailboxLimits): Gate {
+    const { state, clock } = this.options;
+    if (this.gates.size >= this.pruneAt) {
+      // An idle gate is not closed, because its last report may be pending.
+      for (const [known, gate] of this.gates)
+        if (state.mailboxes.find(known) < 0 && gate.isIdle) this.gates.delete(known);
+      this.pruneAt = Math.max(MIN_PRUNE_SIZE, this.gates.size * 2);
+    }
+    const gate = new Gate({
+      clock,
+      poll: () => this.poll(name),
+      report: (limit, amounts, done) => this.report(name, limit, amounts, done),
+    });
+    gate.configure(limits);
+    this.gates.set(name, gate);
+    return gate;
+  }
+
+  private deleteIfUnlimited(name: string): void {
+    const gate = this.gates.get(name);
+    if (!gate || gate.isHeld || this.throttles.of(name)) return;
+    gate.close();
+    this.gates.delete(name);
+    this.options.clock.soon(() => this.poll(name));
+  }
+
+  private poll(name: string): void {
+    const { state, poll } = this.options;
+    const mailbox = state.mailboxes.find(name);
+    if (mailbox >= 0) poll(mailbox);
+  }
+
+  private report(mailbox: string, limit: Limit, amounts: Amounts, done: Done<Grant>): void {
+    if (this.isClosed) return;
+    const { shard, leaseTable, reportUsage } = this.options;
+    const { epoch } = leaseTable;
+    const { max, perMs } = limit;
+    // A new owner knows the running tasks, so its report replaces that of the former owner. It does not know past starts.
+    const member = `${shard}/${perMs === 0 ? '' : epoch}/${mailbox}`;
+    reportUsage(sharedName(limit), { member, epoch, number: ++this.reports, max, perMs, ...amounts }, done);
+  }
+}

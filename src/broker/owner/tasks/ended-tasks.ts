@@ -1,0 +1,142 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Kind } from '../../../core/shard/task-table.ts';
+import type { History } from '../../../history/history.ts';
+import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
+import { ByteWriter, textOf } from '../../../wire/codec/bytes.ts';
+import { NO_BYTES } from '../../../wire/native/delivery.ts';
+import type { ResultOutcome, ResultPayload } from '../../../wire/native/result.ts';
+import { writeResult } from '../../../wire/native/result.ts';
+import type { RecordSource } from '../../../wire/native/task-record.ts';
+import { ResultFieldsScan } from '../../../wire/native/task-scan.ts';
+import { entryBody, STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
+import type { EventWaiters } from '../streams/event-waiters.ts';
+import type { EventWriter } from '../streams/event-writer.ts';
+import type { FailureWriter } from './failure-writer.ts';
+import type { Journal } from '../log/journal.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
+import type { TaskContents } from '../offload/task-contents.ts';
+import type { SummaryBatcher } from './summary-batcher.ts';
+import { offloadedPayloadBytes } from './task-fields.ts';
+import type { TreeWriter } from '../trees/tree-writer.ts';
+
+/** How many bytes of summaries may wait for their offloaded payloads. Further ones are indexed without them. */
+const MAX_LOADING_BYTES = 16 * 1024 * 1024;
+
+type Ending = Pick<ResultOutcome, 'to' | 'finishedAtMs'>;
+
+/** Options of {@link EndedTasks}. */
+export interface EndedTasksOptions {
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly contents: TaskContents;
+  readonly leaseTable: LeaseTable;
+  readonly events: EventWriter;
+  readonly failures: FailureWriter;
+  readonly waiters: EventWaiters;
+  readonly summaries: SummaryBatcher;
+  readonly trees: TreeWriter;
+  readonly history: History;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
+}
+
+/** Passes each task that ends to the history, and its result to the readers of its events. */
+export class EndedTasks {
+  private readonly options: EndedTasksOptions;
+  private readonly fields = new ResultFieldsScan();
+  private readonly result = new ByteWriter();
+  /** The summaries that wait for their offloaded payloads, with how their tasks ended. */
+  private readonly loading = new Map<RecordSource, Ending>();
+  private loadingBytes = 0;
+
+  constructor(options: EndedTasksOptions) {
+    this.options = options;
+  }
+
+  /**
+   * Call before the operation that ends the task is written, and while its lease still exists. `isPosted` says that the
+   * preceding operation has sent the result to the requester. `failure` is the attempt that ends the task, if it failed.
+   */
+  add(
+    slot: number,
+    outcome: ResultOutcome,
+    output: ResultPayload | undefined,
+    isPosted: boolean,
+    failure?: FailedAttempt,
+  ): void {
+    const { state, journal, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
+    const { tasks, batches } = state;
+    const { fields } = this;
+    if (tasks.kind[slot] !== Kind.task) return;
+    const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    fields.read(task, 0, task.length);
+    const eventCount = events.count(slot);
+    const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;
+    const isRetained = eventCount > 0 || isRoot || (fields.retain && level() >= STREAMS_VERSION);
+    const outputBytes = output ? output.payloadEnd - output.payloadStart : 0;
+    const isIndexed = summaries.admit(
+      outcome.to,
+      summaryBytes(task.length, outputBytes),
+      outcome.finishedAtMs,
+    );
+    if (!isRetained && !isIndexed && !waiters.has(slot)) return;
+    this.result.clear();
+    writeResult(this.result, task, fields, outcome, output);
+    const result = this.result.written();
+    const startedAt = leaseTable.since(slot);
+    const failures = this.options.failures.end(slot, failure, isRetained);
+    if (isRetained) {
+      const id = textOf(task, fields.idStart, fields.idEnd);
+      const ending = { mailbox: outcome.to, id, startedAt, result: isPosted ? undefined : result };
+      journal.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
+    } else if (waiters.has(slot)) waiters.ending(slot, Buffer.from(result));
+    if (!isIndexed) return;
+    const summary = {
+      events: NO_BYTES,
+      eventCount,
+      task,
+      result,
+      acceptedAt: tasks.accepted[slot]!,
+      startedAt,
+      payloadBytes: offloadedPayloadBytes(state, slot) || fields.payloadBytes,
+      resultBytes: output ? Number(output.payloadRef?.size ?? outputBytes) : 0,
+      failures,
+    };
+    if (!history.storesPayloads(outcome.to)) summaries.add(summary, 0);
+    else if (state.offloaded.lengthOf(slot) > 0 && this.loadingBytes < MAX_LOADING_BYTES)
+      this.addOffloaded(slot, { ...summary, result: Buffer.from(result) }, outcome);
+    else summaries.add(summary, INDEXED_PAYLOAD_BYTES);
+  }
+
+  /** Passes all summaries to the index, without waiting for offloaded payloads. */
+  flush(): void {
+    for (const summary of this.loading.keys()) this.addLoaded(summary);
+    this.options.summaries.flush();
+  }
+
+  private addOffloaded(slot: number, summary: RecordSource, { to, finishedAtMs }: Ending): void {
+    const { state, contents } = this.options;
+    const bytes = state.entryBytes(slot) + summary.result.length;
+    this.loading.set(summary, { to, finishedAtMs });
+    this.loadingBytes += bytes;
+    contents.loadBody(slot, (_error, task) => {
+      this.loadingBytes -= bytes;
+      this.addLoaded(summary, task);
+    });
+  }
+
+  private addLoaded(summary: RecordSource, task = summary.task): void {
+    const { summaries } = this.options;
+    const ending = this.loading.get(summary);
+    this.loading.delete(summary);
+    const bytes = summaryBytes(task.length, summary.result.length);
+    if (ending && summaries.admit(ending.to, bytes, ending.finishedAtMs))
+      summaries.add({ ...summary, task }, INDEXED_PAYLOAD_BYTES);
+  }
+}
+
+/** The approximate size of the summary of a task and a result of these sizes. */
+function summaryBytes(taskBytes: number, resultBytes: number): number {
+  return Math.min(taskBytes, INDEXED_PAYLOAD_BYTES) + Math.min(resultBytes, INDEXED_PAYLOAD_BYTES);
+}

@@ -1,0 +1,176 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Clock } from '../../../std/clock.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import type { LogGroup } from '../log/log-group.ts';
+import type { OffloadGroup } from '../offload/offload-group.ts';
+import type { OwnerOptions } from '../options.ts';
+import type { QueueGroup } from '../queues/queue-group.ts';
+import type { StreamGroup } from '../streams/stream-group.ts';
+import type { TreeGroup } from '../trees/tree-group.ts';
+import { Broadcasts } from './broadcasts.ts';
+import { BusyPolicies } from './busy-policies.ts';
+import { DeadLetterIndex } from './dead-letter-index.ts';
+import { EndedTasks } from './ended-tasks.ts';
+import { FailureWriter } from './failure-writer.ts';
+import { Migrator } from './migrator.ts';
+import { Schedules } from './schedules.ts';
+import { SummaryBatcher } from './summary-batcher.ts';
+import type { TaskTimers } from './task-timers.ts';
+import { Transitions } from './transitions.ts';
+
+/** Decides and writes the transitions of tasks, including those that no worker causes, such as a migration. */
+export class TaskGroup implements Lifecycle {
+  readonly transitions: Transitions;
+  readonly failures: FailureWriter;
+  readonly deadLetterIndex: DeadLetterIndex;
+  readonly busyPolicies: BusyPolicies;
+  readonly schedules: Schedules;
+  readonly broadcasts: Broadcasts;
+  readonly migrator: Migrator;
+  /** Number of tasks and results that have arrived. */
+  arrivals = 0;
+  private readonly endedTasks: EndedTasks;
+  private readonly timers: TaskTimers;
+  private readonly clock: Clock;
+
+  constructor(
+    options: Pick<
+      OwnerOptions,
+      | 'shard'
+      | 'shardMap'
+      | 'delivery'
+      | 'history'
+      | 'level'
+      | 'deliveryBlocked'
+      | 'poisonDetector'
+      | 'isKeyMoving'
+      | 'pacer'
+      | 'graceMs'
+      | 'recoveryGraceUntil'
+      | 'clock'
+      | 'random'
+      | 'logger'
+      | 'metrics'
+    >,
+    state: ShardState,
+    { idKey, journal, outbox, uncommitted }: LogGroup,
+    { contents }: OffloadGroup,
+    { leaseTable, timers, audience, serialKeys, keyScheduler }: QueueGroup,
+    { quota, events, waiters, watchBuffer }: StreamGroup,
+    { writer: trees }: TreeGroup,
+  ) {
+    const { shard, shardMap, delivery, history, level, deliveryBlocked, poisonDetector, isKeyMoving } =
+      options;
+    const { pacer, graceMs, recoveryGraceUntil, clock, random, logger, metrics } = options;
+    const failures = new FailureWriter({ state, journal, quota, history, level, deliveryBlocked });
+    const summaries = new SummaryBatcher({ history, journal, clock, metrics });
+    const endedTasks = new EndedTasks({
+      state,
+      journal,
+      contents,
+      leaseTable,
+      events,
+      failures,
+      waiters,
+      summaries,
+      trees,
+      history,
+      level,
+    });
+    const transitions = new Transitions({
+      shard,
+      state,
+      journal,
+      outbox,
+      uncommitted,
+      events,
+      failures,
+      endedTasks,
+      trees,
+      leaseTable,
+      poisonDetector,
+      watchBuffer,
+      delivery,
+      metrics,
+      random,
+    });
+    this.transitions = transitions;
+    this.failures = failures;
+    this.deadLetterIndex = new DeadLetterIndex(state);
+    this.busyPolicies = new BusyPolicies({
+      state,
+      serialKeys,
+      keyScheduler,
+      leaseTable,
+      transitions,
+      journal,
+    });
+    this.schedules = new Schedules({
+      shard,
+      idKey,
+      state,
+      journal,
+      outbox,
+      uncommitted,
+      leaseTable,
+      timers,
+      isKeyMoving,
+      logger,
+    });
+    this.broadcasts = new Broadcasts({
+      state,
+      clock,
+      audience,
+      pacer,
+      journal,
+      transitions,
+      uncommitted,
+      timers,
+      graceMs,
+      recoveryGraceUntil,
+    });
+    this.migrator = new Migrator({
+      shard,
+      idKey,
+      state,
+      shardMap,
+      clock,
+      uncommitted,
+      transitions,
+      trees,
+      contents,
+      journal,
+      keyScheduler,
+      serialKeys,
+      level,
+    });
+    this.endedTasks = endedTasks;
+    this.timers = timers;
+    this.clock = clock;
+  }
+
+  deliver(): void {
+    this.broadcasts.open();
+    this.timers.open();
+    this.migrator.scanAll();
+    this.busyPolicies.open(this.clock.now());
+  }
+
+  housekeep(): void {
+    this.migrator.reconsider();
+  }
+
+  leave(): void {
+    this.migrator.close();
+    this.timers.close();
+  }
+
+  flush(): void {
+    this.broadcasts.flush();
+    this.endedTasks.flush();
+  }
+
+  stop(): void {
+    this.broadcasts.close();
+  }
+}

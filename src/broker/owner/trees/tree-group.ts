@@ -1,0 +1,52 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import type { LogGroup } from '../log/log-group.ts';
+import type { OwnerOptions } from '../options.ts';
+import type { QueueGroup } from '../queues/queue-group.ts';
+import type { StreamGroup } from '../streams/stream-group.ts';
+import type { TreeMessagesOptions } from './tree-messages.ts';
+import { TreeMessages } from './tree-messages.ts';
+import { TreeWriter } from './tree-writer.ts';
+
+/** Keeps the ledgers of task trees, and processes the messages between the shards of a tree. */
+export class TreeGroup implements Lifecycle {
+  readonly writer: TreeWriter;
+  readonly messages: TreeMessages;
+
+  constructor(
+    options: Pick<
+      OwnerOptions,
+      'shard' | 'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'level' | 'clock' | 'random'
+    >,
+    state: ShardState,
+    { journal, outbox }: LogGroup,
+    { leaseTable }: QueueGroup,
+    { quota, events }: StreamGroup,
+    { finish }: Pick<TreeMessagesOptions, 'finish'>,
+  ) {
+    const { shard, log, shardMap, treeLimits, applyTreeMessage, level, clock, random } = options;
+    this.writer = new TreeWriter({
+      shard,
+      log,
+      state,
+      shardMap,
+      journal,
+      outbox,
+      leaseTable,
+      quota,
+      events,
+      treeLimits,
+      level,
+      clock,
+    });
+    this.messages = new TreeMessages({ state, outbox, finish, applyTreeMessage, clock, random });
+  }
+
+  deliver(): void {
+    this.messages.open();
+  }
+
+  leave(): void {
+    this.messages.close();
+  }
+}

@@ -1,0 +1,100 @@
+import type { ReadyQueues } from '../../core/shard/ready-queues.ts';
+import type { RecentDuplicates } from '../../core/shard/recent-duplicates.ts';
+import type { SerialKeys } from '../../core/shard/serial-keys.ts';
+import type { Only, StateView, Without } from '../../core/shard/state-view.ts';
+import type { Subscriptions } from '../../core/shard/subscription.ts';
+import type { Consumer } from './delivery/consumer.ts';
+import type { Dispatcher } from './delivery/dispatcher.ts';
+import type { PoisonDetector } from './delivery/poison-detector.ts';
+import type { ReadBarrier } from './log/read-barrier.ts';
+import type { Uncommitted } from './log/uncommitted.ts';
+import type { Owner } from './owner.ts';
+import type { Audience } from './queues/audience.ts';
+import type { Gate } from './queues/gate.ts';
+import type { LeaseTable } from './queues/lease-table.ts';
+import type { Throttling } from './queues/throttling.ts';
+import type { EventWaiters } from './streams/event-waiters.ts';
+import type { EventWriter } from './streams/event-writer.ts';
+import type { StreamQuota } from './streams/stream-quota.ts';
+import type { WatchBuffer } from './streams/watch-buffer.ts';
+import type { FailureWriter } from './tasks/failure-writer.ts';
+import type { Migrator } from './tasks/migrator.ts';
+import type { Transitions } from './tasks/transitions.ts';
+import type { TreeWriter } from './trees/tree-writer.ts';
+
+/**
+ * What a query may use of an {@link Owner}: nothing that changes a task or writes to the log. An `Owner` is assignable
+ * to this type, so a view costs nothing at run time.
+ */
+export interface OwnerView extends Only<
+  Owner,
+  'shard' | 'begunAt' | 'currentEpoch' | 'serving' | 'isDelivering' | 'deliveryBlocked' | 'isKnown'
+> {
+  readonly state: StateView;
+  readonly log: Only<Owner['log'], 'idKey'> & {
+    readonly readBarrier: Only<ReadBarrier, 'waitFor' | 'waitForEnd'>;
+    readonly uncommitted: Only<Uncommitted, 'transition' | 'deliveredAt'>;
+    readonly duplicates: Only<RecentDuplicates, 'statusOf'>;
+  };
+  readonly offload: Only<Owner['offload'], 'contents'>;
+  readonly queues: {
+    readonly ready: Only<ReadyQueues, 'count' | 'blockedCount' | 'isBlocked' | 'has' | 'ahead' | 'oldest'>;
+    readonly subscriptions: Without<
+      Subscriptions<Consumer>,
+      'nextId' | 'add' | 'remove' | 'credited' | 'choose'
+    >;
+    readonly audience: Only<Audience, 'size' | 'namespaces'>;
+    readonly leaseTable: LeaseTableView;
+    readonly serialKeys: Only<SerialKeys, 'queueOf'>;
+    readonly throttling: ThrottlingView;
+  };
+  readonly streams: {
+    readonly quota: Only<StreamQuota, 'fill' | 'recordsFull'>;
+    readonly events: Only<EventWriter, 'count'>;
+    readonly waiters: Only<EventWaiters, 'add'>;
+    readonly watchBuffer: Only<WatchBuffer, 'read'>;
+  };
+  readonly trees: { readonly writer: Only<TreeWriter, 'ledgerOf'> };
+  readonly tasks: Only<Owner['tasks'], 'arrivals' | 'deadLetterIndex'> & {
+    readonly transitions: Only<
+      Transitions,
+      | 'defaultMaxAttempts'
+      | 'failureOf'
+      | 'pendingReply'
+      | 'findPendingReply'
+      | 'findReplied'
+      | 'uncommittedOutcome'
+    >;
+    readonly failures: Only<FailureWriter, 'listOf'>;
+    readonly migrator: Only<Migrator, 'isBusy' | 'heldBack'>;
+  };
+  readonly delivery: {
+    readonly dispatcher: Only<Dispatcher, 'canDeliver'>;
+    readonly poisonDetector: Only<PoisonDetector, 'accepts'>;
+  };
+}
+
+interface LeaseTableView extends Only<
+  LeaseTable,
+  | 'isHeld'
+  | 'hasEnded'
+  | 'holderOf'
+  | 'since'
+  | 'consumer'
+  | 'executor'
+  | 'agentOf'
+  | 'attempts'
+  | 'delivery'
+  | 'heldBy'
+  | 'forEach'
+  | 'count'
+> {
+  readonly windows: Only<LeaseTable['windows'], 'isWaiting'>;
+}
+
+type GateView = Only<Gate, 'isHeld' | 'heldMs' | 'usageOf' | 'wait'>;
+
+interface ThrottlingView extends Only<Throttling, 'isPaused'> {
+  gate(mailbox: number): GateView | undefined;
+  existingGate(name: string): GateView | undefined;
+}
