@@ -17,6 +17,7 @@ import { MailboxDemand } from '../broker/queries/mailboxes/demand.ts';
 import { MailboxList } from '../broker/queries/mailboxes/list.ts';
 import { TaskWatch } from '../broker/queries/mailboxes/watch.ts';
 import { ClusterOverview } from '../broker/queries/overview/overview.ts';
+import { ShardTasks } from '../broker/queries/tasks/shard-tasks.ts';
 import type { Store } from '../cluster/store.ts';
 import type { RecentLatencies } from '../obs/sliding-histogram.ts';
 import type { Clock, Random } from '../std/clock.ts';
@@ -45,11 +46,9 @@ import { TokenHolder } from './task-tokens/holder.ts';
 import { TaskTokens } from './task-tokens/task-tokens.ts';
 import { TaskEvents } from './tasks/events.ts';
 import { TaskHistory } from './tasks/history.ts';
-import { TaskList } from './tasks/list.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
-import { UnfinishedTasks } from './tasks/unfinished.ts';
 import { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookSettings } from './webhooks/webhooks.ts';
 import { Webhooks } from './webhooks/webhooks.ts';
@@ -153,7 +152,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
   const payloads = new Payloads({ ...options, ...options.payloadRetention });
   const lookup = new TaskLookup(broker);
   const publisher = new Publisher(broker, quotas, payloads, lookup);
-  const history = new TaskHistory(broker, lookup, clock);
+  const history = new TaskHistory(broker, lookup);
   const subscriptions = new Subscriptions({ broker, clock, random, logger, quotas });
   const shards = new ShardViews(broker, status);
   const cards = new CardStore({ open: options.openCards, clock, logger });
@@ -173,10 +172,9 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     history,
     trees: new TaskTrees({ broker, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),
-    taskList: new TaskList(broker, clock),
+    taskLists: { broker, shardTasks: new ShardTasks(broker, clock), clock },
     deadLetterGroups: new DeadLetterGroups(broker, clock),
     demand: new MailboxDemand(broker),
-    unfinished: new UnfinishedTasks(broker, clock),
     watch: new TaskWatch(broker.router, broker.shardMap),
     settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
     cluster: new ClusterInfo(broker, status, options.logKind),

@@ -5,6 +5,7 @@ import type { ClusterGroupList, DeadLetterGroups } from '../broker/queries/dead-
 import type { MailboxDemand } from '../broker/queries/mailboxes/demand.ts';
 import type { TaskWatch } from '../broker/queries/mailboxes/watch.ts';
 import type { ClusterOverview } from '../broker/queries/overview/overview.ts';
+import type { ShardPage } from '../broker/queries/tasks/shard-tasks.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
 import type { Hub } from '../client/hub.ts';
 import type { TaskName } from '../core/task-name.ts';
@@ -39,17 +40,19 @@ import type { TaskEvents } from './tasks/events.ts';
 import type { FollowOptions } from './tasks/follow.ts';
 import { resuming } from './tasks/follow.ts';
 import type { TaskHistory } from './tasks/history.ts';
-import type { TaskList } from './tasks/list.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
 import { requireOutputAccess } from './tasks/output-access.ts';
 import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts';
 import { publishTask } from './tasks/publish-task.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
+import type { TaskPage, TaskQuery } from './tasks/query/find-tasks.ts';
+import { findTasks } from './tasks/query/find-tasks.ts';
+import type { TaskListServices } from './tasks/query/task-lists.ts';
+import { TaskLists } from './tasks/query/task-lists.ts';
 import type { KnownTask, RerunRequest } from './tasks/rerun.ts';
 import { rerunTask } from './tasks/rerun.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import { defaultRequesterOf } from './tasks/task-access.ts';
-import type { UnfinishedPage, UnfinishedTasks } from './tasks/unfinished.ts';
 import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
 
@@ -173,11 +176,24 @@ export class Client {
     return this.#caller.names.call(request, (qualified) => this.#services.trees.get(qualified, this.#caller));
   }
 
-  /** Returns one page of tasks. */
+  /** Returns one page of unfinished and ended tasks. Authorized like {@link listTasks} and {@link searchTasks}. */
+  findTasks(query: TaskQuery): Promise<TaskPage> {
+    return findTasks(this.#taskLists, query);
+  }
+
+  /** Returns one page of the tasks, dead letters and results in the shards. */
   listTasks(request: pb.ListTasksRequest): Promise<pb.ListTasksResponse> {
-    return this.#caller.names.call(request, (qualified) =>
-      promised<pb.ListTasksResponse>((done) => this.#services.taskList.list(qualified, this.#caller, done)),
-    );
+    return this.#taskLists.list(request);
+  }
+
+  /** Returns one page of unfinished tasks, newest first. The times in the request are those of acceptance. */
+  searchUnfinishedTasks(request: pb.SearchTasksRequest): Promise<ShardPage> {
+    return this.#taskLists.searchUnfinished(request).catch((error) => this.#rethrow(error));
+  }
+
+  /** Returns one page of ended tasks, newest first. */
+  searchTasks(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
+    return this.#taskLists.searchEnded(request);
   }
 
   /** Returns the largest groups of dead letters of a mailbox, or of all if it is ''. Authorized like listing them. */
@@ -261,18 +277,6 @@ export class Client {
     return this.#services.taskTokens.create(request, this.#caller).catch((error) => this.#rethrow(error));
   }
 
-  /** Returns one page of ended tasks, newest first. */
-  searchTasks(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
-    return this.#caller.names.call(request, (qualified) =>
-      this.#services.history.search(qualified, this.#caller),
-    );
-  }
-
-  /** Returns one page of unfinished tasks, newest first. The times in the request are those of acceptance. */
-  searchUnfinishedTasks(request: pb.SearchTasksRequest): Promise<UnfinishedPage> {
-    return this.#services.unfinished.search(request, this.#caller).catch((error) => this.#rethrow(error));
-  }
-
   /** What the caller may do with a task that it has read. To offer a rerun, a view must include the task. */
   taskActions(known: KnownTask): TaskAction[] {
     return taskActions(this.#caller, known);
@@ -312,6 +316,10 @@ export class Client {
     return this.#caller.names.call(request, () => describeCluster(this.#services.cluster, this.#caller));
   }
 
+  get #taskLists(): TaskLists {
+    return new TaskLists(this.#services.taskLists, this.#caller);
+  }
+
   #rethrow(error: unknown): never {
     throw this.#caller.names.error(error);
   }
@@ -337,10 +345,9 @@ export interface ClientServices {
   readonly history: TaskHistory;
   readonly trees: TaskTrees;
   readonly taskTokens: TaskTokens;
-  readonly taskList: TaskList;
+  readonly taskLists: TaskListServices;
   readonly deadLetterGroups: DeadLetterGroups;
   readonly demand: MailboxDemand;
-  readonly unfinished: UnfinishedTasks;
   readonly watch: TaskWatch;
   readonly settleById: SettleById;
   readonly cluster: ClusterInfo;

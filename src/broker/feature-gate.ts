@@ -1,3 +1,4 @@
+import type { Cluster } from '../cluster/cluster.ts';
 import { HubError } from '../std/errors.ts';
 import { SCHEDULE_VERSION, STREAMS_VERSION } from '../wire/records/entry.ts';
 
@@ -24,4 +25,9 @@ export function featureRefusal(level: number, version: number, field?: string): 
 export function requireFeature(level: number, version: number, field?: string): void {
   const refusal = featureRefusal(level, version, field);
   if (refusal) throw refusal;
+}
+
+/** Whether the brokers of the cluster have different versions. */
+export function isUpgrading(cluster: Pick<Cluster, 'members'>): boolean {
+  return new Set(cluster.members().map(({ version }) => version)).size > 1;
 }

@@ -270,6 +270,16 @@ describe('tasks', () => {
     expect(await list({ contextId: 'early', states: [TaskState.SUBMITTED] })).toEqual(['l1,l3']);
   });
 
+  test('ListTasks lists each task once, although tasks end between its pages', async () => {
+    const [requester, worker] = pair();
+    for (const id of ['m1', 'm2', 'm3', 'm4']) await requester.request(worker.id, id);
+    const first = await requester.call('listTasks', { agentId: worker.id, pageSize: 2 });
+    for (const taskId of ['m1', 'm3']) await requester.call('cancelTask', { taskId });
+    const rest = await requester.call('listTasks', { agentId: worker.id, pageToken: first.nextPageToken });
+    expect([...first.tasks, ...rest.tasks].map(({ id }) => id)).toEqual(['m1', 'm2', 'm4', 'm3']);
+    expect(rest.nextPageToken).toBe('');
+  });
+
   test('after a restart, GetTask finds an ended task, and a task with a final status is not executed again', async () => {
     const own = await start({ data: { log: 'file' }, session: { graceMs: '50ms' } });
     const [requester, worker] = [new HubAgent(own, 'requester'), new HubAgent(own, 'worker')];

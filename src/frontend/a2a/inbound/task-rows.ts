@@ -1,19 +1,13 @@
 import { TaskState } from '@a2a-js/sdk';
-import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
-import { toHubError } from '../../../std/errors.ts';
 import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import {
-  ListTasksRequestSchema,
-  SearchTasksRequestSchema,
-  TaskState as NativeState,
-} from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState as NativeState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
 import { outcomeOf } from '../../../wire/a2a/task-fold.ts';
-import { UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
 
 /** A2A wants a total and an order that no index has, so a list covers this many unfinished and ended tasks each. */
 const MAX_ROWS = 1000;
@@ -43,55 +37,31 @@ export interface RowFilter {
 
 /** The caller's unfinished tasks and latest ended tasks in a mailbox, in no order. */
 export async function taskRows(client: Client, filter: RowFilter): Promise<TaskRow[]> {
-  const { status, sinceMs } = filter;
-  const isAny = status === TaskState.TASK_STATE_UNSPECIFIED;
-  // In this order, a task that ends meanwhile is found twice, instead of never.
-  const unfinished = isAny || !isTerminal(status) ? await unfinishedRows(client, filter) : [];
-  const ended = isAny || isTerminal(status) ? await endedRows(client, filter) : [];
-  const rows = [...unfinished, ...ended]
-    .filter(({ atMs }) => atMs >= sinceMs)
-    .sort((a, b) => a.atMs - b.atMs);
-  return [...new Map(rows.map((row) => [row.id, row])).values()];
-}
-
-async function unfinishedRows(client: Client, { mailbox, contextId }: RowFilter): Promise<TaskRow[]> {
-  const filter = { mailbox, contextId, requester: client.defaultRequester, states: [...UNFINISHED_STATES] };
-  return collect(async (page) => {
-    const { tasks, nextPageToken } = await client.listTasks(
-      create(ListTasksRequestSchema, { ...filter, ...page }),
-    );
-    return { rows: tasks.filter(({ repeat }) => !repeat).map(rowOfView), nextPageToken };
-  });
-}
-
-async function endedRows(client: Client, { mailbox, contextId, sinceMs }: RowFilter): Promise<TaskRow[]> {
-  const filter = { mailbox, contextId, requester: client.defaultRequester, sinceMs: BigInt(sinceMs) };
-  return collect(async (page) => {
-    const { records, nextPageToken } = await client.searchTasks(
-      create(SearchTasksRequestSchema, { ...filter, ...page }),
-    );
-    return { rows: records.map(rowOfRecord), nextPageToken };
-  }).catch((error: unknown) => {
-    // The history is off.
-    if (toHubError(error).code === 'precondition') return [];
-    throw error;
-  });
-}
-
-async function collect(
-  read: (page: {
-    pageSize: number;
-    pageToken: string;
-  }) => Promise<{ rows: TaskRow[]; nextPageToken: string }>,
-): Promise<TaskRow[]> {
+  const { mailbox, contextId, status, sinceMs } = filter;
+  const scopes = [{ mailbox, requester: client.defaultRequester }];
+  const query = { scopes, contextId, states: nativeStatesOf(status), endedSinceMs: sinceMs };
   const rows: TaskRow[] = [];
+  let room = MAX_ROWS;
   let pageToken = '';
   do {
-    const page = await read({ pageSize: MAX_ROWS - rows.length, pageToken });
-    rows.push(...page.rows);
-    pageToken = page.nextPageToken;
-  } while (pageToken !== '' && rows.length < MAX_ROWS);
-  return rows;
+    const page = await client.findTasks({ ...query, pageSize: room, pageToken });
+    const found = page.tasks.flatMap((task) => {
+      if ('record' in task) return rowOfRecord(task.record);
+      return task.view.repeat ? [] : rowOfView(task.view);
+    });
+    rows.push(...found);
+    room -= found.length;
+    pageToken = room > 0 ? page.nextPageToken : page.nextListToken;
+    if (pageToken === page.nextListToken) room = MAX_ROWS;
+  } while (pageToken !== '');
+  // If an id was used several times, the latest task counts.
+  const oldestFirst = rows.filter(({ atMs }) => atMs >= sinceMs).sort((a, b) => a.atMs - b.atMs);
+  return [...new Map(oldestFirst.map((row) => [row.id, row])).values()];
+}
+
+function nativeStatesOf(status: TaskState): readonly NativeState[] {
+  if (status === TaskState.TASK_STATE_UNSPECIFIED) return [...UNFINISHED_STATES, ...END_STATES];
+  return isTerminal(status) ? END_STATES : UNFINISHED_STATES;
 }
 
 function rowOfView({ id, state, attempts, acceptedAtMs, heldSinceMs, question }: TaskView): TaskRow {

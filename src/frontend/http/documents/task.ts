@@ -1,5 +1,5 @@
 import { z } from '@hono/zod-openapi';
-import type { UnfinishedTask } from '../../../api/tasks/unfinished.ts';
+import type { UnfinishedTask } from '../../../api/tasks/query/task-lists.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';

@@ -6,18 +6,15 @@ import { BulkOperations } from '../../../../../src/broker/admin/bulk-operations.
 import { MailboxList } from '../../../../../src/broker/queries/mailboxes/list.ts';
 import { countMailboxes } from '../../../../../src/broker/queries/overview/mailbox-counter.ts';
 import { MailboxCounts } from '../../../../../src/broker/queries/mailboxes/counts.ts';
-import { TaskList } from '../../../../../src/api/tasks/list.ts';
 import { mailboxTotals } from '../../../../../src/broker/queries/mailboxes/totals.ts';
 import { ShardLoad } from '../../../../../src/broker/queries/shard-load.ts';
+import { ShardTasks } from '../../../../../src/broker/queries/tasks/shard-tasks.ts';
 import { stateOf } from '../../../../../src/broker/tasks/views.ts';
-import { promised } from '../../../../../src/std/done.ts';
 import {
   ListMailboxesRequestSchema,
   PurgeMailboxRequestSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import type { ListTasksResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksRequestSchema, TaskState } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { UNRESTRICTED_CALLER } from '../../../../support/brokers/api.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
 const MAILBOX = 'type:ocr';
@@ -30,7 +27,7 @@ function setUp(ids: string[], fields = {}) {
     broker,
     mailboxes: new MailboxList(broker, clock),
     counts: new MailboxCounts(broker),
-    tasks: new TaskList(broker, clock),
+    tasks: new ShardTasks(broker, clock),
     bulk: new BulkOperations(broker, clock),
   }));
   const { broker, mailboxes, counts, tasks, bulk } = first!;
@@ -46,9 +43,7 @@ function setUp(ids: string[], fields = {}) {
       (await mailboxes.list({ namespace: '', request: create(ListMailboxesRequestSchema) })).mailboxes,
     card: async () => (await counts.of([MAILBOX])).views[0],
     list: (page = {}) =>
-      promised<ListTasksResponse>((done) =>
-        tasks.list(create(ListTasksRequestSchema, { mailbox: MAILBOX, ...page }), UNRESTRICTED_CALLER, done),
-      ),
+      tasks.list({ namespace: '', request: create(ListTasksRequestSchema, { mailbox: MAILBOX, ...page }) }),
     purge: () => bulk.purge(create(PurgeMailboxRequestSchema, { mailbox: MAILBOX })),
     place(spread: number): void {
       const { version } = broker.shardMap.layout.rules;

@@ -1,6 +1,6 @@
-import type { Match } from '../../broker/tasks/newest-tasks.ts';
-import type { Clock } from '../../std/clock.ts';
-import type { Verdict } from '../../wire/native/text-matcher.ts';
+import type { Clock } from '../../../std/clock.ts';
+import type { Verdict } from '../../../wire/native/text-matcher.ts';
+import type { Match } from './first-tasks.ts';
 
 /** How many tasks that may contain the text one page examines. More than the largest page has. */
 export const MAX_TEXT_CANDIDATES = 4096;

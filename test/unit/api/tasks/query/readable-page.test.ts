@@ -1,16 +1,16 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { readablePage } from '../../../../src/api/tasks/readable-page.ts';
-import { pageToken, parsePageToken } from '../../../../src/history/history.ts';
-import { systemClock } from '../../../../src/std/system.ts';
-import type { SearchTasksRequest } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { readablePage } from '../../../../../src/api/tasks/query/readable-page.ts';
+import { pageToken, parsePageToken } from '../../../../../src/history/history.ts';
+import { systemClock } from '../../../../../src/std/system.ts';
+import type { SearchTasksRequest } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import {
   SearchTasksRequestSchema,
   SearchTasksResponseSchema,
-} from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskRecord } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import { summary } from '../../../support/fixtures/summaries.ts';
+} from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { summary } from '../../../../support/fixtures/summaries.ts';
 
 const NOW = 1_800_000_000_000;
 

@@ -1,11 +1,11 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import { MAX_PAGE_BYTES, pageToken, parsePageToken } from '../../history/history.ts';
-import type { Clock } from '../../std/clock.ts';
-import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { pageSize } from '../../broker/queries/page.ts';
+import { MAX_PAGE_BYTES, pageToken, parsePageToken } from '../../../history/history.ts';
+import type { Clock } from '../../../std/clock.ts';
+import type { SearchTasksRequest, SearchTasksResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { SearchTasksResponseSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { TaskRecordSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { pageSize } from '../../../broker/queries/page.ts';
 
 /** The size of the pages that are read from the index. */
 const INDEX_PAGE_SIZE = 1000;

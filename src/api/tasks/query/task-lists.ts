@@ -1,0 +1,139 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../../auth/access-control.ts';
+import type { Permissions } from '../../../auth/policy/permissions.ts';
+import type { Broker } from '../../../broker/broker.ts';
+import { isUpgrading } from '../../../broker/feature-gate.ts';
+import { pageSize } from '../../../broker/queries/page.ts';
+import type { ShardPage, ShardTasks } from '../../../broker/queries/tasks/shard-tasks.ts';
+import { BROADCAST, deadMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
+import { checkQualified } from '../../../core/namespace.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { HubError, invalid } from '../../../std/errors.ts';
+import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { maySeeDetails, redact } from '../lookup.ts';
+import { mayReadOutput } from '../output-access.ts';
+import { isRequestedBy, requireListAccess, requireSearchAccess } from '../task-access.ts';
+import { readablePage } from './readable-page.ts';
+
+/** A task in a page of {@link TaskLists.searchUnfinished}. */
+export type UnfinishedTask = ShardPage['tasks'][number];
+
+/** What the {@link TaskLists} of all callers share. */
+export interface TaskListServices {
+  readonly broker: Pick<Broker, 'history' | 'cluster' | 'metrics'>;
+  readonly shardTasks: ShardTasks;
+  readonly clock: Clock;
+}
+
+/** The tasks in the shards and in the history, as far as one caller may read them. Names are unqualified. */
+export class TaskLists {
+  private readonly services: TaskListServices;
+  private readonly caller: Caller;
+
+  constructor(services: TaskListServices, caller: Caller) {
+    this.services = services;
+    this.caller = caller;
+  }
+
+  /** Whether a page token may reach a broker of another version. */
+  get isUpgrading(): boolean {
+    return isUpgrading(this.services.broker.cluster);
+  }
+
+  /**
+   * Returns one page of `ListTasks`. The caller must be allowed to read the mailbox, or to act as the requester in the
+   * filter. Dead letters that the caller may not read are omitted, and a request that names their state is refused.
+   */
+  list(unqualified: pb.ListTasksRequest): Promise<pb.ListTasksResponse> {
+    const { caller } = this;
+    const { permissions, names } = caller;
+    return names.call(unqualified, async (request) => {
+      const { mailbox, states } = request;
+      if (mailbox !== '') checkQualified(mailbox, 'mailbox');
+      requireListAccess(caller, request);
+      if (mailbox !== '' && !isRequestedBy(permissions, request)) {
+        const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
+        if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
+        else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
+      }
+      const page = await this.services.shardTasks.list({ namespace: names.namespace, request });
+      const tasks = page.tasks.map(({ view }) => redact(view, permissions));
+      const { nextPageToken, missingPools } = page;
+      return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools });
+    });
+  }
+
+  /**
+   * Returns one page of unfinished tasks, newest first. Authorized like {@link list} and, if the request has a text, also
+   * like {@link searchEnded}.
+   */
+  async searchUnfinished(unqualified: pb.SearchTasksRequest): Promise<ShardPage> {
+    const { caller } = this;
+    const { names } = caller;
+    const request = names.qualifyMessage(unqualified);
+    if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
+    requireListAccess(caller, request);
+    if (request.text !== '') requireSearchAccess(caller, request);
+    const page = await this.services.shardTasks.search({ namespace: names.namespace, request });
+    const permissions = caller.currentPermissions();
+    const tasks = page.tasks
+      .filter(({ view }) => maySeeDetails(permissions, view))
+      .map(({ view, payloadBytes }) => ({
+        view: names.unqualifyMessage(redact(view, permissions)),
+        payloadBytes,
+      }));
+    return { ...page, tasks };
+  }
+
+  /**
+   * Returns one page of ended tasks, newest first, without the tasks whose output the caller may not read. A caller that
+   * may not read all mailboxes must name a mailbox or a requester that it may read.
+   */
+  searchEnded(unqualified: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
+    const { caller } = this;
+    return caller.names.call(unqualified, (request) => {
+      if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
+      requireSearchAccess(caller, request);
+      if (!request.states.every((state) => END_STATES.includes(state)))
+        throw invalid(
+          'states',
+          'the history has only succeeded, failed, cancelled, expired and delivered tasks',
+        );
+      return this.searchIndex(request);
+    });
+  }
+
+  private async searchIndex(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
+    const { broker, clock } = this.services;
+    const { index } = broker.history;
+    if (!index)
+      throw new HubError(
+        'precondition',
+        'the history is turned off; see history.enabled and the log of the broker',
+      );
+    const permissions = this.caller.currentPermissions();
+    const began = clock.elapsed();
+    const search = (query: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> =>
+      index.search(this.caller.names.namespace, query);
+    const mayRead = ({ result }: TaskRecord): boolean =>
+      result !== undefined && mayReadOutput(permissions, result.to, result.requester);
+    const page = mayReadAllMatches(permissions, request)
+      ? await search({ ...request, pageSize: pageSize(request.pageSize) })
+      : await readablePage(request, { search, mayRead, clock });
+    broker.metrics.searchSeconds.observe((clock.elapsed() - began) / 1000);
+    page.records = page.records.filter(mayRead);
+    return page;
+  }
+}
+
+/** Whether the principal may read every ended task that passes these filters. */
+function mayReadAllMatches(permissions: Permissions, { mailbox, requester }: pb.SearchTasksRequest): boolean {
+  return (
+    permissions.may({ verb: 'read', resource: BROADCAST }) ||
+    (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) ||
+    (mailbox !== '' && permissions.may({ verb: 'manage', resource: mailbox }))
+  );
+}

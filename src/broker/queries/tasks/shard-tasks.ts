@@ -1,0 +1,201 @@
+import { create } from '@bufbuild/protobuf';
+import { checkGroupKey } from '../../../core/dead-letter-group.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { promised, whenSettled } from '../../../std/done.ts';
+import { HubError } from '../../../std/errors.ts';
+import { awaitSliced } from '../../../std/slices.ts';
+import type { ListTasksRequest, SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  ListTasksRequestSchema,
+  SearchTasksRequestSchema,
+  TaskState,
+  TaskStateSchema,
+  TaskViewSchema,
+  WaitCause,
+} from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import type { Broker } from '../../broker.ts';
+import { isUpgrading, requireFeature } from '../../feature-gate.ts';
+import type { Owner } from '../../owner/owner.ts';
+import { addresseeOf, offloadedPayloadBytes } from '../../owner/tasks/task-fields.ts';
+import type { Scoped } from '../../rpc/method.ts';
+import { message, scoped } from '../../rpc/method.ts';
+import type { PartialResponses, ShardRpc } from '../../rpc/router.ts';
+import { completeView } from '../../tasks/task-content.ts';
+import { viewSlot } from '../../tasks/views.ts';
+import type { Match } from './first-tasks.ts';
+import { FirstTasks } from './first-tasks.ts';
+import type { Position } from './order.ts';
+import { listPartCodec, searchPartCodec } from './part-codecs.ts';
+import type { PageEntry, Part } from './part.ts';
+import { fillPart, mergeParts } from './part.ts';
+import type { Selection } from './selection.ts';
+import { listSelection, searchSelection } from './selection.ts';
+import { MAX_TEXT_CANDIDATES, searchText } from './text-search.ts';
+
+/** How much of each payload a search returns, in bytes. */
+const PREVIEW_BYTES = 1024;
+
+/** One page of the tasks in the shards. The page may be short although there are more tasks. */
+export interface ShardPage {
+  readonly tasks: readonly PageEntry[];
+  /** Empty if there are no more tasks. */
+  readonly nextPageToken: string;
+  /** Pools without a live broker, whose tasks are missing. */
+  readonly missingPools: string[];
+  /** How many tasks the page leaves out although they may have the text in a part that was not searched. */
+  readonly partlySearched: number;
+}
+
+type Dependencies = Pick<Broker, 'router' | 'migrations' | 'cluster' | 'progress'>;
+
+/**
+ * Pages through the tasks in the shards of the whole cluster, without authorization. Earlier releases send a list and a
+ * search as two RPCs with different formats. Both become a {@link Selection}, and share all other steps.
+ */
+export class ShardTasks {
+  private readonly broker: Dependencies;
+  private readonly clock: Clock;
+  private readonly listRpc: ShardRpc<Scoped<ListTasksRequest>, Part>;
+  private readonly searchRpc: ShardRpc<Scoped<SearchTasksRequest>, Part>;
+
+  constructor(broker: Dependencies, clock: Clock) {
+    this.broker = broker;
+    this.clock = clock;
+    this.listRpc = broker.router.defineShardRpc(
+      { name: 'ListTasks', request: scoped(message(ListTasksRequestSchema)), response: listPartCodec },
+      true,
+      (list, owners, done) => {
+        const entryOf = (match: Match): Promise<PageEntry> => this.listEntry(match, list.request.includeTask);
+        whenSettled(this.localPart(listSelection(list), owners, entryOf), done);
+      },
+    );
+    this.searchRpc = broker.router.defineShardRpc(
+      {
+        name: 'SearchUnfinished',
+        request: scoped(message(SearchTasksRequestSchema)),
+        response: searchPartCodec,
+      },
+      true,
+      (search, owners, done) =>
+        whenSettled(
+          this.localPart(searchSelection(search), owners, (match) => this.searchEntry(match)),
+          done,
+        ),
+    );
+  }
+
+  /**
+   * Lists tasks, dead letters and results, by shard and then in the order of their acceptance. Rejects with
+   * `precondition` if the placement rules have changed since the previous page.
+   */
+  async list({ namespace, request }: Scoped<ListTasksRequest>): Promise<ShardPage> {
+    const { cluster, migrations } = this.broker;
+    checkList(request, cluster.level);
+    // A token ends with the version of the placement rules, unless that is 0, or older brokers would refuse the token.
+    const [, position = request.pageToken, suffix] = /^(\d+\.\d+)\.(\d+)$/.exec(request.pageToken) ?? [];
+    const namesVersion = position !== '' && (suffix !== undefined || !isUpgrading(cluster));
+    const list = { namespace, request: { ...request, pageToken: position } };
+    const page = await this.clusterPage(this.listRpc, list, listSelection(list));
+    const { version } = migrations;
+    if (namesVersion && Number(suffix ?? 0) !== version) throw rulesChanged();
+    if (page.nextPageToken === '' || version === 0 || isUpgrading(cluster)) return page;
+    return { ...page, nextPageToken: `${page.nextPageToken}.${version}` };
+  }
+
+  /**
+   * Searches the unfinished tasks, newest first. Each view has `waitsFor` in every state, and the task with the beginning
+   * of its payload.
+   */
+  async search(search: Scoped<SearchTasksRequest>): Promise<ShardPage> {
+    const selection = searchSelection(search);
+    requireFeature(this.broker.cluster.level, STREAMS_VERSION);
+    return await this.clusterPage(this.searchRpc, search, selection);
+  }
+
+  private async clusterPage<Request>(
+    rpc: ShardRpc<Request, Part>,
+    request: Request,
+    selection: Selection,
+  ): Promise<ShardPage> {
+    const { responses, missingPools } = await promised<PartialResponses<Part>>((done) =>
+      this.broker.migrations.callOwnersOf(selection.mailbox, rpc, request, done),
+    );
+    const { rows, until } = mergeParts(responses, selection);
+    return {
+      tasks: rows,
+      nextPageToken: until ? selection.order.tokenOf(until) : '',
+      missingPools,
+      partlySearched: countPartlySearched(responses, until, selection),
+    };
+  }
+
+  private async localPart(
+    selection: Selection,
+    owners: readonly Owner[],
+    entryOf: (match: Match) => Promise<PageEntry>,
+  ): Promise<Part> {
+    const { clock } = this;
+    const { text, pageSize } = selection;
+    const limit = text === '' ? pageSize + 1 : MAX_TEXT_CANDIDATES;
+    const candidates = await awaitSliced(clock, new FirstTasks(selection, limit, clock).scan(owners));
+    if (text === '') return fillPart(candidates, pageSize, entryOf);
+    const found = await searchText(candidates, pageSize, clock);
+    const { rows, until } = await fillPart(found.matches, pageSize, entryOf);
+    return { rows, until: until ?? found.until, partlySearched: found.partlySearched };
+  }
+
+  private async listEntry({ owner, slot }: Match, includeTask: boolean): Promise<PageEntry> {
+    const view = create(TaskViewSchema, viewSlot(this.broker, owner, slot, this.clock.now(), includeTask));
+    await promised((done) => completeView({ owner, slot }, view, done));
+    return { view, payloadBytes: 0 };
+  }
+
+  private async searchEntry({ owner, slot }: Match): Promise<PageEntry> {
+    const view = create(TaskViewSchema, viewSlot(this.broker, owner, slot, this.clock.now(), true));
+    // The name of a partition would not find the task after it has ended.
+    view.mailbox = addresseeOf(owner.state, slot);
+    if (view.state === TaskState.RUNNING)
+      view.waitsFor = owner.queues.leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK;
+    if (view.progress) view.progress = { ...view.progress, payload: new Uint8Array(0) };
+    const task = view.task!;
+    const payloadBytes = offloadedPayloadBytes(owner.state, slot) || task.payload.length;
+    await promised((done) => completeView({ owner, slot }, view, done));
+    // The preview is a copy, because a subarray would keep the whole payload in memory.
+    view.task = { ...task, payload: Buffer.from((view.task ?? task).payload.subarray(0, PREVIEW_BYTES)) };
+    return { view, payloadBytes };
+  }
+}
+
+function checkList({ states, contextId, deadLetterGroup }: ListTasksRequest, level: number): void {
+  if (deadLetterGroup !== '') checkGroupKey(deadLetterGroup);
+  // An older broker would ignore these filters.
+  if (contextId !== '' || deadLetterGroup !== '') requireFeature(level, STREAMS_VERSION);
+  const unknown = states.find((state) => !TaskStateSchema.value[state]);
+  if (unknown !== undefined)
+    throw new HubError('invalid', `states has the unknown state ${unknown}`, { field: 'states' });
+}
+
+function rulesChanged(): HubError {
+  const problem =
+    'new placement rules may have moved tasks since the previous page; list again from the first page';
+  return new HubError('precondition', problem, { field: 'page_token' });
+}
+
+/**
+ * Counts the partly searched tasks up to the end of a page. A broker of release 0.2.0 doesn't report such tasks. That
+ * broker counts as one task, so that the page doesn't claim to be complete.
+ */
+function countPartlySearched(
+  parts: readonly Part[],
+  until: Position | undefined,
+  { text, ignoreCase, order }: Selection,
+): number {
+  if (text === '') return 0;
+  if (ignoreCase && parts.some(({ partlySearched }) => !partlySearched)) {
+    const problem = 'ignore_case: some brokers of the cluster have an earlier version; update them first';
+    throw new HubError('precondition', problem, { field: 'ignore_case' });
+  }
+  const isInPage = (position: Position): boolean => !until || order.compare(position, until) <= 0;
+  return parts.reduce((sum, { partlySearched }) => sum + (partlySearched?.filter(isInPage).length ?? 1), 0);
+}
