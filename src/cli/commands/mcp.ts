@@ -47,14 +47,20 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
     else fail(error);
   });
   const { mcpServer } = await import('../../frontend/mcp/tools.ts');
-  const { McpTasks } = await import('../../frontend/mcp/tasks.ts');
+  const { SessionTaskRunner } = await import('../../frontend/mcp/session-task-runner.ts');
   const { listCardTools } = await import('../../frontend/mcp/card-tools.ts');
   const { ToolWatch } = await import('../../frontend/mcp/tool-watch.ts');
   const { StdioTransport } = await import('../../frontend/mcp/stdio-transport.ts');
   const { serveStdio } = await import('@modelcontextprotocol/server/stdio');
   const transport = new StdioTransport(terminal.stdin, terminal.stdout);
   using cardTools = new ToolWatch(async () => listCardTools(await connection.get()), clock);
-  const options = { connection: () => connection.get(), tasks: new McpTasks(clock), clock, version, waitMs };
+  const options = {
+    connection: () => connection.get(),
+    tasks: new SessionTaskRunner(clock),
+    clock,
+    version,
+    waitMs,
+  };
   const served = serveStdio(() => cardTools.ready.then(() => mcpServer({ ...options, cardTools })), {
     transport,
   });

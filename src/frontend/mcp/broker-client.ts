@@ -9,6 +9,7 @@ import type {
   TaskHandle,
   TaskInfo,
   TaskInput,
+  TaskProgress,
   TaskQuery,
   TaskResult,
 } from '../../client/index.ts';
@@ -25,7 +26,16 @@ export interface BrokerClient extends UnaryCaller {
   ): Promise<TaskInfo | undefined>;
   listTasks(query: TaskQuery): AsyncIterable<TaskInfo>;
   events(task: TaskName, options: { readonly signal: AbortSignal }): AsyncIterable<StreamEvent>;
+  /** Follows a task to its end, or until the signal aborts. Without this method, tasks are polled. */
+  follow?(task: TaskName, signal: AbortSignal): AsyncIterable<TaskUpdate>;
   answer(task: TaskName, content: Payload, options: AnswerOptions): Promise<AnswerOutcome>;
+}
+
+/** What a page of events adds to a task. */
+export interface TaskUpdate {
+  /** The last event of the page. */
+  readonly last: StreamEvent | undefined;
+  readonly progress: TaskProgress | undefined;
 }
 
 /** A client with a session, to which the broker sends results. */

@@ -5,6 +5,7 @@ import { z } from 'zod';
 import { stringifyJson } from '../../client/values/json.ts';
 import { HubError } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
+import { UNFINISHED_NAMES } from '../../wire/native/task-state.ts';
 import type { BrokerClient } from './broker-client.ts';
 import type { CardTool, ToolTask } from './card-tool.ts';
 import { TASK } from './card-tool.ts';
@@ -72,7 +73,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       inputSchema: z.object({
         agent: z.string().optional().describe('Only tasks for this agent or type:<capability>'),
         state: z
-          .enum(['queued', 'delayed', 'running', 'suspended', 'dead', 'succeeded'])
+          .enum([...UNFINISHED_NAMES, 'dead', 'succeeded'])
           .optional()
           .describe(
             'suspended: waits for answer_question. dead: failed and not retried. succeeded: finished tasks whose results get_result can read',

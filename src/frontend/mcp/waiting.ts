@@ -8,7 +8,7 @@ import { retryable, toHubError } from '../../std/errors.ts';
 import type { BrokerClient, TaskRef } from './broker-client.ts';
 import { text } from './content.ts';
 import { answerReply, questionReply } from './reply.ts';
-import type { Question, TaskRunner, Waiter } from './task-runner.ts';
+import type { Reached, TaskRunner, Waiter } from './task-runner.ts';
 
 /** Timeout for finding out why there is no result yet. */
 const HINT_MS = 1000;
@@ -24,7 +24,7 @@ export interface AwaitedTask extends TaskRef, Partial<Pick<Waiter, 'input'>> {
 }
 
 /** How a call waits for a task. */
-export interface WaitOptions<Broker> {
+export interface WaitOptions<Broker extends BrokerClient> {
   readonly tasks: TaskRunner<Broker>;
   readonly clock: Clock;
   /** How long a call waits for a result, in milliseconds. */
@@ -48,9 +48,16 @@ export async function waitForReply<Broker extends BrokerClient>(
   };
   const report = reporterOf(mcpReq);
   let progress: TaskProgress | undefined;
-  const onProgress: Waiter['onProgress'] = (latest) => report((progress = latest));
+  const onProgress: Waiter['onProgress'] = (latest) => {
+    // A lookup and a page may both have the same report.
+    const isKnown =
+      latest.updatedAtMs === progress?.updatedAtMs &&
+      latest.percent === progress.percent &&
+      latest.message === progress.message;
+    if (!isKnown) report((progress = latest));
+  };
   const reached = await within(waitMs, (signal) =>
-    tasks.wait(broker, id, mailbox, { signal, onProgress, input }),
+    tasks.wait(broker, { id, mailbox }, { signal, onProgress, input }),
   );
   if (reached !== undefined)
     return within(OUTPUT_MS, (signal) => replyTo(broker, id, reached, offset, signal));
@@ -61,7 +68,7 @@ export async function waitForReply<Broker extends BrokerClient>(
 async function replyTo(
   broker: BrokerClient,
   id: string,
-  reached: TaskResult | Question,
+  reached: Reached,
   offset: number,
   signal: AbortSignal,
 ): Promise<CallToolResult> {

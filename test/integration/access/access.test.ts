@@ -23,7 +23,7 @@ import { textContent } from '../../support/clients/event-text.ts';
 import { Client as McpClient, InMemoryTransport } from '@modelcontextprotocol/client';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { McpTasks } from '../../../src/frontend/mcp/tasks.ts';
+import { SessionTaskRunner } from '../../../src/frontend/mcp/session-task-runner.ts';
 import { mcpServer } from '../../../src/frontend/mcp/tools.ts';
 import { systemClock } from '../../../src/std/system.ts';
 import { Payloads } from '../../../src/wire/gen/agenthub/v1/payload_pb.ts';
@@ -569,7 +569,13 @@ function connectionOf(credentials: string | undefined): Promise<Hub> {
 
 async function mcpClient(connection: () => Promise<Hub>): Promise<McpClient & AsyncDisposable> {
   const clock = systemClock;
-  const server = mcpServer({ connection, tasks: new McpTasks(clock), clock, version: '1', waitMs: 500 });
+  const server = mcpServer({
+    connection,
+    tasks: new SessionTaskRunner(clock),
+    clock,
+    version: '1',
+    waitMs: 500,
+  });
   const [near, far] = InMemoryTransport.createLinkedPair();
   const client = new McpClient({ name: 'test', version: '1' });
   await Promise.all([server.connect(far), client.connect(near)]);

@@ -218,9 +218,10 @@ test('get_result gives the outcome of tasks that another server process has publ
   expect(await call('list_tasks', { agent: 'type:later', state: 'succeeded' })).toContain(good);
 });
 
-test('get_result says why there is no result for an unknown task, or for one whose result was not kept', async () => {
-  await hub.work('forgetful', () => 'gone');
-  await hub.request({ to: 'forgetful', id: 'once' });
+test('get_result says why there is no result for an unknown task, or for one whose result is not stored whole', async () => {
+  await hub.work('forgetful', (task) => (task.id === 'once' ? 'gone'.repeat(10_000) : 'indexed'));
+  for (const id of ['once', 'short']) await hub.request({ to: 'forgetful', id });
+  await until(async () => (await call('get_result', { task_id: 'short', agent: 'forgetful' })) === 'indexed');
   expect(await finished('get_result', { task_id: 'once' })).toMatch(/^error: .*no unfinished task once/);
   expect(await finished('get_result', { task_id: 'once', agent: 'forgetful' })).toMatch(
     /^error: task once has ended \(succeeded\).*not kept/,

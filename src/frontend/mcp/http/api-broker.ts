@@ -16,7 +16,7 @@ import type {
 } from '../../../client/index.ts';
 import type { UnaryMethod } from '../../../client/connection/link.ts';
 import type { Downloader } from '../../../client/messages.ts';
-import { cancellationOf, fieldsOf } from '../../../client/messages.ts';
+import { cancellationOf, fieldsOf, TaskProgress } from '../../../client/messages.ts';
 import { streamEventOf } from '../../../client/events/stream-event.ts';
 import { listAllTasks, TaskInfo } from '../../../client/queries/task-query.ts';
 import type { TaskName } from '../../../core/task-name.ts';
@@ -34,9 +34,8 @@ import {
 import { Registry } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { Ranges } from '../../../wire/native/client-frame.ts';
-import type { EventPage } from '../../../wire/native/event-page.ts';
 import { writeTask } from '../../../wire/native/task.ts';
-import type { BrokerClient, TaskRef } from '../broker-client.ts';
+import type { BrokerClient, TaskRef, TaskUpdate } from '../broker-client.ts';
 import { downloaderOf } from './downloader.ts';
 
 /** The operations of the MCP tools, on the API of this broker and with the rights of one caller. */
@@ -103,7 +102,8 @@ export class ApiBroker implements BrokerClient {
   }
 
   async *events(task: TaskName, { signal }: { readonly signal: AbortSignal }): AsyncGenerator<StreamEvent> {
-    for await (const { events, firstNumber } of this.#pages(task, signal))
+    const request = create(ReadEventsRequestSchema, { mailbox: task.mailbox, taskId: task.id });
+    for await (const { events, firstNumber } of this.#client.events(request, signal))
       for (const [index, stored] of events.entries()) {
         const event = streamEventOf(stored, firstNumber + index, this.#downloader);
         if (event) yield event;
@@ -111,12 +111,14 @@ export class ApiBroker implements BrokerClient {
     if (signal.aborted) throw new HubError('cancelled', `reading the events of task ${task.id} was aborted`);
   }
 
-  /** The last event of each page of a task's events, until the task ends or the signal is aborted. */
-  async *latestEvents(task: TaskName, signal: AbortSignal): AsyncGenerator<StreamEvent> {
-    for await (const { events, firstNumber, count } of this.#pages(task, signal)) {
+  async *follow(task: TaskName, signal: AbortSignal): AsyncGenerator<TaskUpdate> {
+    const pages = this.#client.follow(task, { signal, progress: true, waitsForRoom: true });
+    for await (const { events, firstNumber, count, progress } of pages) {
       const last = events.at(-1);
-      const event = last && streamEventOf(last, firstNumber + count - 1, this.#downloader);
-      if (event) yield event;
+      yield {
+        last: last && streamEventOf(last, firstNumber + count - 1, this.#downloader),
+        progress: progress && new TaskProgress(progress),
+      };
     }
   }
 
@@ -140,10 +142,6 @@ export class ApiBroker implements BrokerClient {
     const handle = methods.get(method);
     if (!handle) throw new HubError('unimplemented', `MCP over HTTP does not call ${method.name}`);
     return (await handle(create(method.input, request) as never)) as MessageShape<O>;
-  }
-
-  #pages({ mailbox, id: taskId }: TaskName, signal: AbortSignal): AsyncIterable<EventPage> {
-    return this.#client.events(create(ReadEventsRequestSchema, { mailbox, taskId }), signal);
   }
 
   /** Like the HTTP API, a public port lists neither agents nor tasks if there is a private one. */

@@ -16,10 +16,10 @@ import { setAdviceHeaders, statusOf } from '../../../transport/http/api/problem.
 import type { CardTool } from '../card-tool.ts';
 import { listCardTools } from '../card-tools.ts';
 import { parseMessage } from '../message.ts';
+import { TaskRunner } from '../task-runner.ts';
 import { TOOL_PREFIX } from '../tool-name.ts';
 import { mcpServer } from '../tools.ts';
 import { ApiBroker } from './api-broker.ts';
-import { StatelessTasks } from './stateless-tasks.ts';
 
 /** MCP over Streamable HTTP. Each request gets its own server, so nothing ties a client to this broker. */
 export function mcpEndpoint(options: McpEndpointOptions): ExchangeHandler {
@@ -66,7 +66,7 @@ async function serve(exchange: Exchange, options: McpEndpointOptions): Promise<v
   const parsedBody = parseMessage(await readBody({ request, buffer, taskBytes }));
   const broker = new ApiBroker(client, requester, exchange);
   const cardTools = await cardToolsFor(parsedBody, broker);
-  const tasks = new StatelessTasks(clock, signal);
+  const tasks = new TaskRunner(clock, signal);
   const connection = (): Promise<ApiBroker> => Promise.resolve(broker);
   const mayWait = isJSONRPCRequest(parsedBody) && parsedBody.method === 'tools/call';
   const handler = createMcpHandler(

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import type { CardTool } from '../../../../src/frontend/mcp/card-tool.ts';
 import { toolOf } from '../../../../src/frontend/mcp/card-tool.ts';
-import { McpTasks } from '../../../../src/frontend/mcp/tasks.ts';
+import { SessionTaskRunner } from '../../../../src/frontend/mcp/session-task-runner.ts';
 import { ToolWatch } from '../../../../src/frontend/mcp/tool-watch.ts';
 import { mcpServer } from '../../../../src/frontend/mcp/tools.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
@@ -19,7 +19,7 @@ test('the client is notified once for each poll that changes the tools, and keep
   const connection = () => broker.connected();
   const server = mcpServer({
     connection,
-    tasks: new McpTasks(clock),
+    tasks: new SessionTaskRunner(clock),
     cardTools,
     clock,
     version: '1',

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import { mcpServer } from '../../../../src/frontend/mcp/tools.ts';
-import { McpTasks } from '../../../../src/frontend/mcp/tasks.ts';
+import { SessionTaskRunner } from '../../../../src/frontend/mcp/session-task-runner.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
@@ -10,7 +10,13 @@ test('ask_agent refers to get_result within its wait time, even while the broker
   const hub = await broker.connected();
   const { clock } = broker;
   const connection = () => Promise.resolve(hub);
-  const server = mcpServer({ connection, tasks: new McpTasks(clock), clock, version: '1', waitMs: 45_000 });
+  const server = mcpServer({
+    connection,
+    tasks: new SessionTaskRunner(clock),
+    clock,
+    version: '1',
+    waitMs: 45_000,
+  });
   const [near, far] = InMemoryTransport.createLinkedPair();
   const app = new Client({ name: 'test', version: '1' });
   await Promise.all([server.connect(far), app.connect(near)]);
