@@ -30,6 +30,8 @@ type inbox struct {
 	lookups chan struct{}
 	// Held for followSpacing by the follower whose turn it is to poll.
 	followTurn chan struct{}
+	// The followers that wait at the broker.
+	progressReaders progressReaders
 	// The rest is guarded by the lock of the session.
 	replies *attachment
 	waiting map[taskKey][]*waiter

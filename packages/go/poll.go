@@ -34,7 +34,7 @@ const (
 // poller calls GetTask for a request whose task was accepted.
 //
 // The broker pushes progress and result only to the session that published a task first. A request that may not be the
-// first is a follower, and polls for both. Other requests only check now and then that their task still exists, because a
+// first is a follower: it polls for both, and waits at the broker between two calls if it can. Other requests only check now and then that their task still exists, because a
 // result is delivered once, and a broker in memory forgets its tasks.
 type poller struct {
 	client *Client
@@ -102,22 +102,47 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			send(observation{err: fmt.Errorf("agenthub: task %s for %s %s", p.task.Id, p.task.To, why)})
 			return
 		}
-		isBeingAnswered := p.answersQuestions && view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_INPUT
-		if !isBeingAnswered && time.Since(p.accepted) >= firstLookupDelay {
-			p.client.inbox.warnIfStuck("request", taskKey{p.task.To, p.task.Id}, view.GetWaitsFor())
-		}
+		p.warnIfStuck(view)
 		following = following && status.Code(err) != codes.PermissionDenied
-		switch progress := view.GetProgress(); {
-		case following && progress != nil && !sameReport(progress, latest):
-			latest, pause = progress, minFollowInterval
-			send(observation{progress: progress})
+		switch {
 		case following:
 			pause = min(max(2*pause, minFollowInterval), maxFollowInterval)
+			report := func(progress *pb.Progress) {
+				if progress != nil && !sameReport(progress, latest) {
+					latest, pause = progress, minFollowInterval
+					send(observation{progress: progress})
+				}
+			}
+			report(view.GetProgress())
+			if view != nil && !finalStates[view.State] {
+				p.waitAtBroker(ctx, report)
+			}
 		case missingSince.IsZero():
 			pause = min(max(2*pause, firstLookupDelay), maxLookupInterval)
 		default:
 			pause = resultGrace
 		}
+	}
+}
+
+// waitAtBroker reports the progress of the task until the task ends, if the broker can send it.
+func (p poller) waitAtBroker(ctx context.Context, report func(*pb.Progress)) {
+	checked := time.Now()
+	p.client.readProgress(ctx, taskKey{p.task.To, p.task.Id}, func(progress *pb.Progress) {
+		if progress != nil {
+			report(progress)
+		} else if time.Since(checked) >= firstLookupDelay {
+			checked = time.Now()
+			found, _ := p.getTask(ctx)
+			p.warnIfStuck(found.GetTask())
+		}
+	})
+}
+
+func (p poller) warnIfStuck(view *pb.TaskView) {
+	isBeingAnswered := p.answersQuestions && view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_INPUT
+	if !isBeingAnswered && time.Since(p.accepted) >= firstLookupDelay {
+		p.client.inbox.warnIfStuck("request", taskKey{p.task.To, p.task.Id}, view.GetWaitsFor())
 	}
 }
 

@@ -8,31 +8,87 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	pb "agenthub/agenthubv1"
 )
+
+// startFollower requests a task whose ack does not say that it was created. The channel gets the messages of the
+// progress reports, and then the result.
+func startFollower(t *testing.T, b *scriptedBroker, client *Client, duplicates []uint32) <-chan string {
+	events := make(chan string, 10)
+	go func() {
+		defer close(events)
+		task := TaskInput{To: "a", ID: "kept", KeepResult: true}
+		if result, err := client.Request(t.Context(), task, func(p Progress) { events <- p.Message }); err == nil {
+			events <- string(result.Payload)
+		}
+	}()
+	b.acknowledge(&pb.PublishAck{Batch: b.nextPublish().Batch, Duplicates: duplicates})
+	return events
+}
+
+func viewWithProgress(message string) *pb.GetTaskResponse {
+	return &pb.GetTaskResponse{Task: &pb.TaskView{Progress: &pb.Progress{Message: message}}}
+}
+
+// finishFollower answers the next lookup with a result, and checks all that the follower has got.
+func finishFollower(t *testing.T, b *scriptedBroker, events <-chan string) {
+	t.Helper()
+	b.views <- &pb.GetTaskResponse{Result: &pb.Result{Outcome: pb.Outcome_OUTCOME_SUCCEEDED, Payload: []byte("done")}}
+	for _, want := range []string{"one", "two", "done", ""} {
+		if got := <-events; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if len(b.reads) > 0 {
+		t.Errorf("%d more calls of ReadEvents", len(b.reads))
+	}
+}
 
 func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
 	for name, duplicates := range map[string][]uint32{"duplicate": {0}, "unknown": nil} {
 		t.Run(name, func(t *testing.T) {
-			b, client := startScripted(t)
-			events := make(chan string, 10)
-			go func() {
-				defer close(events)
-				task := TaskInput{To: "a", ID: "kept", KeepResult: true}
-				if result, err := client.Request(t.Context(), task, func(p Progress) { events <- p.Message }); err == nil {
-					events <- string(result.Payload)
-				}
-			}()
-			b.acknowledge(&pb.PublishAck{Batch: b.nextPublish().Batch, Duplicates: duplicates})
+			b, client := startScriptedAt(t, eventsLevel-1)
+			events := startFollower(t, b, client, duplicates)
 			for _, message := range []string{"one", "one", "two"} {
-				b.views <- &pb.GetTaskResponse{Task: &pb.TaskView{Progress: &pb.Progress{Message: message}}}
+				b.views <- viewWithProgress(message)
 			}
-			b.views <- &pb.GetTaskResponse{Result: &pb.Result{Outcome: pb.Outcome_OUTCOME_SUCCEEDED, Payload: []byte("done")}}
-			for _, want := range []string{"one", "two", "done", ""} {
-				if got := <-events; got != want {
-					t.Errorf("got %q, want %q", got, want)
-				}
-			}
+			finishFollower(t, b, events)
+		})
+	}
+}
+
+func TestFollowerWaitsAtTheBrokerAndResumesAfterAFailover(t *testing.T) {
+	b, client := startScripted(t)
+	events := startFollower(t, b, client, []uint32{0})
+	for i, end := range []error{status.Error(codes.Unavailable, "moved"), nil} {
+		b.views <- &pb.GetTaskResponse{Task: &pb.TaskView{State: pb.TaskState_TASK_STATE_RUNNING}}
+		read := <-b.reads
+		if !read.request.ProgressOnly {
+			t.Errorf("the request is %v", read.request)
+		}
+		read.Send(&pb.ReadEventsResponse{Progress: &pb.Progress{}})
+		read.Send(&pb.ReadEventsResponse{Progress: &pb.Progress{UpdatedAtMs: int64(i + 1), Message: []string{"one", "two"}[i]}})
+		read.end <- end
+	}
+	finishFollower(t, b, events)
+}
+
+func TestFollowerPollsABrokerThatSendsNoProgress(t *testing.T) {
+	for name, decline := range map[string]func(scriptedRead){
+		"too old": func(read scriptedRead) { read.respond() },
+		"denied":  func(read scriptedRead) { read.end <- status.Error(codes.PermissionDenied, "denied") },
+		"full":    func(read scriptedRead) { read.end <- status.Error(codes.ResourceExhausted, "full") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, client := startScripted(t)
+			events := startFollower(t, b, client, []uint32{0})
+			b.views <- viewWithProgress("one")
+			decline(<-b.reads)
+			b.views <- viewWithProgress("two")
+			finishFollower(t, b, events)
 		})
 	}
 }

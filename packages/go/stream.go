@@ -21,6 +21,8 @@ var silenceTimeout = 15 * time.Second
 
 var errSilence = &Error{Code: codes.Unavailable, Message: "no response from the broker in time"}
 
+var errStopReading = errors.New("the reader needs no more events")
+
 // Stream reads the events of one task. It is not safe for concurrent use: give each reader its own.
 type Stream struct {
 	// Mailbox and ID name the task.
@@ -115,38 +117,9 @@ func (s *Stream) readAll(ctx context.Context, yield func(Event) bool) error {
 
 // read makes one call. It returns nil if the stream has ended, or yield has returned false.
 func (s *Stream) read(ctx context.Context, yield func(Event) bool, responded func()) error {
-	l, err := s.client.session.connected(ctx)
-	if err != nil {
-		return err
-	}
-	conn, err := l.readers.acquire()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer func() {
-		cancel(nil)
-		l.readers.release(conn, context.Cause(ctx) == errSilence)
-	}()
-	watchdog := time.AfterFunc(silenceTimeout, func() { cancel(errSilence) })
-	defer watchdog.Stop()
-	request := &pb.ReadEventsRequest{Mailbox: s.Mailbox, TaskId: s.ID, After: uint32(s.cursor)}
-	call, err := pb.NewBrokerClient(conn).ReadEvents(l.outgoing(ctx), request)
-	if err != nil {
-		return cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
-	}
 	var idleResponses uint
-	for {
-		page, err := call.Recv()
-		// The time that the caller takes for the events is not silence.
-		watchdog.Stop()
-		if errors.Is(err, io.EOF) {
-			s.ended = true
-			return nil
-		}
-		if err != nil {
-			return cmp.Or(context.Cause(ctx), error(statusError(err, call.Trailer())))
-		}
+	request := &pb.ReadEventsRequest{Mailbox: s.Mailbox, TaskId: s.ID, After: uint32(s.cursor)}
+	err := s.client.readPages(ctx, request, func(ctx context.Context, page *pb.ReadEventsResponse) error {
 		responded()
 		if idleResponses++; len(page.Events) > 0 {
 			idleResponses = 0
@@ -164,8 +137,54 @@ func (s *Stream) read(ctx context.Context, yield func(Event) bool, responded fun
 			}
 			event, known := s.advance(message, int(page.FirstNumber)+i)
 			if (known && !yield(event)) || s.ended {
-				return nil
+				return errStopReading
 			}
+		}
+		return nil
+	})
+	if err == errStopReading {
+		return nil
+	}
+	s.ended = err == nil
+	return err
+}
+
+// readPages makes one ReadEvents call, and passes each response to handle, with the context of the call. It returns nil
+// if the broker has ended the call with OK, and otherwise the error of the call or of handle.
+func (c *Client) readPages(
+	ctx context.Context, request *pb.ReadEventsRequest, handle func(context.Context, *pb.ReadEventsResponse) error,
+) error {
+	l, err := c.session.connected(ctx)
+	if err != nil {
+		return err
+	}
+	conn, err := l.readers.acquire()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer func() {
+		cancel(nil)
+		l.readers.release(conn, context.Cause(ctx) == errSilence)
+	}()
+	watchdog := time.AfterFunc(silenceTimeout, func() { cancel(errSilence) })
+	defer watchdog.Stop()
+	call, err := pb.NewBrokerClient(conn).ReadEvents(l.outgoing(ctx), request)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
+	}
+	for {
+		page, err := call.Recv()
+		// The time that handle takes is not silence.
+		watchdog.Stop()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), error(statusError(err, call.Trailer())))
+		}
+		if err := handle(ctx, page); err != nil {
+			return err
 		}
 		watchdog.Reset(silenceTimeout)
 	}

@@ -86,13 +86,7 @@ export class EventReader {
 
   private async receive(): Promise<Uint8Array | undefined> {
     const call = this.call ?? (await this.start());
-    if (call === undefined) return undefined;
-    const silence = this.deps.clock.after(SILENCE_MS, () => call.timeOut());
-    try {
-      return await call.next();
-    } finally {
-      silence.cancel();
-    }
+    return call && nextResponse(call, this.deps.clock);
   }
 
   private async start(): Promise<EventCall | undefined> {
@@ -159,5 +153,15 @@ export class EventReader {
       this.interrupt = () => resolve(undefined);
       promise.then(resolve, reject);
     });
+  }
+}
+
+/** Like `call.next`, but rejects with `unavailable` if the broker is silent for too long. */
+export async function nextResponse(call: EventCall, clock: Clock): Promise<Uint8Array | undefined> {
+  const silence = clock.after(SILENCE_MS, () => call.timeOut());
+  try {
+    return await call.next();
+  } finally {
+    silence.cancel();
   }
 }

@@ -7,8 +7,8 @@ const BACKOFF_SHARE = 0.25;
 /** The time between two polls of a connection: at most 200 calls a second. */
 const SPACING_MS = 5;
 
-/** Asks the broker about a task, and resolves with whether its progress has changed. */
-type Poll = () => Promise<boolean>;
+/** Asks the broker about a task, and resolves with whether its progress has changed. May wait until `signal` aborts. */
+type Poll = (signal: AbortSignal) => Promise<boolean>;
 
 /**
  * Polls the tasks of requests to which the broker may push nothing, because another session has published the task
@@ -27,10 +27,11 @@ export class TaskPoller {
   /** Calls `poll` repeatedly, one call at a time, until the returned timer is cancelled. Failed polls are retried. */
   start(poll: Poll): Timer {
     let unchangedMs = 0;
-    let isCancelled = false;
+    const cancelled = new AbortController();
+    const { signal } = cancelled;
     let timer: Timer;
     const schedule = (hasChanged: boolean): void => {
-      if (isCancelled) return;
+      if (signal.aborted) return;
       if (hasChanged) unchangedMs = 0;
       const ms = Math.min(MAX_INTERVAL_MS, Math.max(MIN_INTERVAL_MS, unchangedMs * BACKOFF_SHARE));
       unchangedMs += ms;
@@ -39,13 +40,13 @@ export class TaskPoller {
         if (this.spacing === undefined) this.runNext();
       });
     };
-    const run = (): void => void poll().then(schedule, () => schedule(false));
+    const run = (): void => void poll(signal).then(schedule, () => schedule(false));
     this.taskCount++;
     schedule(true);
     return {
       cancel: () => {
-        if (isCancelled) return;
-        isCancelled = true;
+        if (signal.aborted) return;
+        cancelled.abort();
         timer.cancel();
         this.due.delete(run);
         if (--this.taskCount > 0) return;

@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
+import { hasEnded } from '../queries/task-query.ts';
 import { optionNames } from '../checks.ts';
 import { TaskFailedError } from '../failures.ts';
 import { guarded } from '../async/guarded.ts';
@@ -10,6 +11,7 @@ import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult }
 import type { ProxyCutDetector } from '../connection/proxy-cuts.ts';
 import type { RetryPredicate, TaskHandle } from './publisher.ts';
 import type { QuestionHandler, QuestionResponder } from './question-responder.ts';
+import type { ProgressReaders } from '../events/progress-readers.ts';
 import type { TaskPoller } from '../events/task-poller.ts';
 import type { Semaphore } from '../async/semaphore.ts';
 import { LostResultDetector } from './lost-result-detector.ts';
@@ -64,6 +66,7 @@ export interface RequestDependencies {
   readonly cancel: (why: string) => Promise<Cancellation>;
   readonly lookupLimit: Semaphore;
   readonly poller: TaskPoller;
+  readonly progressReaders: ProgressReaders;
   readonly proxyCuts: ProxyCutDetector;
   readonly lookUp: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why the task can't continue by itself, as a suffix for an error message; '' if it can or the reason is unknown. */
@@ -169,7 +172,8 @@ export class Request {
     if (duplicate === false || !this.isWanted) return;
     // A kept result may be there already. If this fails, the next poll tries again.
     if (this.mayBeKept) this.lookUp().catch(() => {});
-    if (this.mayBeKept || this.options.onProgress) this.polling = this.deps.poller.start(() => this.poll());
+    if (this.mayBeKept || this.options.onProgress)
+      this.polling = this.deps.poller.start((signal) => this.poll(signal));
   }
 
   private refused(error: HubError): void {
@@ -178,9 +182,14 @@ export class Request {
     void this.fail(error);
   }
 
-  private async poll(): Promise<boolean> {
+  /** Looks the task up, and then waits at the broker for its end, if possible. The next poll gets a kept result. */
+  private async poll(signal: AbortSignal): Promise<boolean> {
     const before = this.polledAtMs;
-    await this.lookUp();
+    const info = await this.lookUp();
+    if (info !== undefined && !hasEnded(info.state)) {
+      const task = { mailbox: this.task.to, id: this.task.id };
+      await this.deps.progressReaders.read(task, (progress) => this.polled(progress), signal);
+    }
     return this.polledAtMs !== before;
   }
 

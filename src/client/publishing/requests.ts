@@ -12,6 +12,7 @@ import { QuestionResponder } from './question-responder.ts';
 import type { RequestOptions } from './request.ts';
 import { Request } from './request.ts';
 import { Semaphore } from '../async/semaphore.ts';
+import { ProgressReaders } from '../events/progress-readers.ts';
 import { TaskPoller } from '../events/task-poller.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
 import type { WaitWarnings } from './wait-warnings.ts';
@@ -45,10 +46,12 @@ export class Requests {
   private readonly abandoned = new Set<Promise<void>>();
   private readonly lookupLimit = new Semaphore(MAX_LOOKUPS);
   private readonly poller: TaskPoller;
+  private readonly progressReaders: ProgressReaders;
 
   constructor(deps: RequestsDependencies) {
     this.deps = deps;
     this.poller = new TaskPoller(deps.clock);
+    this.progressReaders = new ProgressReaders(deps);
   }
 
   /**
@@ -79,6 +82,7 @@ export class Requests {
       cancel: (why) => session.cancelCalls.cancel(mailbox, id, why, true),
       lookupLimit: this.lookupLimit,
       poller: this.poller,
+      progressReaders: this.progressReaders,
       proxyCuts: session.proxyCuts,
       lookUp: (includeResult) => lookUp(task, includeResult),
       explainWait: () => waitWarnings.explain({ mailbox, id }, answersQuestions),

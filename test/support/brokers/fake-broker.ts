@@ -76,7 +76,11 @@ class FakeEventCall implements EventCall {
 
   /** Sends a response to the client. */
   send(firstNumber: number, ...events: MessageInitShape<typeof StreamEventSchema>[]): void {
-    const response = create(ReadEventsResponseSchema, { firstNumber, events });
+    this.sendPage({ firstNumber, events });
+  }
+
+  sendPage(page: MessageInitShape<typeof ReadEventsResponseSchema>): void {
+    const response = create(ReadEventsResponseSchema, page);
     this.outcomes.push(Buffer.from(toBinary(ReadEventsResponseSchema, response)));
     this.wake();
   }

@@ -7,8 +7,9 @@ import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 /** A client whose publishes the test acknowledges. */
-async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
+async function connected(level = 0): Promise<{ broker: FakeBroker; hub: Hub }> {
   const broker = new FakeBroker();
+  broker.level = level;
   broker.autoReplies.published = false;
   return { broker, hub: await broker.connected() };
 }
@@ -87,8 +88,8 @@ describe('a request for an id that another session may have published', () => {
   });
   const running = (percent: number) => ({ task: { state: TaskState.RUNNING, progress: report(percent) } });
 
-  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }) {
-    const { broker, hub } = await connected();
+  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }, level = 0) {
+    const { broker, hub } = await connected(level);
     broker.link.answer = running(0);
     const result = hub.request(kept, options);
     await broker.settle();
@@ -112,6 +113,56 @@ describe('a request for an id that another session may have published', () => {
     const calls = broker.link.calls.length;
     await broker.pass(5_000);
     expect(broker.link.calls).toHaveLength(calls);
+  });
+
+  /** A second requester whose call for progress is open. */
+  async function waitingAtBroker(options: RequestOptions = {}) {
+    const { broker, result } = await requestWithAck(options, { duplicates: [0] }, 3);
+    await broker.pass(100);
+    return { broker, result, call: broker.link.eventCalls[0]! };
+  }
+
+  test('a second requester waits at the broker instead of polling, and looks up the result at the end', async () => {
+    const seen: number[] = [];
+    const { broker, result, call } = await waitingAtBroker({
+      onProgress: ({ percent }) => seen.push(percent),
+    });
+    expect(call.request).toMatchObject({ mailbox: 'x', taskId: 'a', progressOnly: true });
+    const lookups = broker.link.calls.length;
+    for (const progress of [report(0), report(10), {}, report(20)]) call.sendPage({ progress });
+    await broker.pass(800);
+    expect([seen, broker.link.calls.length]).toEqual([[0, 10, 20], lookups]);
+    const ended = { taskId: 'a', to: 'x', outcome: Outcome.SUCCEEDED };
+    broker.link.answer = { task: { state: TaskState.SUCCEEDED }, result: ended };
+    call.end();
+    await broker.settle();
+    await broker.pass(100);
+    await expect(result).resolves.toMatchObject({ outcome: 'succeeded' });
+    expect(broker.link.eventCalls).toHaveLength(1);
+  });
+
+  test.each([
+    ['is too old', undefined, 1],
+    ['denies the call', new HubError('permission', 'denied'), 1],
+    ['has too many readers', new HubError('exhausted', 'full'), 1],
+    ['loses the owner', new HubError('unavailable', 'moved'), 2],
+  ])('a second requester still gets progress if the broker %s', async (_what, error, calls) => {
+    const seen: number[] = [];
+    const { broker, call } = await waitingAtBroker({ onProgress: ({ percent }) => seen.push(percent) });
+    if (error) call.end(error);
+    else call.sendPage({ firstNumber: 1 });
+    broker.link.answer = running(10);
+    await broker.settle();
+    await broker.pass(500);
+    expect([seen, call.state, broker.link.eventCalls.length]).toEqual([[0, 10], 'cancelled', calls]);
+  });
+
+  test('an aborted request cancels its call for progress', async () => {
+    const controller = new AbortController();
+    const { result, call } = await waitingAtBroker({ signal: controller.signal });
+    controller.abort();
+    await expect(result).rejects.toMatchObject({ code: 'cancelled' });
+    expect(call.state).toBe('cancelled');
   });
 
   test('progress that is both pushed and polled is reported once and in order', async () => {
@@ -161,12 +212,15 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls).toEqual([]);
   });
 
-  test('polling requests share 200 calls a second fairly', async () => {
+  test('requests share 200 lookups a second fairly, and at most 100 of them wait at the broker', async () => {
     const broker = new FakeBroker();
+    broker.level = 3;
     const hub = await broker.connected();
+    broker.link.answer = running(0);
     for (let id = 0; id < 150; id++) void hub.request({ to: 'x', id: `${id}` }, { onProgress: () => {} });
     await broker.pass(100 + 150 * 5 - 1);
     const ids = broker.link.calls.map((call) => (call as { taskId: string }).taskId);
     expect(ids).toEqual(Array.from({ length: 150 }, (_, id) => `${id}`));
+    expect(broker.link.eventCalls).toHaveLength(100);
   });
 });

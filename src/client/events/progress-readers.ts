@@ -1,0 +1,72 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import { toHubError } from '../../std/errors.ts';
+import { asBuffer } from '../../wire/codec/bytes.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { STREAMS_LEVEL } from '../connection/feature-level.ts';
+import type { EventCall } from '../connection/link.ts';
+import { TaskProgress } from '../messages.ts';
+import type { StreamDependencies, TaskRef } from './event-reader.ts';
+import { nextResponse } from './event-reader.ts';
+
+/** As many calls as share one connection. Further requests poll, so that thousands of them open no more connections. */
+const MAX_CALLS = 100;
+/** How long no call starts after a broker has refused one, or was too old for it, in milliseconds. */
+const DECLINED_MS = 60_000;
+
+/** Lets the requests of a connection wait at the broker for the progress and the end of their tasks. */
+export class ProgressReaders {
+  private readonly deps: StreamDependencies;
+  private callCount = 0;
+  private declinedUntil = 0;
+
+  constructor(deps: StreamDependencies) {
+    this.deps = deps;
+  }
+
+  /**
+   * Passes each new report to `onProgress`. Resolves when the task ends, the call fails or the signal is aborted, and at
+   * once if no call can be made. The caller finds out with a lookup whether the task has ended.
+   */
+  async read(
+    task: TaskRef,
+    onProgress: (progress: TaskProgress) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { session, clock, callMs } = this.deps;
+    const isDeclined = session.featureLevel < STREAMS_LEVEL || clock.elapsed() < this.declinedUntil;
+    if (isDeclined || this.callCount >= MAX_CALLS) return;
+    const request = create(ReadEventsRequestSchema, {
+      mailbox: task.mailbox,
+      taskId: task.id,
+      progressOnly: true,
+    });
+    let call: EventCall | undefined;
+    const cancel = (): void => call?.cancel();
+    this.callCount++;
+    signal.addEventListener('abort', cancel);
+    try {
+      const link = await session.currentLink(callMs);
+      if (signal.aborted) return;
+      call = link.readEvents(asBuffer(toBinary(ReadEventsRequestSchema, request)));
+      for (let response; (response = await nextResponse(call, clock));) {
+        const { progress } = decode(ReadEventsResponseSchema, response);
+        // The broker, or the owner of the task, is older than release 0.3.0.
+        if (progress === undefined) return this.decline();
+        if (progress.updatedAtMs !== 0n) onProgress(new TaskProgress(progress));
+      }
+      call = undefined;
+    } catch (error) {
+      const { code } = toHubError(error);
+      if (code === 'permission' || code === 'exhausted') this.decline();
+    } finally {
+      cancel();
+      this.callCount--;
+      signal.removeEventListener('abort', cancel);
+    }
+  }
+
+  private decline(): void {
+    this.declinedUntil = this.deps.clock.elapsed() + DECLINED_MS;
+  }
+}
