@@ -1,4 +1,7 @@
-/** Writes the console's types of the HTTP API, from the OpenAPI document that a broker serves. */
+/**
+ * Writes the console's types of the HTTP API, from the OpenAPI document that a broker serves, and its list of the task
+ * options that a copy of a task keeps.
+ */
 import { execFileSync } from 'node:child_process';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { totalmem } from 'node:os';
@@ -6,6 +9,7 @@ import { join } from 'node:path';
 import { configSchema } from '../src/config/schema.ts';
 import { startServer } from '../src/server/server.ts';
 import { silent } from '../src/std/logger.ts';
+import { OPTION_LIST } from '../src/wire/native/task-options.ts';
 
 /** It is installed with the linters, because it needs their older TypeScript. */
 const GENERATOR = join(import.meta.dirname, 'lint/node_modules/.bin/openapi-typescript');
@@ -24,7 +28,22 @@ async function openApiDocument(): Promise<string> {
   }
 }
 
-const types = execFileSync(GENERATOR, { input: await openApiDocument(), encoding: 'utf8' });
+/** The module that lists the copied options. The console can copy only the options that a task's document has. */
+function copiedOptions(document: string): string {
+  const { components } = JSON.parse(document) as {
+    components: { schemas: { Task: { properties: object } } };
+  };
+  const lines = OPTION_LIST.filter(({ copy, parameter }) => copy === 'always' && parameter)
+    .map(({ name, parameter }) => parameter?.name ?? name)
+    .filter((name) => name in components.schemas.Task.properties)
+    .map((name) => `  '${name}',\n`);
+  const comment = '/** The fields of a task that a copy keeps. Each is also a parameter for publishing. */';
+  return `${comment}\nexport const COPIED_OPTIONS = [\n${lines.join('')}] as const;\n`;
+}
+
+const document = await openApiDocument();
+const types = execFileSync(GENERATOR, { input: document, encoding: 'utf8' });
 const folder = join(process.argv[2] ?? '.', 'console/src/api');
 await mkdir(folder, { recursive: true });
 await writeFile(join(folder, 'schema.d.ts'), HEADER + types.replace(/^\/\*\*.*?\*\/\s*/s, ''));
+await writeFile(join(folder, 'copied-options.ts'), HEADER + copiedOptions(document));

@@ -122,14 +122,11 @@ export function enumNumber<T extends string>(
   return index + 1;
 }
 
-/**
- * Checks a count; 0 if it is undefined. @throws HubError `invalid`, naming the field, if it does not fit the
- * protocol.
- */
-export function count(value: number | undefined, field: string, min = 0): number {
+/** Checks a count; 0 if it is undefined. @throws HubError `invalid`, naming the field. */
+export function count(value: number | undefined, field: string, min = 0, max = MAX_UINT32): number {
   if (value === undefined) return 0;
-  if (!Number.isInteger(value) || value < min || value > MAX_UINT32)
-    throw invalidField(field, `must be a whole number from ${min} to ${MAX_UINT32}`);
+  if (!Number.isInteger(value) || value < min || value > max)
+    throw invalidField(field, `must be a whole number from ${min} to ${max}`);
   return value;
 }
 

@@ -42,7 +42,7 @@ import { Listener } from './workers/listener.ts';
 import type { Transport, UnaryMethod } from './connection/link.ts';
 import type { Logger } from './logger.ts';
 import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
-import { cancellationOf, durabilityNumber, fieldsOf, TaskProgress } from './messages.ts';
+import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
 import { RegistryClient } from './queries/registry.ts';
 import type { JsonSchema, Schema } from './values/schema.ts';
@@ -105,9 +105,6 @@ export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTaken
   /** Default: no tracing. */
   readonly traces?: ClientTraces | undefined;
 }
-
-/** The lowest feature level that supports schedules. */
-const REPEAT_LEVEL = 2;
 
 const GRACE_MS = 10_000;
 /** How long `close` waits for the results of cancelled requests, which would otherwise stay in the reply mailbox. */
@@ -700,16 +697,7 @@ export class Hub implements AsyncDisposable {
     const id = task.id || this.prefix + (this.published++).toString(36);
     if (task.id) this.chosenIds.set(id, true);
     const outgoing = fieldsOf(task, id, agent);
-    if (task.repeat && this.featureLevel < REPEAT_LEVEL) {
-      const message =
-        'task.repeat: this broker is too old for schedules, and would run the task only once; update it';
-      throw new HubError('precondition', message, { field: 'task.repeat' });
-    }
-    if (outgoing.retain) checkStreamsLevel(this.featureLevel, 'retained tasks', 'task.retain');
-    if (outgoing.serialKey) checkStreamsLevel(this.featureLevel, 'serial keys', 'task.serialKey');
-    if (outgoing.fairnessKey) checkStreamsLevel(this.featureLevel, 'fairness keys', 'task.fairnessKey');
-    if (outgoing.parent) checkStreamsLevel(this.featureLevel, 'sub-tasks', 'task.parent');
-    if (outgoing.budget) checkStreamsLevel(this.featureLevel, 'budgets', 'task.budget');
+    checkSupported(outgoing, this.featureLevel);
     if (idOf === undefined) return outgoing;
     if (outgoing.upload === undefined) return this.withDerivedId(outgoing, idOf);
     return { ...outgoing, deriveId: (stored) => this.withDerivedId(stored, idOf) };

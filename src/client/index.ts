@@ -7,6 +7,7 @@ export type { Hub, Mailbox } from './hub.ts';
 export type { PublishOptions, RequestOptions } from './publishing/request.ts';
 export type { SessionState } from './connection/session.ts';
 export type {
+  BusyPolicy,
   Cancellation,
   Durability,
   Payload,
@@ -14,6 +15,7 @@ export type {
   ReceivedTask,
   Repetition,
   TaskInput,
+  TaskKeys,
   TaskOutcome,
   TaskProgress,
   TaskResult,
@@ -21,7 +23,6 @@ export type {
 export { upload } from './transfers/upload.ts';
 export type { Upload, UploadOptions } from './transfers/upload.ts';
 export type { UploadSource } from './transfers/upload-source.ts';
-export type { BusyPolicy, TaskKeys } from './publishing/task-keys.ts';
 export type { BatchOutcome, PublishOutcome, TaskHandle } from './publishing/publisher.ts';
 export type {
   OpenQuestion,

@@ -6,6 +6,13 @@ import type { PayloadRef, Progress, Result } from '../wire/gen/agenthub/v1/task_
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/native/task.ts';
 import {
+  BUSY_POLICIES,
+  PRIORITIES,
+  TASK_OPTIONS,
+  unmetPrerequisite,
+  unsupportedOption,
+} from '../wire/native/task-options.ts';
+import {
   checkHeaders,
   checkOptionNames,
   count,
@@ -17,16 +24,14 @@ import {
   text,
   time,
 } from './checks.ts';
+import { brokerTooOld } from './connection/feature-level.ts';
 import { Content } from './values/content.ts';
 import { parseJson } from './values/json.ts';
 import { decodeText, encodePayload } from './values/payload.ts';
-import type { BusyPolicy, TaskKeys } from './publishing/task-keys.ts';
-import { BUSY_POLICIES, keyFieldsOf } from './publishing/task-keys.ts';
 import type { ParentInput, TaskParent } from './publishing/task-parent.ts';
-import { budgetOf, parentFieldsOf, parentOf } from './publishing/task-parent.ts';
+import { parentFieldsOf, parentOf } from './publishing/task-parent.ts';
 import { Upload } from './transfers/upload.ts';
 
-export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
 /** A mailbox hands out higher priorities first; `urgent` is the highest. */
 export type Priority = (typeof PRIORITIES)[number];
 
@@ -36,6 +41,29 @@ export type Durability = (typeof DURABILITIES)[number];
 
 /** Bytes are sent as they are, text as UTF-8, anything else as JSON. Content that JSON would lose is refused. */
 export type Payload = Uint8Array | string | object | number | boolean | null | undefined;
+
+/**
+ * What a new task does if an earlier one with its serial key has not ended. `queue`: it waits. `replace`: it cancels
+ * the earlier tasks that have not started. `interrupt`: it cancels all of them. `reject`: it is refused as a `conflict`.
+ */
+export type BusyPolicy = (typeof BUSY_POLICIES)[number];
+
+/** The keys that decide when and where a task runs. Each applies within one mailbox; an empty key is no key. */
+export interface TaskKeys {
+  /**
+   * Tasks with the same serial key run one at a time, in the order of their acceptance, and preferably on the worker
+   * that had the key last.
+   */
+  readonly serialKey?: string | undefined;
+  /** What to do if the serial key is busy. Default `queue`. */
+  readonly ifBusy?: BusyPolicy | undefined;
+  /** Within a priority, fairness keys take turns, so the backlog of one does not hold up the others. */
+  readonly fairnessKey?: string | undefined;
+  /** Deliveries per turn of the fairness key, from 1 to 1,000. Default 1. */
+  readonly fairnessWeight?: number | undefined;
+  /** Prefers the worker that had this key last, without ordering the tasks. Ignored if there is a serial key. */
+  readonly affinityKey?: string | undefined;
+}
 
 /** A task to publish. Either `to` or `capability` names its mailbox. */
 export interface TaskInput extends TaskKeys {
@@ -426,8 +454,8 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     throw new HubError('invalid', message, { field: 'task.requester' });
   }
   checkHeaders(headers, 'task.headers');
-  const { serialKey, ifBusy, fairnessKey, fairnessWeight, affinityKey } = keyFieldsOf(task);
-  return {
+  // A literal, because a loop over the table of options would slow down every publish.
+  const outgoing = {
     id: name(id, 'task.id'),
     to,
     type: name(task.type ?? capabilityOf(to), 'task.type'),
@@ -440,7 +468,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     maxRunMs: count(task.maxRunMs, 'task.maxRunMs'),
     contentType: name(task.contentType ?? upload?.contentType ?? contentType, 'task.contentType'),
     headers,
-    contextId: name(task.contextId ?? '', 'task.contextId'),
+    contextId: optionalName(task.contextId, 'task.contextId'),
     payload,
     delayMs: delay === undefined ? 0 : time(Math.max(0, delay), 'task.delay'),
     // A TTL of 0 would mean no limit.
@@ -448,17 +476,35 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     keepResult: task.keepResult === true,
     repeat: task.repeat && repeatOf(task.repeat),
     retain: task.retain === true,
-    serialKey,
-    ifBusy,
-    fairnessKey,
-    fairnessWeight,
-    affinityKey,
-    cost: count(task.cost, 'task.cost'),
-    budget: budgetOf(task.budget),
+    serialKey: optionalName(task.serialKey, 'task.serialKey'),
+    ifBusy: enumNumber(BUSY_POLICIES, task.ifBusy, 'task.ifBusy'),
+    fairnessKey: optionalName(task.fairnessKey, 'task.fairnessKey'),
+    fairnessWeight: within(TASK_OPTIONS.fairnessWeight.type, task.fairnessWeight, 'task.fairnessWeight'),
+    affinityKey: optionalName(task.affinityKey, 'task.affinityKey'),
+    cost: within(TASK_OPTIONS.cost.type, task.cost, 'task.cost'),
+    budget: within(TASK_OPTIONS.budget.type, task.budget, 'task.budget'),
     parent: task.parent && parentFieldsOf(task.parent),
     hasChosenId: Boolean(task.id),
     upload,
   };
+  const unmet = unmetPrerequisite(outgoing);
+  if (unmet) throw invalidField(`task.${unmet.option.name}`, `requires a ${unmet.required.name}`);
+  return outgoing;
+}
+
+/** @throws HubError `precondition` if a broker of this feature level would ignore an option of the task. */
+export function checkSupported(task: OutgoingTask, level: number): void {
+  const option = unsupportedOption(task, level);
+  if (option) throw brokerTooOld(option.feature!.name, `task.${option.name}`);
+}
+
+function within(range: { min: number; max: number }, value: number | undefined, field: string): number {
+  return value === undefined ? 0 : count(value, field, range.min, range.max);
+}
+
+function optionalName(value: string | undefined, field: string): string {
+  const given = value ?? '';
+  return given === '' ? '' : name(given, field);
 }
 
 /** The `agenthub.v1.Durability` for a level; 0, the broker's own, if it is undefined. @throws HubError `invalid`. */

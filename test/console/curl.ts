@@ -16,6 +16,7 @@ const TASKS: Readonly<Record<string, TaskInput>> = {
     type: "it's",
     contextId: 'a&b=c #[1-2] {x,y}',
     priority: 'high',
+    maxAttempts: 2,
     headers: { note: `a=b, '$HOME'` },
     serialKey: '$key',
   },
@@ -54,7 +55,10 @@ export function testCurl(fixture: ConsoleFixture): void {
       const env = { PATH: process.env['PATH'], AGENTHUB_TOKEN: own.token };
       const { stdout } = await promisify(execFile)('sh', ['-c', command], { env });
       expect(JSON.parse(stdout)).toEqual({ mailbox: MAILBOX, id: expect.any(String) });
-      expect(contentOf(await received.next())).toEqual(contentOf(original));
+      const copy = await received.next();
+      expect(contentOf(copy)).toEqual(contentOf(original));
+      // The document of an unfinished task has the broker's default, which the command then names.
+      if (input.maxAttempts) expect(copy.maxAttempts).toBe(input.maxAttempts);
     }
   });
 

@@ -739,6 +739,7 @@ export interface components {
             affinityKey?: string;
             /** @description The publisher's estimate. */
             cost?: number;
+            budget?: number;
             parent?: {
                 mailbox: string;
                 id: string;
@@ -751,7 +752,6 @@ export interface components {
                 /** @description The number of the task's ancestors. */
                 depth: number;
             };
-            budget?: number;
             headers?: {
                 [key: string]: string;
             };
@@ -1183,22 +1183,22 @@ export interface operations {
                 type?: string;
                 /** @description The agent whose permissions apply to the task's events and result. Default: the caller, under a policy. */
                 requester?: string;
-                /** @description Default: that of the `parent`, or `medium`. */
-                priority?: "low" | "medium" | "high" | "critical" | "urgent";
-                /** @description The conversation that the task belongs to. */
-                context?: string;
                 /** @description A header of the task, as `name=value`. */
                 header?: string[];
-                /** @description Time before the task may be delivered. Accepts a duration from 0 to 3650d. */
-                delay?: string;
+                /** @description Default: that of the `parent`, or `medium`. */
+                priority?: "low" | "medium" | "high" | "critical" | "urgent";
                 /** @description Time after which the task expires instead of being delivered. Accepts a duration from 1ms to 3650d. */
                 ttl?: string;
+                /** @description Time before the task may be delivered. Accepts a duration from 0 to 3650d. */
+                delay?: string;
                 /** @description Attempts before the task becomes a dead letter. */
                 maxAttempts?: number;
                 /** @description Delay before the second attempt. It doubles with each attempt. Accepts a duration from 1ms to 1d. */
                 backoff?: string;
                 /** @description Time limit for an attempt. Accepts a duration from 1ms to 49d. */
                 maxRun?: string;
+                /** @description The conversation that the task belongs to. */
+                context?: string;
                 /** @description Tasks of the mailbox with this key run one at a time, in order. */
                 serialKey?: string;
                 /** @description If an earlier task with the `serialKey` has not ended: wait, cancel those that have not started, cancel all, or respond with 409. Default: `queue`. */
@@ -1211,14 +1211,14 @@ export interface operations {
                 affinityKey?: string;
                 /** @description Estimated cost of an attempt, such as tokens, for throttles that count cost. Default: 0. */
                 cost?: number;
+                /** @description The most that the task and its sub-tasks may cost. Not for a sub-task, unless it is `detached`. Default: 0, which is no limit. */
+                budget?: number;
                 /** @description The id of an unfinished task. The new task is its sub-task. */
                 parent?: string;
                 /** @description The mailbox of the `parent`. Default: the task's own. */
                 parentMailbox?: string;
                 /** @description The sub-task is not cancelled when its `parent` ends. */
                 detached?: boolean;
-                /** @description The most that the task and its sub-tasks may cost. Not for a sub-task, unless it is `detached`. Default: 0, which is no limit. */
-                budget?: number;
                 /** @description Refuse the task if the log is less durable. */
                 durability?: "memory" | "stored" | "replicated" | "synced";
                 /** @description Time to wait for the result. Accepts a duration from 0 to 1h. */
@@ -1315,6 +1315,7 @@ export interface operations {
                         affinityKey?: string;
                         /** @description The publisher's estimate. */
                         cost?: number;
+                        budget?: number;
                         parent?: {
                             mailbox: string;
                             id: string;
@@ -1327,7 +1328,6 @@ export interface operations {
                             /** @description The number of the task's ancestors. */
                             depth: number;
                         };
-                        budget?: number;
                         headers?: {
                             [key: string]: string;
                         };

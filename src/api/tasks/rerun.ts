@@ -1,4 +1,4 @@
-import { create } from '@bufbuild/protobuf';
+import { clearField, create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
@@ -8,7 +8,8 @@ import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { OPTION_LIST } from '../../wire/native/task-options.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/trace-context.ts';
 import { isUnfinished } from '../../wire/native/task-state.ts';
 import { SUBSCRIPTION_HEADER } from '../webhooks/subscription.ts';
@@ -124,23 +125,20 @@ export function rerunnableTask({ task: view, record }: KnownTask): Task | HubErr
 
 /** Lists only what changes, so that the copy also keeps the fields that this release does not know. */
 function copyOf(task: Task, id: string, now: number): Task {
-  return {
+  const rerun = {
     ...task,
     id,
     headers: Object.fromEntries(Object.entries(task.headers).filter(([name]) => !OMITTED_HEADERS.has(name))),
-    // As in a replay: with its busy policy, old work would cancel newer tasks.
-    ifBusy: BusyPolicy.UNSPECIFIED,
-    // A rerun starts now, and once. Its `ttlMs` starts again.
-    delayMs: 0n,
-    notBeforeMs: 0n,
-    repeat: undefined,
-    deadlineMs: task.deadlineMs > now ? task.deadlineMs : 0n,
-    parent: undefined,
     continuation: undefined,
     // The requester has had its result. The result of the copy is read from the history.
     retain: true,
     noReply: true,
   };
+  for (const { name, copy } of OPTION_LIST) {
+    if (copy === 'never' || (copy === 'unless-passed' && Number(task[name]) <= now))
+      clearField(rerun, TaskSchema.field[name]);
+  }
+  return rerun;
 }
 
 function impossible(cause: string): HubError {

@@ -2,7 +2,7 @@ import { checkRepeat } from '../../core/cron.ts';
 import { DEFAULT_NAMESPACE, isIn, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
-import { Flag, KEY_FLAGS, Kind } from '../../core/shard/task-table.ts';
+import { Flag, Kind } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Done } from '../../std/done.ts';
@@ -16,6 +16,7 @@ import { BusyPolicy, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
+import { fieldNameOf } from '../../wire/native/option-scan.ts';
 import {
   MAX_DATE_MS,
   rehashed,
@@ -352,34 +353,27 @@ export class Ingress {
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
-    if (scan.retain) requireFeature(this.options.level(), STREAMS_VERSION, 'task.retain');
-    if (scan.hasBudget) requireFeature(this.options.level(), STREAMS_VERSION, 'task.budget');
-    if (scan.parent) {
-      context.requireParent(qualified(namespace, scan.parent.mailbox));
-      requireFeature(this.options.level(), STREAMS_VERSION, 'task.parent');
-    }
-    if (scan.head.flags & KEY_FLAGS) this.checkKeys();
+    if (scan.parent) context.requireParent(qualified(namespace, scan.parent.mailbox));
+    this.checkFeatureLevel();
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
   }
 
-  /** Refuses the keys of the current task if some brokers would ignore them. An affinity key is only a preference. */
-  private checkKeys(): void {
-    const { head } = this.scan;
+  /** Refuses the current task if some brokers would ignore one of its options. An affinity key is only a preference. */
+  private checkFeatureLevel(): void {
+    const { head, options } = this.scan;
     const level = this.options.level();
-    if (head.flags & Flag.serial) requireFeature(level, STREAMS_VERSION, 'task.serial_key');
-    if (head.flags & Flag.fair) requireFeature(level, STREAMS_VERSION, 'task.fairness_key');
+    const option = options.unsupportedAt(level);
+    if (option) requireFeature(level, option.feature!.level, fieldNameOf(option));
     if (level < STREAMS_VERSION) head.flags &= ~Flag.affinity;
   }
 
   /** Validates the current task as a schedule, and returns its first due time. */
   private firstDueTime(): number {
-    const { clock, level } = this.options;
-    requireFeature(level(), SCHEDULE_VERSION, 'task.repeat');
     if (++this.schedules > MAX_SCHEDULES) {
       const message = `a batch has at most ${MAX_SCHEDULES} repeating tasks; publish this one again`;
       throw limitReached('limits.batchTasks', message, 100);
     }
-    return checkRepeat(this.scan.repeat, clock.now(), 'task.repeat');
+    return checkRepeat(this.scan.repeat, this.options.clock.now(), 'task.repeat');
   }
 
   /** Generates an id for the current task, and sets its hash. */

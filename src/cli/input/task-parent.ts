@@ -1,49 +1,39 @@
-import type { Command } from 'commander';
-import { InvalidArgumentError } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
 import { isFinalTreeRefusal, TaskFailedError } from '../../client/failures.ts';
-import type { ReceivedTask, TaskInput } from '../../client/index.ts';
+import type { ParentInput, ReceivedTask, TaskInput } from '../../client/index.ts';
 import { ERRORS, HubError } from '../../std/errors.ts';
 import { BadOutcome, exitCodeOf } from '../failure.ts';
-import { integerParser } from '../options.ts';
 import type { Fields } from '../output/output.ts';
 
-/** The flags that {@link addParentOptions} adds. */
+/** The values of the {@link parentFlags}. */
 export interface ParentFlags {
   readonly parent?: string;
   readonly parentMailbox?: string;
   readonly detached?: boolean;
-  readonly budget?: number;
 }
-
-type TreeFields = Pick<ReceivedTask, 'parent' | 'budget'>;
 
 /** Ends the message of an error that every later attempt of the parent would get, too. */
 const NO_RETRY = "a retry of the parent task can't succeed";
 
-/** Adds the flags for the parent and the budget of a task. */
-export function addParentOptions(command: Command): void {
-  command
-    .option('--parent <id>', 'publish a sub-task of this unfinished task', parseName)
-    .option(
+/** The flags that name the parent of a task. */
+export function parentFlags(): Option[] {
+  return [
+    new Option('--parent <id>', 'publish a sub-task of this unfinished task').argParser(parseName),
+    new Option(
       '--parent-mailbox <mailbox>',
       "with --parent: the parent's mailbox (default: that of the new task)",
-      parseName,
-    )
-    .option('--detached', 'with --parent: do not cancel the task when its parent ends')
-    .option(
-      '--budget <number>',
-      'the most that the task and its sub-tasks may cost; not for a sub-task, unless it is --detached',
-      integerParser(0, Number.MAX_SAFE_INTEGER),
-    );
+    ).argParser(parseName),
+    new Option('--detached', 'with --parent: do not cancel the task when its parent ends'),
+  ];
 }
 
-/** The parent and the budget that the flags name. @throws HubError `invalid` if a flag lacks `--parent`. */
-export function parentOptionsOf(
-  { parent: id, parentMailbox, detached, budget }: ParentFlags,
+/** The parent that the flags name. @throws HubError `invalid` if a flag lacks `--parent`. */
+export function parentOf(
+  { parent: id, parentMailbox, detached }: ParentFlags,
   mailbox: string,
-): Pick<TaskInput, 'parent' | 'budget'> {
-  if (id !== undefined) return { parent: { mailbox: parentMailbox ?? mailbox, id, detached }, budget };
-  if (parentMailbox === undefined && !detached) return { budget };
+): ParentInput | undefined {
+  if (id !== undefined) return { mailbox: parentMailbox ?? mailbox, id, detached };
+  if (parentMailbox === undefined && !detached) return undefined;
   const field = detached ? '--detached' : '--parent-mailbox';
   throw new HubError('invalid', `${field} requires --parent`, { field });
 }
@@ -75,15 +65,9 @@ export function endedWithFinalError(exitCode: number | null, stderr: string): bo
   return isExitOfError && lastError?.includes(NO_RETRY) === true;
 }
 
-/** The parent and the budget of a task as JSON. */
-export function parentView({ parent, budget }: TreeFields): object {
-  return { ...(parent && { parent }), ...(budget === undefined ? {} : { budget }) };
-}
-
-/** The parent and the budget of a task as human-readable fields. */
-export function parentFields({ parent, budget }: TreeFields): Fields {
+/** The parent of a task as human-readable fields. */
+export function parentFields({ parent }: ReceivedTask): Fields {
   return {
-    budget,
     parent: parent && `${parent.id} in ${parent.mailbox}${parent.detached ? ' (detached)' : ''}`,
     root: parent && parent.depth > 1 ? `${parent.root.id} in ${parent.root.mailbox}` : undefined,
   };

@@ -4,8 +4,8 @@ import { shortDuration } from '../../std/duration.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { withoutOpenSequence } from '../work/output-splitter.ts';
-import { keyFields, keysView } from '../input/task-keys.ts';
-import { parentFields, parentView } from '../input/task-parent.ts';
+import { optionFields, optionsView } from '../input/task-options.ts';
+import { parentFields } from '../input/task-parent.ts';
 import type { HasPayload } from './views.ts';
 import { contentOf, headerText, payloadView, resultView } from './views.ts';
 
@@ -25,9 +25,8 @@ export function recordView(record: TaskRecord, result: TaskResult = record.resul
     ...(startedAtMs === undefined ? {} : { startedAt: time(startedAtMs) }),
     finishedAt: time(result.finishedAtMs),
     events: record.eventCount,
-    ...keysView(task),
-    ...(task.cost === undefined ? {} : { cost: task.cost }),
-    ...parentView(task),
+    ...optionsView(task),
+    ...(task.parent && { parent: task.parent }),
     headers: task.headers,
     contextId: task.contextId,
     ...storedView(task, record.payloadBytes),
@@ -52,8 +51,7 @@ export function recordFields(record: TaskRecord, now: number, result: TaskResult
     executor: result.executor,
     error: result.error,
     events: record.eventCount || undefined,
-    ...keyFields(task),
-    cost: task.cost,
+    ...optionFields(task),
     ...parentFields(task),
     context: task.contextId,
     headers: headerText(task.headers),

@@ -6,8 +6,8 @@ import { eventBusContent } from '../../wire/eventbus/content.ts';
 import { mediaKind } from '../../wire/native/payload-text.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
-import { keyFields, keysView } from '../input/task-keys.ts';
-import { parentFields, parentView } from '../input/task-parent.ts';
+import { optionFields, optionsView } from '../input/task-options.ts';
+import { parentFields } from '../input/task-parent.ts';
 
 /** A task, a result, a progress report, or the content of an event. */
 export interface HasPayload {
@@ -52,9 +52,8 @@ export function taskView(info: TaskInfo): object {
     ...(isStored(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
     ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
     ...(deadlineMs === undefined ? {} : { deadline: time(deadlineMs) }),
-    ...keysView(task ?? info),
-    ...(task?.cost === undefined ? {} : { cost: task.cost }),
-    ...(task && parentView(task)),
+    ...optionsView(task ?? info),
+    ...(task?.parent && { parent: task.parent }),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
@@ -87,8 +86,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     'not before': notBeforeMs === undefined ? undefined : time(notBeforeMs),
     deadline: deadlineMs === undefined ? undefined : time(deadlineMs),
     repeats: info.repeat && `${info.repeat.cron} ${info.repeat.timeZone}`,
-    ...keyFields(task ?? info),
-    cost: task?.cost,
+    ...optionFields(task ?? info),
     ...(task && parentFields(task)),
     executor: info.executor,
     session: info.sessionId,

@@ -1,8 +1,6 @@
+import { MAX_COST } from '../../wire/native/task-options.ts';
 import { count, invalidField } from '../checks.ts';
 import type { Delivery } from '../connection/delivery.ts';
-
-/** The largest cost that the protocol can carry. */
-export const MAX_COST = 0xffff_ffff;
 
 /** Adds to the reported cost of a delivery, up to {@link MAX_COST}. @throws HubError `invalid`, naming `cost`. */
 export function addCost(delivery: Delivery, cost: number): void {

@@ -42,14 +42,6 @@ export function parentOf({ mailbox, id, detached, rootMailbox, rootId, depth }: 
   return { mailbox, id, detached, root: { mailbox: rootMailbox, id: rootId }, depth };
 }
 
-/** Checks a budget; 0 if it is undefined. @throws HubError `invalid`. */
-export function budgetOf(budget: number | undefined): number {
-  if (budget === undefined) return 0;
-  if (!Number.isSafeInteger(budget) || budget < 0)
-    throw invalidField('task.budget', `must be a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
-  return budget;
-}
-
 function required(value: string, field: string): string {
   if (name(value, field) === '') throw invalidField(field, 'must not be empty');
   return value;

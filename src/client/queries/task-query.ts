@@ -15,7 +15,8 @@ import { isUnfinished, STATES_BY_NAME } from '../../wire/native/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
 import { Content } from '../values/content.ts';
 import type { Downloader, Priority, Repetition } from '../messages.ts';
-import { PRIORITIES, ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
+import { PRIORITIES } from '../../wire/native/task-options.ts';
+import { ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
 
 /**
  * State of a task. `suspended`: it waits for the answer to a question. `dead`: it is a dead letter. `finished`: it has

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../api/client.ts';
 import type { TaskContext } from '../../client/job.ts';
 import type { ReceivedTask } from '../../client/messages.ts';
-import { PRIORITIES } from '../../client/messages.ts';
+import { PRIORITIES } from '../../wire/native/task-options.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';

@@ -11,8 +11,10 @@ import type { PayloadRef, Priority, TaskParent } from '../gen/agenthub/v1/task_p
 import { BusyPolicy } from '../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../records/entry.ts';
 import { checkEntry, checkUtf8, Scanner } from '../codec/scanner.ts';
+import { OptionScan } from './option-scan.ts';
 import type { TaskKeys } from './task-keys.ts';
 import { KeyField, keyFlags, NO_KEYS, readTaskKeys } from './task-keys.ts';
+import { MAX_COST } from './task-options.ts';
 import { readTaskParent, TreeField } from './task-parent.ts';
 import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 import type { TextCache } from '../codec/text-cache.ts';
@@ -75,6 +77,7 @@ export class TaskScan {
   type = '';
   requester = '';
   readonly head = entryHead(Kind.task, 1);
+  readonly options = new OptionScan();
   /** Milliseconds to wait after the task was accepted. */
   delay = 0;
   /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
@@ -82,7 +85,6 @@ export class TaskScan {
   retain = false;
   keys: TaskKeys = NO_KEYS;
   parent: TaskParent | undefined;
-  hasBudget = false;
   payloadRef: PayloadRef | undefined;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NO_REPEAT;
@@ -91,6 +93,7 @@ export class TaskScan {
   /** The position of the id. Empty if there is none. */
   idStart = 0;
   idEnd = 0;
+  private hasBudget = false;
   private readonly key: IdKey;
   private readonly scanner = new Scanner();
   private readonly entry = new Scanner();
@@ -120,7 +123,7 @@ export class TaskScan {
    * @throws HubError `invalid`, naming the field.
    */
   read(bytes: Uint8Array, start: number, end: number): void {
-    const { scanner, head } = this;
+    const { scanner, head, options } = this;
     let toStart = 0;
     let toEnd = 0;
     let typeStart = 0;
@@ -143,6 +146,7 @@ export class TaskScan {
     let repeats = false;
     let noReply = false;
     let hasKeys = false;
+    options.reset();
     scanner.open(bytes, start, end);
     while (scanner.next()) {
       switch (scanner.field) {
@@ -166,51 +170,29 @@ export class TaskScan {
           requesterStart = scanner.start;
           requesterEnd = scanner.stop;
           break;
-        case TaskField.priority: {
-          scanner.expectVarint('task.priority');
-          const level = LEVEL[scanner.value];
-          if (level === undefined) throw invalidField('task.priority', 'is not a known priority; use 0 to 5');
-          head.priority = level;
+        case TaskField.priority:
+          head.priority = LEVEL[options.number(scanner)]!;
           break;
-        }
         case TaskField.deadline:
-          scanner.expectVarint('task.deadline_ms');
-          head.deadline = time(scanner.value, 'task.deadline_ms');
+          head.deadline = time(options.number(scanner), 'task.deadline_ms');
           break;
         case TaskField.notBefore:
-          scanner.expectVarint('task.not_before_ms');
-          head.notBefore = time(scanner.value, 'task.not_before_ms');
+          head.notBefore = time(options.number(scanner), 'task.not_before_ms');
           break;
         case TaskField.delay:
-          scanner.expectVarint('task.delay_ms');
-          this.delay = duration(scanner.value, 'task.delay_ms');
+          this.delay = duration(options.number(scanner), 'task.delay_ms');
           break;
         case TaskField.ttl:
-          scanner.expectVarint('task.ttl_ms');
-          this.ttl = duration(scanner.value, 'task.ttl_ms');
+          this.ttl = duration(options.number(scanner), 'task.ttl_ms');
           break;
         case TaskField.maxAttempts:
-          scanner.expectVarint('task.max_attempts');
-          if (scanner.value > 255) throw invalidField('task.max_attempts', 'must be at most 255');
-          head.maxAttempts = scanner.value;
+          head.maxAttempts = options.number(scanner);
           break;
         case TaskField.maxRun:
-          scanner.expectVarint('task.max_run_ms');
-          if (scanner.value > 0) head.flags |= Flag.runLimit;
-          break;
-        case TaskField.backoff:
-          scanner.expectVarint('task.backoff_ms');
-          break;
-        case TaskField.cost:
-          scanner.expectVarint('task.cost');
-          if (scanner.value > MAX_COST) throw invalidField('task.cost', `must be at most ${MAX_COST}`);
-          break;
-        case TaskField.keepResult:
-          scanner.expectVarint('task.keep_result');
+          if (options.number(scanner) > 0) head.flags |= Flag.runLimit;
           break;
         case TaskField.retain:
-          scanner.expectVarint('task.retain');
-          this.retain = scanner.value !== 0;
+          this.retain = options.number(scanner) !== 0;
           break;
         case TaskField.noReply:
           scanner.expectVarint('task.no_reply');
@@ -230,18 +212,16 @@ export class TaskScan {
           hasKeys = true;
           break;
         case TaskField.parent:
+          options.check(scanner);
           hasParent = true;
           break;
         case TaskField.budget:
-          scanner.expectVarint('task.budget');
-          if (scanner.value > Number.MAX_SAFE_INTEGER)
-            throw invalidField('task.budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
-          this.hasBudget = scanner.value > 0;
+          this.hasBudget = options.number(scanner) > 0;
           break;
         case TaskField.continuation:
           throw invalidField('task.continuation', 'is set by the broker, and must not be published');
         case TaskField.repeat:
-          scanner.expectBytes('task.repeat');
+          options.check(scanner);
           this.repeat = readRepeat(
             this.entry,
             bytes,
@@ -260,12 +240,6 @@ export class TaskScan {
           scanner.expectBytes('task.headers');
           checkEntry(this.entry, bytes, scanner.start, scanner.stop, 'task.headers');
           break;
-        case TaskField.context:
-          scanner.expectBytes('task.context_id');
-          checkUtf8(bytes, scanner.start, scanner.stop, 'task.context_id');
-          if (scanner.stop - scanner.start > MAX_CONTEXT_BYTES)
-            throw invalidField('task.context_id', `must have at most ${MAX_CONTEXT_BYTES} bytes`);
-          break;
         case TaskField.payload:
           scanner.expectBytes('task.payload');
           hasPayload = scanner.stop > scanner.start;
@@ -276,6 +250,7 @@ export class TaskScan {
           this.payloadRef = readPayloadRef(scanner, 'task.payload_ref');
           break;
         default:
+          options.check(scanner);
       }
     }
     head.hasPayloadRef = this.payloadRef !== undefined;
@@ -292,6 +267,7 @@ export class TaskScan {
     head.kind = toAll ? Kind.broadcast : Kind.task;
     if (repeats) this.checkSchedule();
     this.keys = hasKeys ? this.readKeys(bytes, start, end) : NO_KEYS;
+    options.checkPrerequisites();
     this.parent = hasParent ? this.readParent(bytes, start, end) : undefined;
     this.type = '';
     if (typeEnd > typeStart) {
@@ -311,7 +287,7 @@ export class TaskScan {
 
   /** Reads the keys of the task, and sets their flags. */
   private readKeys(bytes: Uint8Array, start: number, end: number): TaskKeys {
-    const keys = readTaskKeys(bytes, start, end);
+    const keys = readTaskKeys(bytes, start, end, this.options);
     const flags = keyFlags(keys);
     if (flags !== 0 && this.head.kind === Kind.broadcast)
       throw invalidField('task.to', 'must not be * if the task has a serial, fairness or affinity key');
@@ -414,11 +390,6 @@ function without(task: Uint8Array, fields: readonly number[]): Buffer {
 function whole(bytes: Uint8Array): [Uint8Array, number, number] {
   return [bytes, 0, bytes.length];
 }
-
-/** The maximum length of a context id, in bytes of UTF-8. It is limited because results repeat it. */
-const MAX_CONTEXT_BYTES = 1024;
-
-const MAX_COST = 0xffff_ffff;
 
 /** The maximum length of a task id, in bytes of UTF-8. */
 export const MAX_ID_BYTES = 256;

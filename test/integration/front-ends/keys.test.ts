@@ -71,7 +71,7 @@ describe('the command line', () => {
   }
 
   test('task get shows the keys of a waiting task, and of its record in the history', async () => {
-    const serial = ['--key', 'k', '--if-busy', 'replace', '--affinity-key', 'gpu'];
+    const serial = ['--serial-key', 'k', '--if-busy', 'replace', '--affinity-key', 'gpu'];
     const fair = ['--fairness-key', 'acme', '--fairness-weight', '3'];
     await json('publish', 'shown', 'x', '--id', 'a', ...serial, ...fair);
     const get = ['get', 'a', '--mailbox', 'shown'];
@@ -137,7 +137,7 @@ describe('the command line', () => {
   });
 
   test.each([
-    [['--if-busy', 'reject'], '--if-busy requires --key'],
+    [['--if-busy', 'reject'], '--if-busy requires --serial-key'],
     [['--fairness-weight', '2'], '--fairness-weight requires --fairness-key'],
     [['--key', 'k', '--if-busy', 'drop'], 'queue, replace, interrupt, reject'],
     [['--fairness-key', 'k', '--fairness-weight', '1001'], '--fairness-weight'],

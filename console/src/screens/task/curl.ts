@@ -1,3 +1,4 @@
+import { COPIED_OPTIONS } from '../../api/copied-options.ts';
 import type { Task } from '../../api/types.ts';
 import { routeUrl } from '../../api/url.ts';
 
@@ -14,18 +15,17 @@ export interface Target {
   readonly needsToken: boolean;
 }
 
-/** A command for a POSIX shell that publishes a task with the same payload and options. */
+/** A command for a POSIX shell that publishes a task with the same payload, and the options that a rerun keeps. */
 export function curlCommand(
   task: Partial<Task> & Pick<Task, 'mailbox'>,
   { baseUrl, needsToken }: Target,
 ): string {
-  const { mailbox, payload = {}, headers = {}, type, context, priority, cost, budget } = task;
-  const { serialKey, ifBusy, fairnessKey, fairnessWeight, affinityKey } = task;
+  const { mailbox, payload = {}, headers = {}, type } = task;
   const header = Object.entries(headers)
     .filter(([name]) => !TRACE_HEADERS.includes(name))
     .map(([name, value]) => `${name}=${value}`);
-  const keys = { serialKey, ifBusy, fairnessKey, fairnessWeight, affinityKey };
-  const query = { type, context, priority, cost, budget, ...keys, header };
+  const options = Object.fromEntries(COPIED_OPTIONS.map((name) => [name, task[name]]));
+  const query = { type, ...options, header };
   const url = new URL(routeUrl('/v1/mailboxes/{mailbox}/tasks', { mailbox }, query), baseUrl).href;
   const text = payload.json === undefined ? payload.text : JSON.stringify(payload.json);
   const base64 = text !== undefined && UNSAFE.test(text) ? toBase64(text) : payload.data;

@@ -1,18 +1,9 @@
 import { ReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { Option } from 'commander';
-import { MAX_COST } from '../../../client/publishing/cost.ts';
 import { TaskFailedError } from '../../../client/failures.ts';
-import type {
-  Durability,
-  Hub,
-  Payload,
-  Priority,
-  TaskInput,
-  TaskProgress,
-  TaskResult,
-} from '../../../client/index.ts';
-import { DURABILITIES, PRIORITIES } from '../../../client/messages.ts';
+import type { Durability, Hub, Payload, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
+import { DURABILITIES } from '../../../client/messages.ts';
 import { withTimeout } from '../../../client/async/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
 import { systemRandom } from '../../../std/system.ts';
@@ -20,46 +11,31 @@ import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
 import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
 import { count } from '../../output/format.ts';
-import {
-  durationOption,
-  examples,
-  headerOf,
-  collectValues,
-  integerParser,
-  withChoices,
-} from '../../options.ts';
+import { durationOption, examples, headerOf, collectValues, withChoices } from '../../options.ts';
 import { Progress } from '../../output/progress.ts';
 import type { Output } from '../../output/output.ts';
 import { note, warn } from '../../output/output.ts';
 import { readPayload, sendOrUpload } from '../../input/payload-input.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { publishLines } from '../../input/publish-lines.ts';
-import type { KeyFlags } from '../../input/task-keys.ts';
-import { addKeyOptions, keysOf } from '../../input/task-keys.ts';
+import { addOptionFlags, optionsOf } from '../../input/task-options.ts';
 import type { ParentFlags } from '../../input/task-parent.ts';
-import { addParentOptions, parentOptionsOf, withRetryNote } from '../../input/task-parent.ts';
+import { parentFlags, parentOf, withRetryNote } from '../../input/task-parent.ts';
 import { payloadText, readable, resultView } from '../../output/views.ts';
 import { WaitReporter } from '../../output/wait-reporter.ts';
 
-interface Flags extends KeyFlags, ParentFlags {
+/** The flags that this command reads itself. {@link optionsOf} reads the other task options. */
+interface Flags extends ParentFlags {
   readonly file?: string;
-  readonly cost?: number;
   readonly lines?: boolean;
   readonly type?: string;
   readonly id?: string;
   readonly requester?: string;
   readonly keepResult?: boolean;
-  readonly priority?: Priority;
-  readonly deadline?: number;
-  readonly delay?: number;
   readonly repeat?: string;
   readonly timeZone?: string;
-  readonly maxAttempts?: number;
-  readonly backoff?: number;
-  readonly maxRun?: number;
   readonly contentType?: string;
   readonly header?: readonly string[];
-  readonly context?: string;
   readonly durability?: Durability;
   readonly wait?: boolean;
   readonly timeout?: number;
@@ -94,43 +70,23 @@ export function addTaskPublish(task: Command, cli: Cli): void {
       '--id <id>',
       'id of the task, and its idempotency key: publishing it again has no effect, and is reported as a duplicate (default: generated)',
     )
-    .option('--requester <agent>', 'agent that receives the result')
-    .option(
-      '--keep-result',
-      'keep the result after it is delivered: repeating the command with the same --id and --wait prints it again, and neither Ctrl-C nor --timeout cancels the task',
-    )
-    .addOption(
-      withChoices(
-        new Option('--priority <level>', 'higher priorities go first (default: medium, or that of --parent)'),
-        PRIORITIES,
+    .option('--requester <agent>', 'agent that receives the result');
+  addOptionFlags(command, {
+    repeat: [
+      new Option(
+        '--repeat <cron>',
+        'run the task on the schedule of this cron expression, until agenthub task cancel <id>',
       ),
-    )
-    .addOption(durationOption('--deadline', 'expire the task if no worker is running it by then'))
-    .addOption(durationOption('--delay', 'wait this long before delivering the task'))
-    .option(
-      '--repeat <cron>',
-      'run the task on the schedule of this cron expression, until agenthub task cancel <id>',
-    )
-    .option(
-      '--time-zone <zone>',
-      'with --repeat: time zone of the schedule, such as Europe/Berlin (default: UTC)',
-    )
-    .option('--max-attempts <number>', 'attempts before it becomes a dead letter', integerParser(1, 255))
-    .addOption(durationOption('--backoff', 'delay before the second attempt; doubles with each attempt'))
-    .addOption(durationOption('--max-run', 'time limit for an attempt'))
-    .option(
-      '--content-type <type>',
-      'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
-    )
-    .option('--header <name=value>', 'header of the task; can be repeated', collectValues)
-    .option('--context <id>', 'conversation that the task belongs to');
-  addKeyOptions(command);
-  command.option(
-    '--cost <number>',
-    'estimated cost of an attempt, such as tokens, for throttles that count cost',
-    integerParser(0, MAX_COST),
-  );
-  addParentOptions(command);
+      new Option(
+        '--time-zone <zone>',
+        'with --repeat: time zone of the schedule, such as Europe/Berlin (default: UTC)',
+      ),
+    ],
+    headers: [
+      new Option('--header <name=value>', 'header of the task; can be repeated').argParser(collectValues),
+    ],
+    parent: parentFlags(),
+  });
   command
     .addOption(
       withChoices(
@@ -153,7 +109,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
         ],
         ['seq 1000 | agenthub task publish counter --lines', 'a thousand tasks'],
         [
-          "agenthub task publish type:chat 'Make it Paris' --key thread-42 --if-busy interrupt",
+          "agenthub task publish type:chat 'Make it Paris' --serial-key thread-42 --if-busy interrupt",
           'a message that cancels the unfinished ones of its conversation',
         ],
         [
@@ -297,25 +253,15 @@ async function publishInput(
 }
 
 function taskOf(mailbox: string, payload: Payload, flags: Flags): TaskInput & { readonly to: string } {
-  const { type, id, keepResult, priority, delay, maxAttempts, contentType, header } = flags;
+  const { type, id, repeat, timeZone, header } = flags;
   return {
+    ...optionsOf(flags),
     to: mailbox,
     payload,
     type,
     id,
-    keepResult,
-    priority,
-    delay,
-    repeat: flags.repeat === undefined ? undefined : { cron: flags.repeat, timeZone: flags.timeZone },
-    ttlMs: flags.deadline,
-    maxAttempts,
-    backoffMs: flags.backoff,
-    maxRunMs: flags.maxRun,
-    contentType,
-    contextId: flags.context,
-    ...keysOf(flags),
-    cost: flags.cost,
-    ...parentOptionsOf(flags, mailbox),
+    repeat: repeat === undefined ? undefined : { cron: repeat, timeZone },
+    parent: parentOf(flags, mailbox),
     headers: header && Object.fromEntries(header.map(headerOf)),
   };
 }

@@ -6,7 +6,13 @@ import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { keysDocument, keysSchema } from '../task-keys.ts';
+import {
+  END_NAMES,
+  isUnfinished,
+  STATES_BY_NAME,
+  UNFINISHED_NAMES,
+} from '../../../wire/native/task-state.ts';
+import { optionFields, optionsDocument } from '../task-options.ts';
 import { parentDocument, parentSchema } from '../task-parent.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';
 import { priorityName, prioritySchema } from './priority.ts';
@@ -14,15 +20,9 @@ import { failuresDocument, failuresSchema } from './failures.ts';
 import { timeOf, timeSchema } from './time.ts';
 import { causeOf, waitDocument, waitSchema } from './wait.ts';
 
-/** The states of a task that has not ended. */
-export const UNFINISHED_STATES = ['queued', 'delayed', 'running', 'suspended'] as const;
-
-/** The states in which a task ends. */
-export const END_STATES = ['succeeded', 'failed', 'cancelled', 'expired', 'delivered'] as const;
-
 /** How a task has ended. */
 export const endSchema = z.object({
-  state: z.enum([...END_STATES, 'finished']),
+  state: z.enum([...END_NAMES, 'finished']),
   result: contentSchema.optional(),
   error: z.string().optional(),
   executor: z.string().optional().describe('The agent that holds the task, or held it last.'),
@@ -37,7 +37,7 @@ export const taskSchema = z
     mailbox: z.string(),
     ...endSchema.shape,
     state: z
-      .enum([...UNFINISHED_STATES, ...END_STATES, 'finished'])
+      .enum([...UNFINISHED_NAMES, ...END_NAMES, 'finished'])
       .describe(
         '`suspended` waits for input. `finished` has ended in a way that the broker no longer knows.',
       ),
@@ -50,9 +50,9 @@ export const taskSchema = z
       .literal(true)
       .optional()
       .describe('The task is never delivered, but creates a run at `notBefore`.'),
-    ...keysSchema.shape,
-    cost: z.int().optional().describe("The publisher's estimate."),
-    ...parentSchema.shape,
+    ...optionFields,
+    cost: optionFields.cost.describe("The publisher's estimate."),
+    parent: parentSchema.optional(),
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
     question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
@@ -186,7 +186,7 @@ export function endDocument(result: Result, fullBytes = 0): z.infer<typeof endSc
   };
 }
 
-const OUTCOMES: Readonly<Record<number, (typeof END_STATES)[number]>> = {
+const OUTCOMES: Readonly<Record<number, (typeof END_NAMES)[number]>> = {
   [Outcome.SUCCEEDED]: 'succeeded',
   [Outcome.FAILED]: 'failed',
   [Outcome.CANCELLED]: 'cancelled',
@@ -194,21 +194,13 @@ const OUTCOMES: Readonly<Record<number, (typeof END_STATES)[number]>> = {
   [Outcome.DELIVERED]: 'delivered',
 };
 
-const STATES: Readonly<Record<number, TaskDocument['state']>> = {
-  [TaskState.QUEUED]: 'queued',
-  [TaskState.DELAYED]: 'delayed',
-  [TaskState.RUNNING]: 'running',
-  [TaskState.SUSPENDED]: 'suspended',
-  [TaskState.SUCCEEDED]: 'succeeded',
-  [TaskState.FAILED]: 'failed',
-  [TaskState.CANCELLED]: 'cancelled',
-  [TaskState.EXPIRED]: 'expired',
-  [TaskState.DELIVERED]: 'delivered',
-};
+const STATE_NAMES = new Map<TaskState, TaskDocument['state']>(
+  [...UNFINISHED_NAMES, ...END_NAMES].map((name) => [STATES_BY_NAME[name], name]),
+);
 
 /** The name of any state but that of a dead letter. */
 export function stateName(state: TaskState): TaskDocument['state'] {
-  return STATES[state] ?? 'finished';
+  return STATE_NAMES.get(state) ?? 'finished';
 }
 
 /** A dead letter has the state of its result, so that a task has one state in its events, its document and searches. */
@@ -221,9 +213,8 @@ function stateOf({ state, deadReason }: TaskView): TaskDocument['state'] {
 function deliveryFields(
   view: TaskView,
 ): Pick<TaskDocument, 'priority' | 'maxAttempts' | 'schedule' | 'progress'> {
-  const isUnfinished = UNFINISHED_STATES.some((name) => name === STATES[view.state]);
-  if (!isUnfinished && view.state !== TaskState.DEAD) return {};
-  const progress = isUnfinished ? view.progress : undefined;
+  if (!isUnfinished(view) && view.state !== TaskState.DEAD) return {};
+  const progress = isUnfinished(view) ? view.progress : undefined;
   return {
     priority: priorityName(view.priority),
     maxAttempts: view.maxAttempts || undefined,
@@ -236,15 +227,11 @@ function publishedFields(
   task: Task,
   fullBytes: number,
   mailbox: string,
-): Pick<
-  TaskDocument,
-  'context' | 'cost' | 'parent' | 'budget' | 'headers' | 'payload' | keyof typeof keysSchema.shape
-> {
+): Pick<TaskDocument, 'context' | 'parent' | 'headers' | 'payload' | keyof typeof optionFields> {
   return {
     context: task.contextId || undefined,
-    ...keysDocument(task),
-    cost: task.cost || undefined,
-    ...parentDocument(task),
+    ...optionsDocument(task),
+    parent: task.parent && parentDocument(task.parent),
     headers: Object.keys(task.headers).length > 0 ? task.headers : undefined,
     payload: payloadDocument(task, fullBytes, mailbox),
   };

@@ -8,7 +8,7 @@ import { acceptsEventStream, beginEventStream } from '../../../transport/http/ap
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { Priority, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
 import { answeredEnd, getAnsweredTask, outputBeforeQuestion } from '../answer.ts';
 import { authenticate } from '../authentication.ts';
@@ -16,7 +16,6 @@ import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
 import { contentSchema } from '../documents/content.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
-import { PRIORITIES, prioritySchema } from '../documents/priority.ts';
 import { endedDocument, taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { checkNewTaskId, locationHeader, locationOf } from '../location.ts';
@@ -25,7 +24,6 @@ import {
   eventNumber,
   headerPairs,
   idempotencyKey,
-  integer,
   keyOf,
   mailboxPath,
   milliseconds,
@@ -33,8 +31,8 @@ import {
 } from '../parameters.ts';
 import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
 import { withBody } from '../task-body.ts';
-import { keyFieldsOf, keyParameters } from '../task-keys.ts';
-import { parentFieldsOf, parentParameters } from '../task-parent.ts';
+import { optionParameters, optionsOf } from '../task-options.ts';
+import { parentOf, parentParameters } from '../task-parent.ts';
 import type { TaskName } from '../wait.ts';
 import { waitForEnd } from '../wait.ts';
 
@@ -96,18 +94,8 @@ const querySchema = z.strictObject({
     .describe(
       "The agent whose permissions apply to the task's events and result. Default: the caller, under a policy.",
     ),
-  priority: prioritySchema.optional().describe('Default: that of the `parent`, or `medium`.'),
-  context: text.optional().describe('The conversation that the task belongs to.'),
   header: headerPairs.optional().describe('A header of the task, as `name=value`.'),
-  delay: milliseconds(0, 3650 * DAY_MS, 'Time before the task may be delivered.'),
-  ttl: milliseconds(1, 3650 * DAY_MS, 'Time after which the task expires instead of being delivered.'),
-  maxAttempts: integer(1, 255).optional().describe('Attempts before the task becomes a dead letter.'),
-  backoff: milliseconds(1, DAY_MS, 'Delay before the second attempt. It doubles with each attempt.'),
-  maxRun: milliseconds(1, 49 * DAY_MS, 'Time limit for an attempt.'),
-  ...keyParameters.shape,
-  cost: integer(0, 0xffff_ffff)
-    .optional()
-    .describe('Estimated cost of an attempt, such as tokens, for throttles that count cost. Default: 0.'),
+  ...optionParameters,
   ...parentParameters.shape,
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
@@ -184,17 +172,9 @@ function taskOf(
     to: mailbox,
     type: query.type ?? capabilityOf(mailbox),
     requester: query.requester ?? client.defaultRequester,
-    priority: query.priority === undefined ? Priority.UNSPECIFIED : PRIORITIES[query.priority],
-    contextId: query.context ?? '',
     headers: { ...(trace && traceHeaders(trace)), ...query.header },
-    delayMs: BigInt(query.delay ?? 0),
-    ttlMs: BigInt(query.ttl ?? 0),
-    maxAttempts: query.maxAttempts ?? 0,
-    backoffMs: query.backoff ?? 0,
-    maxRunMs: query.maxRun ?? 0,
-    ...keyFieldsOf(query),
-    cost: query.cost ?? 0,
-    ...parentFieldsOf(query, mailbox),
+    ...optionsOf(query),
+    ...parentOf(query, mailbox),
     retain: true,
     noReply: true,
   });

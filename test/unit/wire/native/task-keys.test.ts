@@ -33,9 +33,7 @@ test.each([
 
 test.each([
   [{ serialKey: 'é'.repeat(513) }, 'task.serial_key: must have at most 1024 bytes'],
-  [{ ifBusy: BusyPolicy.REPLACE }, 'task.if_busy: requires a serial key'],
-  [{ serialKey: 'k', ifBusy: 5 as BusyPolicy }, 'task.if_busy: is not a known policy; use 0 to 4'],
-  [{ fairnessWeight: 2 }, 'task.fairness_weight: requires a fairness key'],
+  [{ serialKey: 'k', ifBusy: 5 as BusyPolicy }, 'task.if_busy: is not known; use 0 to 4'],
   [{ fairnessKey: 'k', fairnessWeight: 1001 }, 'task.fairness_weight: must be at most 1000'],
 ])('invalid keys are refused with the name of the field: %#', (task, message) => {
   expect(() => read(task)).toThrow(message);
