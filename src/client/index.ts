@@ -23,7 +23,7 @@ export type {
 export { upload } from './transfers/upload.ts';
 export type { Upload, UploadOptions } from './transfers/upload.ts';
 export type { UploadSource } from './transfers/upload-source.ts';
-export type { BatchOutcome, PublishOutcome, TaskHandle } from './publishing/publisher.ts';
+export type { BatchOutcome, PublishOutcome, Receipt, TaskHandle } from './publishing/publisher.ts';
 export type {
   OpenQuestion,
   TaskCause,

@@ -30,6 +30,9 @@ export interface TaskHandle {
   readonly duplicate: boolean | undefined;
 }
 
+/** A more exact name for {@link TaskHandle}, which is plain data and has no methods. The Go SDK has the same name. */
+export type Receipt = TaskHandle;
+
 /** The outcome of one task of a batch. */
 export interface PublishOutcome {
   readonly id: string;
