@@ -1,7 +1,7 @@
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { manualProgram } from '../support/manual.ts';
+import { readExamples } from '../support/manual/examples.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
 import { CURRENT, mixedVersions, RELEASES } from './versions.ts';
@@ -21,6 +21,8 @@ type Removed<Old, New> = Exclude<
   SessionCallbacks
 >;
 `;
+
+const IMPORT = /^import .*\n/gm;
 
 /** Arguments for the exported types whose parameters have no default. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = { TypedTask: '<unknown>' };
@@ -81,15 +83,30 @@ function exportedTypes(version: Version): string[] {
     .filter((name) => !/^(Admin|Broker)$/.test(name));
 }
 
-/** The examples in a release's TypeScript page as one program that imports `sdk`, and the output that the page shows. */
+/** The TypeScript examples of a release as one program that imports `sdk`, and the output that its manual shows. */
 function manual(release: Version, sdk: Version, address: string): { program: string; output: string } {
-  const page = release.reference('typescript.md');
-  const program = manualProgram(page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? []).replace(
-    "from 'zod'",
-    () => `from '${release.path('node_modules/zod/index.js')}'`,
-  );
-  return {
-    program: program.replaceAll('agenthub/client', sdk.sdk).replaceAll('localhost:50051', address),
-    output: (page.match(/(?<=^```text\n).*?(?=^```)/gms) ?? []).join(''),
-  };
+  const { blocks, outputs } = examplesOf(release);
+  const [connection = '', ...examples] = blocks;
+  const imports = new Set(examples.flatMap((example) => example.match(IMPORT) ?? []));
+  const scopes = examples.map((example) => `{\n${example.replace(IMPORT, '')}}\n`);
+  const program = [...imports, connection, ...scopes]
+    .join('')
+    .replace("from 'zod'", () => `from '${release.path('node_modules/zod/index.js')}'`)
+    .replaceAll('agenthub/client', sdk.sdk)
+    .replaceAll('localhost:50051', address);
+  return { program, output: outputs.join('') };
+}
+
+/** The first block opens the connection that the others use. Up to release 0.2.0, all examples were on the SDK's page. */
+function examplesOf(release: Version): { blocks: string[]; outputs: string[] } {
+  if (!existsSync(release.path('docs/guides'))) {
+    const page = release.reference('typescript.md');
+    return {
+      blocks: page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? [],
+      outputs: page.match(/(?<=^```text\n).*?(?=^```)/gms) ?? [],
+    };
+  }
+  const all = readExamples(release.path(), 'ts');
+  const examples = ['frame', 'fragment'].flatMap((kind) => all.filter((example) => example.kind === kind));
+  return { blocks: examples.map(({ code }) => code), outputs: examples.map(({ output }) => output) };
 }

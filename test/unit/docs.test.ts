@@ -1,9 +1,13 @@
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { parse } from 'yaml';
 import { configKeys } from '../../src/config/keys.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
+const INDEX = 'docs/README.md';
+const SOURCES =
+  '{charts,console/src,crds,examples,operator,packages,proto,src,tools}/**/*.{go,json,md,proto,py,sh,tpl,ts,tsx,txt,yaml}';
 /** Generated pages. Only their links are checked here. */
 const GENERATED = new Set([
   'docs/reference/brokercluster.md',
@@ -26,6 +30,22 @@ describe('the documentation', () => {
         .map((link) => `${path}: ${link}`),
     );
     expect(broken).toEqual([]);
+  });
+
+  test('every page and heading that code, charts, alerts and dashboards mention exists', () => {
+    // The lookbehind excludes the URLs of other projects.
+    const mention = /(?<![\w/.])docs\/[\w/-]+\.md(#[\w-]+)?/g;
+    const mentions = globSync(SOURCES, { cwd: ROOT, exclude: ['**/node_modules'] }).flatMap((path) =>
+      (read(path).match(mention) ?? []).map((link) => ({ path, link })),
+    );
+    expect(mentions.length).toBeGreaterThan(0);
+    expect(mentions.filter(({ link }) => !hasTarget('README.md', link))).toEqual([]);
+  });
+
+  test('the index links to every page of the manual', () => {
+    const listed = linksOf(read(INDEX)).map((link) => targetOf(INDEX, link));
+    const manual = globSync('docs/**/*.md', { cwd: ROOT, exclude: [INDEX, 'docs/benchmarks/**'] });
+    expect(manual.filter((path) => !listed.includes(path))).toEqual([]);
   });
 
   test('every page is reachable from the README', () => {
@@ -93,6 +113,13 @@ describe('the documentation', () => {
     expect(quoted.size).toBeGreaterThan(1);
     for (const [name, figures] of quoted)
       expect([name, measured.get(name)]).toEqual([name, expect.arrayContaining(figures)]);
+  });
+
+  test('the Kubernetes steps in the README build and push the image that the chart pulls', () => {
+    const readme = read('README.md');
+    const { appVersion } = parse(read('charts/agenthub/Chart.yaml')) as { appVersion: string };
+    const image = `${/--set image\.repository=(\S+)/.exec(readme)?.[1]}:${appVersion}`;
+    expect(readme).toContain(`docker build -t ${image} .\ndocker push ${image}\n`);
   });
 
   test('every metric recommended for monitoring is on a dashboard', () => {

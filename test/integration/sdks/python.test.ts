@@ -31,31 +31,6 @@ describe('the Python SDK', () => {
     expect(output).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
-  test('the examples in docs/reference/python.md work', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const shown = readFileSync('docs/reference/python.md', 'utf8').matchAll(/```python\n(.*?)```/gs);
-    const programs = [...shown].map(([, program]) => program!.replace('localhost:50051', address));
-    const [worker, author, editor] = programs.slice(0, 3).map((program) => python.evaluate(program));
-    expect((await author!).stdout).toBe("counter {'words': 3}\n");
-    expect((await python.evaluate(programs[3]!)).stdout).toBe("['thread-42: Hi', 'thread-42: Bye']\n");
-    expect((await python.evaluate(programs[4]!)).stdout).toBe("{'euros': 3.5}\nTrue ['prices']\n");
-    expect((await python.evaluate(programs[5]!)).stdout).toBe("A\nAB\nABC\n{'letters': 3}\n");
-    expect((await python.evaluate(programs[6]!)).stdout).toBe('approved: 40 euros\n');
-    expect((await python.evaluate(programs[7]!)).stdout).toBe('10\n');
-    expect((await python.evaluate(programs[8]!)).stdout).toContain('counter type:count-words\n');
-    expect(programs).toHaveLength(10);
-    await python.evaluate(programs[9]!.replace('"agenthub"', '"./agenthub"'));
-    const hub = await connect({ address, agent: 'asker' });
-    expect((await hub.request({ capability: 'review', payload: 'two words' })).text()).toBe(
-      '2 words, well chosen',
-    );
-    await hub.close();
-    for (const program of [worker!, editor!]) {
-      program.child.kill();
-      await program;
-    }
-  });
-
   test(
     "the wheel has the broker's version, and runs the example in the README",
     async () => {

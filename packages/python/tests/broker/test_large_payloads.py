@@ -4,9 +4,7 @@ import asyncio
 import io
 import itertools
 import random
-import re
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -304,13 +302,6 @@ def test_an_interrupted_upload_starts_again_only_if_its_source_can_seek(hub, mai
     else:
         with pytest.raises(HubError, match="can't be read again"):
             stored(hub, mailbox, Upload(source))
-
-
-def test_the_example_in_the_manual_works(address, tmp_path):
-    [program] = re.findall(r"```py\n(.*?)```", (ROOT / "docs/reference/python.md").read_text(), re.DOTALL)
-    (tmp_path / "book.txt").write_text("once\n" * MIB)
-    command = [sys.executable, "-c", program.replace("localhost:50051", address)]
-    assert subprocess.check_output(command, cwd=tmp_path, text=True, timeout=TIMEOUT_S) == "5242880 b'ONCE\\n'\n"
 
 
 def test_a_result_that_finds_no_room_and_cannot_be_read_again_uses_no_attempt(hub, mailbox, monkeypatch):

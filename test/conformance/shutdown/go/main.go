@@ -1,4 +1,4 @@
-// The worker of ../workers.ts, which shuts down as docs/reference/go.md describes.
+// The worker of ../workers.ts, which shuts down as docs/guides/workers.md describes.
 package main
 
 import (

@@ -1,4 +1,4 @@
-/** The worker of ../workers.ts, which shuts down as docs/reference/typescript.md describes. */
+/** The worker of ../workers.ts, which shuts down as docs/guides/workers.md describes. */
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Handler } from '../../../../src/client/index.ts';

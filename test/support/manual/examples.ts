@@ -1,0 +1,56 @@
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+export type Language = 'ts' | 'python' | 'go';
+
+/**
+ * A code block of the manual:
+ *
+ * - `program`: is followed by its output in a `text` block, which it shares with adjacent blocks in other languages.
+ * - `fragment`: likewise, but has no connection of its own, and runs inside the frame.
+ * - `frame`: the program on an SDK's page into which readers paste a fragment.
+ * - `worker`: runs until SIGTERM, and serves another example.
+ * - `test`: a file for the language's test runner.
+ */
+export interface Example {
+  /** The page and the line. */
+  readonly name: string;
+  readonly kind: 'program' | 'fragment' | 'frame' | 'worker' | 'test';
+  readonly code: string;
+  readonly output: string;
+}
+
+/** The line of a frame that a fragment replaces. The group is its indentation. */
+export const PLACEHOLDER = /^([ \t]*)(?:\/\/|#) The example goes here\.\n/m;
+
+const PAGES = ['README.md', 'docs/{start,guides}/*.md', 'docs/reference/{typescript,python,go}.md'];
+const BLOCK = /^```(\w+)\n(.*?)^```$/gms;
+const ADJACENT_BLOCKS = /(?:^```\w+\n.*?^```\n+)+/gms;
+
+/** The examples in one language of the manual below `root`. Throws for a block that could not be checked. */
+export function readExamples(root: string, language: Language): Example[] {
+  return globSync(PAGES, { cwd: root })
+    .sort()
+    .flatMap((page) => examplesOn(page, readFileSync(join(root, page), 'utf8'), language));
+}
+
+function examplesOn(page: string, text: string, language: Language): Example[] {
+  return [...text.matchAll(ADJACENT_BLOCKS)].flatMap((group) => {
+    const blocks = [...group[0].matchAll(BLOCK)];
+    const output = blocks.find(([, fence]) => fence === 'text')?.[2] ?? '';
+    return blocks
+      .filter(([, fence]) => fence === language)
+      .map(({ 2: code = '', index }) => {
+        const name = `${page}:${text.slice(0, group.index + index).split('\n').length}`;
+        return { name, kind: kindOf(name, code, output), code, output };
+      });
+  });
+}
+
+function kindOf(name: string, code: string, output: string): Example['kind'] {
+  if (output !== '') return code.includes('localhost:50051') ? 'program' : 'fragment';
+  if (PLACEHOLDER.test(code)) return 'frame';
+  if (code.includes('SIGTERM')) return 'worker';
+  if (/node:test|pytest|testing\.T/.test(code)) return 'test';
+  throw new Error(`${name}: show the output of this example in a text block directly below it`);
+}
