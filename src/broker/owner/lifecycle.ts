@@ -9,7 +9,7 @@ export interface Lifecycle {
   deliver?(): void;
   /** Does the work that no event triggers. Called about once a second while the owner serves. */
   housekeep?(): void;
-  /** Starts no more work, and writes nothing. Called before a handover, and again before {@link stop}. */
+  /** Starts no more work. Called at the start of a handover and before {@link stop}, so it may be called twice. */
   leave?(): void;
   /** Only in a handover: writes to the journal what the next owner could not complete. */
   flush?(): void;

@@ -1,6 +1,6 @@
 import { RecentDuplicates } from '../../core/shard/recent-duplicates.ts';
 import type { Epoch } from '../../core/shard/state.ts';
-import { Outcome, ShardState, outranks } from '../../core/shard/state.ts';
+import { Outcome, outranks, ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
 import type { ReadHandle, Subject } from '../../log/log.ts';
 import { HubError } from '../../std/errors.ts';

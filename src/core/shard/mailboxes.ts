@@ -57,11 +57,6 @@ export class Mailboxes {
     return this.roles[id] === Role.replyQueue;
   }
 
-  /** Whether the mailbox holds replies, for an agent or for one of its sessions. */
-  isForReplies(id: number): boolean {
-    return this.roles[id] === Role.reply || this.isReplyQueue(id);
-  }
-
   /** Whether the mailbox holds kept results. */
   isKept(id: number): boolean {
     return this.roles[id] === Role.kept;

@@ -1,4 +1,5 @@
 import { namespaceOf } from '../namespace.ts';
+import { taskKey } from '../task-name.ts';
 import type { PackRange, PackUsage } from './packs.ts';
 import type { RetainedRecords } from './retained-records.ts';
 
@@ -40,7 +41,7 @@ export class PendingRecords {
   }
 
   get(mailbox: string, id: string): EndedRecord | undefined {
-    return this.byTask.get(recordKey(mailbox, id))?.record;
+    return this.byTask.get(taskKey({ mailbox, id }))?.record;
   }
 
   *values(): Generator<EndedRecord> {
@@ -57,14 +58,14 @@ export class PendingRecords {
     this.packs.retain(ranges);
     this.batches.retain(batch);
     this.delete(record.mailbox, record.id, Infinity);
-    this.byTask.set(recordKey(record.mailbox, record.id), { record, batch, ranges });
+    this.byTask.set(taskKey(record), { record, batch, ranges });
     this.byBatch.set(batch, (this.byBatch.get(batch) ?? new Set<EndedRecord>()).add(record));
     this.count(record.mailbox, record.bytes.length);
   }
 
   /** Removes the record of a task, unless the task has ended again after `sequence`. */
   delete(mailbox: string, id: string, sequence: number): void {
-    const key = recordKey(mailbox, id);
+    const key = taskKey({ mailbox, id });
     const pending = this.byTask.get(key);
     if (!pending || pending.record.sequence > sequence) return;
     const { record, batch, ranges } = pending;
@@ -84,9 +85,4 @@ export class PendingRecords {
     else this.namespaces.delete(namespace);
     this.bytes += change;
   }
-}
-
-/** Identifies a task by mailbox and id. Mailbox names contain no line breaks. */
-export function recordKey(mailbox: string, id: string): string {
-  return `${mailbox}\n${id}`;
 }

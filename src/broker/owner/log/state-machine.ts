@@ -32,7 +32,7 @@ import {
 import { rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
-import { buildRecord } from '../tasks/task-fields.ts';
+import { bodyOf, buildRecord } from '../tasks/task-fields.ts';
 
 /** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
 export interface StateListener {
@@ -46,7 +46,7 @@ export interface StateListener {
   broadcast(slot: number): void;
   /** The lease of the task is committed. */
   leased(slot: number): void;
-  /** It is committed that the busy policy of the task was applied. */
+  /** The log records that the task's busy policy was applied, so a replay skips the policy. */
   admitted(slot: number): void;
   /** The task has new events. */
   eventsAdded(slot: number): void;
@@ -183,7 +183,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const copy = (tasks.flags[slot]! & Flag.once) !== 0;
     const first = copy ? copyHash(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
     const other = this.slotOf(first, b, c, d);
-    const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, this.bodyOf(slot));
+    const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, bodyOf(this.state, slot));
     // Without a checkpoint, no record has decided yet which of the two to drop.
     if (isNewer) this.dropDuplicate(other);
     if (isNewer || other === NONE) this.state.registerId(slot, first, b, c, d);
@@ -270,15 +270,10 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   /** Whether the slot holds a schedule that differs from `schedule`. */
   private isOutdated(slot: number, schedule: Uint8Array): boolean {
     if (slot === NONE || this.state.tasks.kind[slot] !== Kind.schedule) return false;
-    return !isSameSchedule(this.bodyOf(slot), schedule);
+    return !isSameSchedule(bodyOf(this.state, slot), schedule);
   }
 
-  private bodyOf(slot: number): Buffer {
-    const { tasks, batches } = this.state;
-    return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
-  }
-
-  /** Drops a task that has the id of another one. The owner must write a `drop` for it. */
+  /** Drops a task that has the id of another task. The owner must then write a `drop`. */
   private dropDuplicate(slot: number): void {
     const { state } = this;
     const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
@@ -304,9 +299,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     restoreSnapshot(state, slot, task);
-    // Its publisher was told that it is accepted.
+    // The publisher was told that the task is accepted, so its busy policy must not reject it here.
     state.admit(slot);
-    // The epochs of this shard may repeat those of the other, so no lease here may count as the writer.
+    // This shard may reuse the epoch numbers of the former shard, so no lease here may match the stream's writer.
     const stream = state.streams.get(slot);
     if (stream?.writer) stream.writer = { ...stream.writer, delivery: 0 };
     this.listener.migratedIn(slot);

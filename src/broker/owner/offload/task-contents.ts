@@ -12,7 +12,7 @@ import { entryBody } from '../../../wire/records/entry.ts';
 import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
-import { encodeRecord, entryOf } from '../tasks/task-fields.ts';
+import { bodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
 
 /** A task that refers to no pack, so that it can leave its shard. */
@@ -50,10 +50,10 @@ export class TaskContents {
   loadBody(slot: number, done: Done<Uint8Array>): void {
     const range = this.state.offloaded.get(slot);
     if (range) this.read([range], done, (bytesOf) => entryBody(bytesOf(range), 0));
-    else done(undefined, entryBody(entryOf(this.state, slot), 0));
+    else done(undefined, bodyOf(this.state, slot));
   }
 
-  /** Like {@link loadBody}, for a result. A damaged one becomes a failure, since its requester waits for it. */
+  /** Like {@link loadBody}, for a result. A damaged result becomes a failure, because its requester is waiting. */
   loadResult(slot: number, done: Done<Uint8Array>): void {
     const resident = entryOf(this.state, slot);
     this.loadBody(slot, (...outcome) => {
@@ -72,7 +72,7 @@ export class TaskContents {
     this.read(events.ranges, done, (bytesOf) => streamOf(inlined(extensions, bytesOf)));
   }
 
-  /** Completes a pending task record. It omits what is damaged, like a record that the history has truncated. */
+  /** Completes a pending task record. Damaged parts are omitted, as in a record that the history has truncated. */
   loadRecord(pending: Uint8Array, done: Done<Uint8Array>): void {
     const split = splitRecord(pending);
     if (!split) return done(undefined, pending);

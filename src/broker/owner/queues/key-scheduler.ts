@@ -115,7 +115,7 @@ export class KeyScheduler {
     return NONE;
   }
 
-  /** Call when it is committed that the busy policy of a task was applied. */
+  /** Call when the log records that the task's busy policy was applied. */
   admitted(slot: number): void {
     this.reconsider(slot);
   }

@@ -1,5 +1,4 @@
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
-import { recordKey } from '../../../core/shard/pending-records.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { History, RecordStore } from '../../../history/history.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
@@ -12,10 +11,11 @@ import { withoutPayloads } from '../../../wire/native/task-record.ts';
 import type { Journal } from '../log/journal.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { StreamQuota } from './stream-quota.ts';
+import { taskKey } from '../../../core/task-name.ts';
 
 /** How long readers can still get events that the history will not store, in milliseconds. */
 const HOLD_MS = 60_000;
-/** Such records are released early while more than this share of the quota is used. */
+/** Held records are released early while more than this share of the quota is used. */
 const MAX_HELD_FILL = 0.5;
 /** The limits on unfinished writes to the store. */
 const MAX_IN_FLIGHT = 256;
@@ -46,7 +46,7 @@ export class Archiver {
   private readonly held = new Map<RecordId, number>();
   private readonly inFlight = new Set<string>();
   private inFlightBytes = 0;
-  /** Whether the last write has failed. One write at a time is tried then, once a second. */
+  /** Whether the last write has failed. While this is set, only one write is tried per second. */
   private isFailing = false;
   private isClosed = false;
 
@@ -100,14 +100,14 @@ export class Archiver {
       if (record?.sequence !== next.sequence) continue;
       if (!history.records) this.release(next);
       // The earlier record of a reused id must not overtake this one.
-      else if (this.inFlight.has(recordKey(next.mailbox, next.id))) this.deferred.push(next);
+      else if (this.inFlight.has(taskKey(next))) this.deferred.push(next);
       else this.put(history.records, record);
     }
   }
 
   private put(store: RecordStore, { mailbox, id, sequence, bytes }: EndedRecord): void {
     const { history, contents, metrics, logger } = this.options;
-    const key = recordKey(mailbox, id);
+    const key = taskKey({ mailbox, id });
     const stored = history.storesPayloads(mailbox) ? bytes : withoutPayloads(bytes);
     const length = stored.length + lengthOf(rangesOf(splitRecord(stored)?.offloaded));
     this.inFlight.add(key);

@@ -4,7 +4,6 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { truncateMessage } from '../../../std/errors.ts';
-import { entryBody } from '../../../wire/records/entry.ts';
 import type {
   TaskEvent,
   WatchTasksRequest,
@@ -18,7 +17,7 @@ import {
 import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { EventRing } from './event-ring.ts';
-import { addresseeOf, fieldsOf } from '../tasks/task-fields.ts';
+import { addresseeOf, bodyOf, fieldsOf } from '../tasks/task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 
 /** How long a mailbox is recorded after its events were last read, in milliseconds. */
@@ -83,8 +82,7 @@ export class WatchBuffer {
   record(slot: number, state: TaskState, error = '', executor = '', isNew = false): void {
     if (this.watched.size === 0) return;
     const { clock, state: shard, leaseTable } = this.options;
-    const { tasks, batches } = shard;
-    if (tasks.kind[slot] !== Kind.task) return;
+    if (shard.tasks.kind[slot] !== Kind.task) return;
     const mailbox = addresseeOf(shard, slot);
     if (!this.watched.has(mailbox)) return;
     const now = clock.now();
@@ -103,7 +101,7 @@ export class WatchBuffer {
         attempt: leaseTable.attempts(slot) + 1,
         error: truncateMessage(error),
       });
-      const body = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+      const body = bodyOf(shard, slot);
       // Copy, because a view would keep the whole record in memory.
       if (isNew) event.task = fromBinary(TaskSchema, Uint8Array.from(body));
       return { bytes: EVENT_OVERHEAD + (isNew ? body.length : 0), event };

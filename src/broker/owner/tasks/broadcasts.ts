@@ -11,12 +11,13 @@ import type { TaskTimers } from './task-timers.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { Transitions } from './transitions.ts';
 import type { Journal } from '../log/journal.ts';
+import { entryOf } from './task-fields.ts';
 
 /** Maximum number of copies in one operation. */
 const MAX_FANOUT = 4000;
 /** Each slice repeats the broadcast in the log, so a large broadcast has one copy per this many bytes in a slice. */
 const BYTES_PER_COPY = 256;
-/** Slices of a namespace that may wait for the log. They are applied in one iteration if the log has been slow. */
+/** How many slices of a namespace may wait for the log. A slow log may deliver all of them in one tick. */
 const MAX_UNCOMMITTED_SLICES = 2;
 /**
  * Copies of a namespace that may wait behind the broadcast in progress. Beyond that, the oldest broadcasts are written
@@ -82,7 +83,7 @@ export class Broadcasts {
     for (const slot of this.early.splice(0)) if (this.isPending(slot)) this.begin(slot);
   }
 
-  /** Writes all remaining copies, and those of later broadcasts at once. The next owner would not know the recipients. */
+  /** Writes the remaining copies, and stops pacing later broadcasts. The next owner would not know their recipients. */
   flush(): void {
     this.isPaced = false;
     for (const queue of this.queues.values()) this.writeExcess(queue);
@@ -118,7 +119,7 @@ export class Broadcasts {
     const { state, audience, uncommitted } = this.options;
     const namespace = namespaceOf(state.mailboxes.name(state.tasks.mailbox[slot]!));
     const recipients = audience.snapshot(namespace);
-    const reached = state.partialBroadcasts.reached(entryHash(this.entryOf(slot), 0));
+    const reached = state.partialBroadcasts.reached(entryHash(entryOf(state, slot), 0));
     // A cancellation, a purge or an expiry must not end the broadcast between two slices.
     uncommitted.transition[slot] = PendingTransition.ending;
     let queue = this.queues.get(namespace);
@@ -178,7 +179,7 @@ export class Broadcasts {
     );
     if (names.length > 0) {
       // `slice` on a Buffer would not copy, and the record must not be modified.
-      const entry = new Uint8Array(this.entryOf(slot));
+      const entry = new Uint8Array(entryOf(state, slot));
       entry[10] = entry[10]! | Flag.once;
       journal.reserve(names.length);
       journal.record.fanout(names, type, entry);
@@ -193,11 +194,5 @@ export class Broadcasts {
     transitions.finishSilently(fanOuts.shift()!.slot, Outcome.delivered, clock.now());
     if (fanOuts[0]) queue.backlog -= fanOuts[0].recipients.length;
     else this.queues.delete(queue.namespace);
-  }
-
-  private entryOf(slot: number): Uint8Array {
-    const { tasks, batches } = this.options.state;
-    const offset = tasks.offset[slot]!;
-    return batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!);
   }
 }

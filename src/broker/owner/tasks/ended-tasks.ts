@@ -8,7 +8,7 @@ import type { ResultOutcome, ResultPayload } from '../../../wire/native/result.t
 import { writeResult } from '../../../wire/native/result.ts';
 import type { RecordSource } from '../../../wire/native/task-record.ts';
 import { ResultFieldsScan } from '../../../wire/native/task-scan.ts';
-import { entryBody, STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
@@ -17,10 +17,10 @@ import type { Journal } from '../log/journal.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
-import { offloadedPayloadBytes } from './task-fields.ts';
+import { bodyOf, offloadedPayloadBytes } from './task-fields.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
-/** How many bytes of summaries may wait for their offloaded payloads. Further ones are indexed without them. */
+/** How many bytes of summaries may wait for their offloaded payloads. Further summaries are indexed without payloads. */
 const MAX_LOADING_BYTES = 16 * 1024 * 1024;
 
 type Ending = Pick<ResultOutcome, 'to' | 'finishedAtMs'>;
@@ -46,7 +46,7 @@ export class EndedTasks {
   private readonly options: EndedTasksOptions;
   private readonly fields = new ResultFieldsScan();
   private readonly result = new ByteWriter();
-  /** The summaries that wait for their offloaded payloads, with how their tasks ended. */
+  /** The summaries that wait for their offloaded payloads, each with the end of its task. */
   private readonly loading = new Map<RecordSource, Ending>();
   private loadingBytes = 0;
 
@@ -66,10 +66,10 @@ export class EndedTasks {
     failure?: FailedAttempt,
   ): void {
     const { state, journal, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
-    const { tasks, batches } = state;
+    const { tasks } = state;
     const { fields } = this;
     if (tasks.kind[slot] !== Kind.task) return;
-    const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    const task = bodyOf(state, slot);
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
     const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;

@@ -24,9 +24,14 @@ import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-quota.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { StateView } from '../../../core/shard/state-view.ts';
 
+/** The serialized task, result or tree message in this slot. An offloaded one lacks its payload. */
+export function bodyOf({ tasks, batches }: StateView, slot: number): Buffer {
+  return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+}
+
 /** Decodes the fields of the task in this slot. */
-export function fieldsOf({ tasks, batches }: StateView, slot: number): TaskFields {
-  return readTaskFields(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+export function fieldsOf(state: StateView, slot: number): TaskFields {
+  return readTaskFields(bodyOf(state, slot));
 }
 
 /** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
@@ -39,9 +44,9 @@ export function keysOf(state: StateView, slot: number): TaskKeys {
 }
 
 /** Decodes the parent of the task in this slot, if it is a sub-task. */
-export function parentOf({ tasks, batches }: StateView, slot: number): TaskParent | undefined {
-  if ((tasks.flags[slot]! & Flag.child) === 0) return undefined;
-  const task = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+export function parentOf(state: StateView, slot: number): TaskParent | undefined {
+  if ((state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
+  const task = bodyOf(state, slot);
   return readTaskParent(task, 0, task.length);
 }
 
@@ -86,7 +91,7 @@ export function recipientOf(
   return origin === '' ? requester : `${requester}#${origin}`;
 }
 
-/** The entry of the task in this slot. It lacks the payload if it is offloaded. */
+/** The entry of the task in this slot. An offloaded entry lacks its payload. */
 export function entryOf({ tasks, batches }: StateView, slot: number): Uint8Array {
   const offset = tasks.offset[slot]!;
   return batches.bytes(tasks.batch[slot]!).subarray(offset, offset + tasks.length[slot]!);
@@ -113,7 +118,7 @@ export function copiedTask(state: ShardState, slot: number): CopiedTask {
 
 /** The pending record of the task in this slot, which ends with this serialized result. */
 export function buildRecord(state: ShardState, slot: number, result: Uint8Array, startedAt: number): Buffer {
-  const task = entryBody(entryOf(state, slot), 0);
+  const task = bodyOf(state, slot);
   const stream = state.streams.get(slot);
   const record = encodeRecord({
     events: stream?.slice() ?? NO_BYTES,

@@ -212,7 +212,7 @@ export class Transitions {
     } else {
       const failure = deadLetterOutcome(state, slot);
       if (!failure) return this.cancel(slot, PURGED, now);
-      // The next attempt of its parent would have read the failure from the dead letter.
+      // Keep the failure: the parent's next attempt would have read it from the dead letter.
       journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
       outbox.keepFailure(slot, failure);
       watchBuffer.record(slot, TaskState.CANCELLED);
@@ -265,7 +265,7 @@ export class Transitions {
     journal.touch();
   }
 
-  /** Stored late, the record of a task that runs again could replace that of its next end. */
+  /** Drops the unstored record of a task that runs again. Stored late, it could replace the record of the next end. */
   private dropPendingRecord(mailbox: string, id: string): void {
     const { state, journal } = this.options;
     const stale = state.records.get(mailbox, id);
@@ -323,7 +323,7 @@ export class Transitions {
   workerLost(slot: number, culprit: Suspect | undefined, now: number): void {
     const { state, leaseTable, poisonDetector, shard } = this.options;
     const { tasks } = state;
-    // The worker of a webhook is a broker. As suspects, all its webhooks would wait for each other for good.
+    // A broker is the worker of many webhooks. If its loss made them suspects, they would wait for each other forever.
     if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(tasks.mailbox[slot]!)))
       return this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, Flag.lost);
     const flags = tasks.flags[slot]!;

@@ -3,6 +3,7 @@ import type { TaskName } from '../../../core/task-name.ts';
 import type { Log } from '../../../log/log.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { RESERVED_SHARE } from '../../../log/log.ts';
+import { taskKey } from '../../../core/task-name.ts';
 
 /** The limits of one account. An account without sub-tasks takes one of any size. */
 const MAX_TASKS = 64;
@@ -31,7 +32,7 @@ export interface OverdraftOptions {
  * never shrink.
  *
  * Each namespace has an account for each depth. So a sub-task that delegates does not wait for its own account: the deepest
- * ones end, and make room for the next. The accounts are only in memory, and a new owner starts with empty ones.
+ * sub-tasks end, and make room for the next. The accounts are only in memory, and a new owner starts with empty ones.
  */
 export class Overdraft {
   private readonly options: OverdraftOptions;
@@ -64,17 +65,17 @@ export class Overdraft {
 
   /** Counts a sub-task in the tree of the root in this slot. */
   add(root: number, task: OverdraftTask): void {
-    this.trees.set(root, (this.trees.get(root) ?? new Map<string, OverdraftTask>()).set(keyOf(task), task));
+    this.trees.set(root, (this.trees.get(root) ?? new Map<string, OverdraftTask>()).set(taskKey(task), task));
     this.count(task, 1);
   }
 
   /** Call when a descendant of the unfinished root in this slot has ended. */
   ended(root: number, name: TaskName): void {
     const tasks = this.trees.get(root);
-    const task = tasks?.get(keyOf(name));
+    const task = tasks?.get(taskKey(name));
     if (!tasks || !task) return;
     this.count(task, -1);
-    tasks.delete(keyOf(name));
+    tasks.delete(taskKey(name));
     if (tasks.size === 0) this.trees.delete(root);
   }
 
@@ -91,8 +92,8 @@ export class Overdraft {
 
   /** Call when a sub-task has ended whose root may have ended before. */
   orphanEnded(name: TaskName): void {
-    const task = this.orphans.size > 0 ? this.orphans.get(keyOf(name)) : undefined;
-    if (task && this.orphans.delete(keyOf(name))) this.count(task, -1);
+    const task = this.orphans.size > 0 ? this.orphans.get(taskKey(name)) : undefined;
+    if (task && this.orphans.delete(taskKey(name))) this.count(task, -1);
   }
 
   private count(task: OverdraftTask, sign: 1 | -1): void {
@@ -112,9 +113,4 @@ export class Overdraft {
 
 function accountName({ mailbox, depth }: OverdraftTask): string {
   return `${depth} ${namespaceOf(mailbox)}`;
-}
-
-/** A mailbox has no control characters. */
-function keyOf({ mailbox, id }: TaskName): string {
-  return `${mailbox}\n${id}`;
 }

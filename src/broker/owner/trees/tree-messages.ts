@@ -3,12 +3,12 @@ import { NONE } from '../../../core/shard/task-table.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
-import { entryBody } from '../../../wire/records/entry.ts';
 import type { TreeMessage } from '../../../wire/records/tree-message.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
+import { bodyOf } from '../tasks/task-fields.ts';
 
-/** Applies a message at the owners of its tasks, which is idempotent. `done` is called when that is committed. */
+/** Applies a message at the owners of its tasks. Idempotent. `done` is called when the changes are committed. */
 export type ApplyTreeMessage = (message: TreeMessage, done: (error: HubError | undefined) => void) => void;
 
 /** Options of {@link TreeMessages}. */
@@ -24,7 +24,7 @@ export interface TreeMessagesOptions {
 
 /**
  * Processes the tree messages that have arrived in a shard. A message stays in the log, like a task, until it has been
- * applied. Only then is the result in it passed on, so a parent that has a result finds the cost in its budget.
+ * applied. The result in a message is passed on only then, so a parent that has the result also finds its cost.
  */
 export class TreeMessages {
   private readonly options: TreeMessagesOptions;
@@ -60,12 +60,10 @@ export class TreeMessages {
 
   private process(order: number, attempt: number): void {
     const { state, outbox, finish, applyTreeMessage, clock, random } = this.options;
-    const { tasks, batches, types } = state;
+    const { tasks, types } = state;
     const slot = state.at(order);
     if (!this.isOpen || slot === NONE) return;
-    const { message, result } = readTreeMessage(
-      entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!),
-    );
+    const { message, result } = readTreeMessage(bodyOf(state, slot));
     applyTreeMessage(message, (error) => {
       if (!this.isOpen || state.at(order) !== slot) return;
       if (error) {

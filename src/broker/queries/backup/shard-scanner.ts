@@ -1,5 +1,4 @@
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
-import { recordKey } from '../../../core/shard/pending-records.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Kind, NONE, orderOf, State } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
@@ -13,6 +12,7 @@ import { damaged, exportedBytes, exportTask } from '../../ingress/import-export.
 import type { Owner } from '../../owner/owner.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { ShardPosition } from './position.ts';
+import { taskKey } from '../../../core/task-name.ts';
 
 /** Items of a shard, and the position after them. */
 export interface ShardPage {
@@ -94,7 +94,7 @@ export class ShardScanner {
 
   async #records(owner: Owner, { after, until = owner.state.sequence }: Step<'records'>): Promise<ShardPage> {
     const pending = [...owner.state.records.values()]
-      .map(({ mailbox, id, sequence }) => ({ mailbox, id, sequence, key: recordKey(mailbox, id) }))
+      .map(({ mailbox, id, sequence }) => ({ mailbox, id, sequence, key: taskKey({ mailbox, id }) }))
       .filter(({ key, sequence }) => key > after && sequence <= until)
       .sort((a, b) => (a.key < b.key ? -1 : 1));
     const items: BackupItem[] = [];

@@ -42,15 +42,15 @@ describe('Mailboxes', () => {
   });
 
   test.each([
-    ['reply:planner', true, false],
+    ['reply:planner', false, false],
     ['reply:planner#7', true, false],
     [keptMailbox('planner'), false, true],
     ['dead:planner', false, false],
     ['planner', false, false],
-  ])('the mailbox %s holds replies: %s, kept results: %s', (name, isForReplies, isKept) => {
+  ])('the mailbox %s is a reply queue: %s, holds kept results: %s', (name, isReplyQueue, isKept) => {
     const mailboxes = new Mailboxes();
     const id = mailboxes.acquire(name);
-    expect([mailboxes.isForReplies(id), mailboxes.isKept(id)]).toEqual([isForReplies, isKept]);
+    expect([mailboxes.isReplyQueue(id), mailboxes.isKept(id)]).toEqual([isReplyQueue, isKept]);
   });
 
   test('a mailbox keeps its counters when the table grows', () => {
