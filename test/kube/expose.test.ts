@@ -112,9 +112,12 @@ async function expectHttpReachable(): Promise<void> {
 /** Repeats a request that has reached a draining or stopped broker, as docs/operating/exposure.md asks of HTTP clients. */
 async function openWithRetries(path: string, options: Sending) {
   for (;;) {
-    const response = await http.open(path, options);
-    if (![502, 503, 504].includes(response.statusCode!)) return response;
-    response.destroy();
+    const response = await http.open(path, options).catch((error: NodeJS.ErrnoException) => {
+      // Traefik sends its 502 without reading a large body, and closes. The reset may arrive instead of the response.
+      if (error.code !== 'ECONNRESET' && error.code !== 'EPIPE') throw error;
+    });
+    if (response && ![502, 503, 504].includes(response.statusCode!)) return response;
+    response?.destroy();
     await sleep(POLL_MS);
   }
 }
