@@ -16,25 +16,41 @@ import type { NatsServer } from '../support/nats/server.ts';
 const { start: startBroker } = brokers();
 const fixtures = new NatsFixtures();
 const OLD = { binary: 'nats-server-2.10' } as const;
+const BOOTSTRAP_MS = 30_000;
 const STREAMS = [bucketStream('t'), streamName('t', 0), streamName('t', 1)];
 const REFUSED = {
   code: 'precondition',
   message: expect.stringMatching(/3 replicas need NATS 2\.11 or later on every server, but n\d runs 2\.10\./),
 };
 
+/**
+ * Starts three servers with NATS 2.10. On a busy machine, about one such cluster in fifteen forms its JetStream group
+ * from only two servers, and never adds the third. That cluster can't place three replicas, so it is replaced.
+ */
+async function oldCluster(): Promise<{ servers: NatsServer[]; jsm: JetStreamManager }> {
+  for (;;) {
+    const servers = await fixtures.cluster(OLD);
+    try {
+      return { servers, jsm: await managerOf(servers, BOOTSTRAP_MS) };
+    } catch (error) {
+      if ((error as Error).message !== 'no suitable peers for placement') throw error;
+      await Promise.all(servers.map((server) => server.kill()));
+    }
+  }
+}
+
 /** Waits until the servers can place a stream on all three of them. */
-async function managerOf(servers: readonly NatsServer[]): Promise<JetStreamManager> {
+async function managerOf(servers: readonly NatsServer[], limitMs?: number): Promise<JetStreamManager> {
   const nats = await fixtures.client(servers.map(({ url }) => url));
   const jsm = await nats.jetstreamManager({ checkAPI: false });
   // A new name for each attempt: a stream whose creation has timed out may never answer.
-  await eventually(() => jsm.streams.add({ name: `ready-${randomUUID()}`, num_replicas: 3 }));
+  await eventually(() => jsm.streams.add({ name: `ready-${randomUUID()}`, num_replicas: 3 }), limitMs);
   return jsm;
 }
 
 /** Three servers with NATS 2.10, and a log and a bucket with three replicas, as release 0.1.0 created them. */
 async function replicatedOnOldNats(): Promise<{ servers: NatsServer[]; jsm: JetStreamManager }> {
-  const servers = await fixtures.cluster(OLD);
-  const jsm = await managerOf(servers);
+  const { servers, jsm } = await oldCluster();
   const single = await fixtures.server(OLD);
   await fixtures.log(single.url);
   await fixtures.store(single.url);
@@ -73,8 +89,7 @@ test('an append to NATS 2.10 is not acknowledged while both followers hang, and 
 });
 
 test('a broker refuses to start with replicas on an empty NATS 2.10, and creates nothing', async () => {
-  const servers = await fixtures.cluster(OLD);
-  await managerOf(servers);
+  const { servers } = await oldCluster();
   const { url } = servers[0]!;
   await expect(
     startBroker({ data: { log: 'jetstream' }, nats: { servers: url, replicas: 3 } }),
@@ -85,8 +100,7 @@ test('a broker refuses to start with replicas on an empty NATS 2.10, and creates
 });
 
 test('a log and a bucket without replicas work on NATS 2.10, but their replicas can not be raised', async () => {
-  const servers = await fixtures.cluster(OLD);
-  const jsm = await managerOf(servers);
+  const { servers, jsm } = await oldCluster();
   const { url } = servers[0]!;
   expect(await append(await fixtures.log(url), 0, tasks('task'))).toBe(1);
   await fixtures.store(url);
@@ -127,7 +141,7 @@ test('a broker starts on replicated streams that exist on NATS 2.10', async () =
 });
 
 test('one server with NATS 2.10 prevents new replicated streams until it is upgraded', async () => {
-  const servers = await fixtures.cluster(OLD);
+  const { servers } = await oldCluster();
   const upgrade = async (server: NatsServer): Promise<void> => {
     await server.kill();
     server.binary = 'nats-server';

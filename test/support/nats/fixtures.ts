@@ -99,10 +99,10 @@ export async function streamNames(nats: NatsConnection): Promise<string[]> {
 
 /**
  * Repeats an operation until it succeeds, as is necessary while NATS servers elect leaders.
- * After three minutes it rejects with the last error, which a timeout of the test would not show.
+ * After `limitMs`, by default three minutes, it rejects with the last error, which a timeout of the test would not show.
  */
-export async function eventually<T>(operation: () => Promise<T>): Promise<T> {
-  const deadline = Date.now() + RETRY_LIMIT_MS;
+export async function eventually<T>(operation: () => Promise<T>, limitMs = RETRY_LIMIT_MS): Promise<T> {
+  const deadline = Date.now() + limitMs;
   for (;;) {
     try {
       return await operation();
