@@ -7,6 +7,9 @@ export const LONG_SUITES = [
   'test/operator/operator.test.ts',
 ];
 
+// The tests start hundreds of Node processes, and most of a start is compilation.
+process.env.NODE_COMPILE_CACHE ??= `${import.meta.dirname}/node_modules/.cache/compiled`;
+
 /** Node strips the types itself: nothing is transformed, and stack traces need no source maps. */
 export default {
   testEnvironment: 'node',
@@ -22,9 +25,10 @@ export default {
   ],
   // Only ends tests that hang. It is generous, because a busy machine can be many times slower than an idle one.
   testTimeout: 60_000,
-  maxWorkers: 2,
+  // More than the cores of a small machine, because most tests also wait for timers and other processes.
+  maxWorkers: 3,
   // Each test file gets its own copy of every module, and a worker never frees that memory.
-  workerIdleMemoryLimit: '512MB',
+  workerIdleMemoryLimit: '1GB',
   coverageProvider: 'v8',
   collectCoverageFrom: ['src/**/*.ts', '!src/wire/gen/**'],
 };

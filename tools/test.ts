@@ -1,18 +1,29 @@
 /**
- * `make test`: runs the checks, then all tests, and prints the line `N passed, N failed`.
+ * `make test`: runs the checks, then all tests, and prints the slowest files and the line `N passed, N failed`.
  *
  * The checks count as one test. Arguments are passed to jest. Its warning about tests that leave something running does
  * not fail the run, because it depends on timing, and so also appears on busy machines.
  */
 import { spawnSync } from 'node:child_process';
+import { relative } from 'node:path';
 import { buildArgv, runCLI } from 'jest';
 
 const ROOT = `${import.meta.dirname}/..`;
+const SLOWEST_FILES = 10;
 
 const checks = spawnSync('make', ['--no-print-directory', 'check'], { cwd: ROOT, stdio: 'inherit' });
 const checksFailed = checks.status === 0 ? 0 : 1;
 
 const { results } = await runCLI(await buildArgv(process.argv.slice(2)), [ROOT]);
+
+const slowest = results.testResults
+  .toSorted((a, b) => b.perfStats.runtime - a.perfStats.runtime)
+  .slice(0, SLOWEST_FILES);
+process.stdout.write('\nThe slowest files:\n');
+for (const { perfStats, testFilePath } of slowest) {
+  const seconds = (perfStats.runtime / 1000).toFixed(0).padStart(5);
+  process.stdout.write(`${seconds} s  ${relative(ROOT, testFilePath)}\n`);
+}
 
 const passed = results.numPassedTests + (1 - checksFailed);
 const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + checksFailed;

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// These tests cover what the SDK does with keys. test/conformance/keys covers how the broker schedules by them.
+
 // keyedMailbox is a new mailbox of the shared broker. Its handler ignores aborts, and runs the task "block" until
 // proceed is called.
 type keyedMailbox struct {
@@ -131,18 +133,6 @@ func isRejection(err error) bool {
 	return errors.As(err, &refusal) && status.Code(err) == codes.AlreadyExists && refusal.Field == "task.serial_key"
 }
 
-func TestTurnsOfAConversationRunInOrderOnTwoWorkersWhileAnotherGoesOn(t *testing.T) {
-	m := newKeyedMailbox(t)
-	m.work(1)
-	m.work(1)
-	m.publish(m.turn("block", 0), m.turn("second", 0), m.turn("third", BusyQueue))
-	<-m.blocked
-	m.untilWaitingForKey("third")
-	mustRequest(t, m.client, TaskInput{To: m.name, ID: "bob", SerialKey: "bob"})
-	m.proceed()
-	m.expectEvents("+block +bob -bob -block +second -second +third -third")
-}
-
 func TestReplaceCancelsTheWaitingTaskAndWaitsForTheRunningOne(t *testing.T) {
 	m := newKeyedMailbox(t)
 	m.work(10)
@@ -207,38 +197,12 @@ func TestReceiptsTellARejectedTaskFromADuplicate(t *testing.T) {
 	}
 }
 
-func TestOnlyTaskOfACustomerDoesNotWaitForTheBacklogOfAnother(t *testing.T) {
-	m := newKeyedMailbox(t)
-	m.publish(append(slices.Repeat([]TaskInput{{To: m.name, FairnessKey: "a"}}, 200), TaskInput{To: m.name, FairnessKey: "b"})...)
-	if got := fairnessKeysOf(m.deliver(3)); got != "aba" {
-		t.Errorf("got %s", got)
-	}
-}
-
 func TestFairnessKeyGetsAsManyDeliveriesPerTurnAsItsWeight(t *testing.T) {
 	m := newKeyedMailbox(t)
 	heavy, light := []TaskInput{{To: m.name, FairnessKey: "a", FairnessWeight: 3}}, []TaskInput{{To: m.name, FairnessKey: "b"}}
 	m.publish(append(slices.Repeat(heavy, 6), slices.Repeat(light, 3)...)...)
 	if got := fairnessKeysOf(m.deliver(9)); got != "aaabaaabb" {
 		t.Errorf("got %s", got)
-	}
-}
-
-func TestTasksWithAnAffinityKeyGoToTheWorkerThatHadItLast(t *testing.T) {
-	m := newKeyedMailbox(t)
-	m.work(10)
-	m.work(10)
-	executors := map[string]bool{}
-	until(t, "both workers get tasks without a key", func() bool {
-		executors[mustRequest(t, m.client, TaskInput{To: m.name}).Executor] = true
-		return len(executors) == 2
-	})
-	clear(executors)
-	for range 10 {
-		executors[mustRequest(t, m.client, TaskInput{To: m.name, AffinityKey: "ann"}).Executor] = true
-	}
-	if len(executors) != 1 {
-		t.Errorf("got %v", executors)
 	}
 }
 

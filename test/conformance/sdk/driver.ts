@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
+import { COMPILED } from '../../support/brokers/serve.ts';
 import { Inbox } from '../../support/inbox.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import type { Operations, Output } from './protocol.ts';
@@ -22,7 +23,12 @@ export interface Command {
 
 /** For each SDK, prepares its driver and returns the command. Build output goes into `dir`. */
 export const DRIVERS: Readonly<Record<string, (dir: string) => Promise<Command>>> = {
-  TypeScript: () => Promise.resolve({ program: process.execPath, args: [join(HERE, 'typescript/main.ts')] }),
+  TypeScript: () =>
+    Promise.resolve({
+      program: process.execPath,
+      args: [join(HERE, 'typescript/main.ts')],
+      env: { NODE_COMPILE_CACHE: COMPILED },
+    }),
   async Python() {
     const { path, env } = await preparePython();
     return {

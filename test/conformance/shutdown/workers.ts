@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { TestA2aServer } from '../../support/a2a/server.ts';
+import { COMPILED } from '../../support/brokers/serve.ts';
 import { until } from '../../support/inbox.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import type { Command } from '../sdk/driver.ts';
@@ -40,6 +41,7 @@ export const WORKERS: readonly WorkerProgram[] = [
     prepare: (graceS) => ({
       program: process.execPath,
       args: [join(HERE, 'typescript/main.ts'), `${graceS}`],
+      env: { NODE_COMPILE_CACHE: COMPILED },
     }),
   },
   { name: 'Python with threads', prepare: (graceS) => python('with_threads.py', graceS) },

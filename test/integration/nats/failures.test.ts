@@ -365,7 +365,8 @@ test('without NATS a broker stays ready, and its status and errors name the caus
   await until(() => cluster.served.join() === '2,2');
   const runCli = (...args: readonly string[]) =>
     new TestTerminal().run(...args, '--broker', `127.0.0.1:${embedded.grpcPort}`);
-  expect((await runCli('cluster')).stdout).not.toContain('cut off');
+  // On a busy machine, a broker that has just started may be late with its first heartbeats.
+  await until(async () => !(await runCli('cluster')).stdout.includes('cut off'));
   await own.kill();
   await until(() => broker.isIsolated);
   const { stdout } = await runCli('cluster');

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { COMPILED } from '../../support/brokers/serve.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -15,6 +16,7 @@ const PROBE = `
   process.on('exit', () => console.error('v8-flags', cachedDataVersionTag()));`;
 const env = {
   PATH: process.env['PATH'],
+  NODE_COMPILE_CACHE: COMPILED,
   NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(PROBE)}`,
 };
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-v8-'));

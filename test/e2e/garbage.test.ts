@@ -1,8 +1,8 @@
 import { tmpdir } from 'node:os';
 import { expect, test } from '@jest/globals';
-import { agents, standardShape } from '../../bench/load/shapes.ts';
-import { withNats } from '../../bench/nats.ts';
-import { Rig } from '../../bench/rig.ts';
+import { agents, standardShape } from '../bench/load/shapes.ts';
+import { withNats } from '../bench/nats.ts';
+import { Rig } from '../bench/rig.ts';
 
 const rig = new Rig({ quick: true, folder: tmpdir(), profile: undefined, match: '', showProgress() {} });
 
