@@ -1,7 +1,6 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
-import type { ShardMap } from '../../core/placement/shard-map.ts';
-import type { IdKey } from '../../std/hash/id-hash.ts';
-import { hashId } from '../../std/hash/id-hash.ts';
+import { checkRepeat } from '../../core/cron.ts';
+import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import {
   bareName,
   checkQualified,
@@ -12,33 +11,35 @@ import {
   namespaceOf,
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
-import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
-import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../core/shard/state.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
+import type { StateView } from '../../core/shard/state-view.ts';
+import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
-import { checkRepeat } from '../../core/cron.ts';
+import { TreeLedger } from '../../core/shard/tree-ledger.ts';
+import type { Done } from '../../std/done.ts';
 import { HubError, invalid, messageOf } from '../../std/errors.ts';
-import type { EntryHead } from '../../wire/records/entry.ts';
-import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import { hashId } from '../../std/hash/id-hash.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
-import { checkAddress, MAX_DATE_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ImportedTaskSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
-import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { movedEntry } from '../../wire/records/moved-entry.ts';
-import type { Done } from '../../std/done.ts';
-import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
-import { checkFailures } from '../../wire/records/failure-list.ts';
-import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
-import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
-import { TreeLedger } from '../../core/shard/tree-ledger.ts';
-import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { payloadRefIn } from '../../wire/native/payload-ref.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
+import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
+import { checkAddress, MAX_DATE_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
+import type { EntryHead } from '../../wire/records/entry.ts';
+import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
+import { checkFailures } from '../../wire/records/failure-list.ts';
+import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
+import { movedEntry } from '../../wire/records/moved-entry.ts';
+import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
+import { decodeLedger } from '../../wire/records/tree-ledger.ts';
+import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
 const DEAD = deadMailbox('');
@@ -87,7 +88,7 @@ export function exportTask(
  * The approximate size of a task with its events, its saved state and its errors. A large payload counts too, so that a
  * batch is copied before the payloads of tasks that end meanwhile are deleted.
  */
-export function exportedBytes(state: ShardState, slot: number): number {
+export function exportedBytes(state: StateView, slot: number): number {
   const { tasks, batches, deadLetters } = state;
   const body = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   const ref = tasks.kind[slot] === Kind.treeMessage ? undefined : payloadRefIn(body);

@@ -1,7 +1,8 @@
 import type { Cluster } from '../../cluster/cluster.ts';
+import type { StateView } from '../../core/shard/state-view.ts';
+import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
-import type { Clock } from '../../std/clock.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** The interval of memory checks, in milliseconds. A flood of tasks can fill 100 MB per second. */
@@ -82,7 +83,7 @@ export class MemoryWatermark {
 }
 
 /** The memory that replaying a shard takes: what stays however small the cache is, and what can be offloaded. */
-export function memoryOf({ batches, tasks, streams, offloadableBytes }: Owner['state']): {
+export function memoryOf({ batches, tasks, streams, offloadableBytes }: StateView): {
   indexBytes: number;
   cachedBytes: number;
 } {

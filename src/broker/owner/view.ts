@@ -38,7 +38,10 @@ export interface OwnerView extends Only<
   };
   readonly offload: Only<Owner['offload'], 'contents'>;
   readonly queues: {
-    readonly ready: Only<ReadyQueues, 'count' | 'blockedCount' | 'isBlocked' | 'has' | 'ahead' | 'oldest'>;
+    readonly ready: Only<
+      ReadyQueues,
+      'count' | 'blockedCount' | 'isBlocked' | 'has' | 'ahead' | 'oldest' | 'peek'
+    >;
     readonly subscriptions: Without<
       Subscriptions<Consumer>,
       'nextId' | 'add' | 'remove' | 'credited' | 'choose'

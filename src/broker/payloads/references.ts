@@ -11,7 +11,7 @@ import { entryBody, entryBodyStart, entryKind, entryLength } from '../../wire/re
 import { readMoved } from '../../wire/records/moved-entry.ts';
 import { readTreeMessage } from '../../wire/records/tree-message.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
-import type { Owner } from '../owner/owner.ts';
+import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../queries/scan.ts';
 import { json, nothing } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
@@ -51,7 +51,7 @@ export class PayloadReferences {
   }
 }
 
-function* scan(owners: readonly Owner[]): Sliced<string[]> {
+function* scan(owners: readonly OwnerView[]): Sliced<string[]> {
   const suffixes = new Set<string>();
   const add = (ref: PayloadRef | undefined): void => {
     if (ref) suffixes.add(ref.id.slice(-SUFFIX_LENGTH));

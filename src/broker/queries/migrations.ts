@@ -5,7 +5,7 @@ import type { Done } from '../../std/done.ts';
 import { onValue, promised } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
-import type { Owner } from '../owner/owner.ts';
+import type { OwnerView } from '../owner/view.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json } from '../rpc/method.ts';
 import type { PartialResponses, Router, ShardRpc } from '../rpc/router.ts';
@@ -139,7 +139,7 @@ export class Migrations {
     ask();
   }
 
-  private movingIn(owner: Owner, mailbox: string): number {
+  private movingIn(owner: OwnerView, mailbox: string): number {
     if (!owner.tasks.migrator.isBusy)
       return owner.tasks.migrator.heldBack().length > 0 ? Moving.otherMailboxes : Moving.nothing;
     if (mailbox === '') return Moving.theMailbox;

@@ -3,7 +3,7 @@ import { MAX_SPREAD, partition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { Sliced } from '../../std/slices.ts';
-import type { Owner } from '../owner/owner.ts';
+import type { OwnerView } from '../owner/view.ts';
 import { ShardLoad } from './shard-load.ts';
 
 /** How many mailboxes or slots are visited per slice. */
@@ -14,7 +14,10 @@ const SLOTS_PER_VISIT = 100;
 const CAPABILITY = capabilityMailbox('');
 
 /** Visits one owner per slice, for what is neither in its mailboxes nor in its tasks. */
-export function* scanOwners(owners: readonly Owner[], visit: (owner: Owner) => void): Sliced<undefined> {
+export function* scanOwners(
+  owners: readonly OwnerView[],
+  visit: (owner: OwnerView) => void,
+): Sliced<undefined> {
   for (const owner of [...owners]) {
     yield;
     visit(owner);
@@ -25,10 +28,10 @@ export function* scanOwners(owners: readonly Owner[], visit: (owner: Owner) => v
  * Visits all tasks of these owners, shard by shard, until `isComplete` returns true. The scan may miss tasks that arrive
  * or end meanwhile.
  */
-export function* scanTasks(
-  owners: readonly Owner[],
-  visit: (owner: Owner, slot: number) => void,
-  isComplete: (owner: Owner) => boolean = () => false,
+export function* scanTasks<O extends OwnerView>(
+  owners: readonly O[],
+  visit: (owner: O, slot: number) => void,
+  isComplete: (owner: O) => boolean = () => false,
 ): Sliced<undefined> {
   let budget = SLICE;
   for (const owner of [...owners]) {
@@ -45,7 +48,7 @@ export function* scanTasks(
 
 /** Visits all mailboxes of these owners. Reading a name usually misses the CPU cache, so `visit` should avoid it. */
 export function* scanMailboxes(
-  owners: readonly Owner[],
+  owners: readonly OwnerView[],
   visit: (load: ShardLoad, id: number) => void,
 ): Sliced<undefined> {
   let budget = SLICE;

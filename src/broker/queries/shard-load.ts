@@ -1,12 +1,12 @@
 import type { PartitionLoad } from '../../core/demand.ts';
-import type { Mailboxes } from '../../core/shard/mailboxes.ts';
-import type { ShardState } from '../../core/shard/state.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
+import type { StateView } from '../../core/shard/state-view.ts';
 import { NONE, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
-import type { Owner } from '../owner/owner.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
+import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import type { OwnerView } from '../owner/view.ts';
 
 /** The tasks and workers of a mailbox, or of a part of it. */
 export interface MailboxLoad {
@@ -33,13 +33,13 @@ export function mergeLoads(a: MailboxLoad, b: MailboxLoad): MailboxLoad {
  * shard for such transitions, at about a nanosecond per slot, so an instance is valid only until its caller yields.
  */
 export class ShardLoad {
-  readonly owner: Owner;
-  readonly mailboxes: Mailboxes;
+  readonly owner: OwnerView;
+  readonly mailboxes: StateView['mailboxes'];
   #pending: Map<number, Corrections> | undefined;
   #oldestEnds: Float64Array | undefined;
   #oldestQuestions: Float64Array | undefined;
 
-  constructor(owner: Owner) {
+  constructor(owner: OwnerView) {
     this.owner = owner;
     this.mailboxes = owner.state.mailboxes;
   }
@@ -104,6 +104,12 @@ export class ShardLoad {
     return subscriptions.hasWorkers(id) ? subscriptions.workers(id).length : 0;
   }
 
+  /** Like {@link workers}, for sums that can't use {@link mergeLoads}: only the first partition reports the workers. */
+  summableWorkers(id: number): number {
+    const workers = this.workers(id);
+    return workers > 0 && (parsePartition(this.mailboxes.name(id))?.number ?? 0) > 0 ? 0 : workers;
+  }
+
   /** The counts that the API shows for a mailbox. */
   of(id: number): MailboxLoad {
     return {
@@ -150,9 +156,9 @@ export class ShardLoad {
 
 /** The loads of several shards, each computed once. Valid only until its caller yields. */
 export class ShardLoads {
-  readonly #loads = new Map<Owner, ShardLoad>();
+  readonly #loads = new Map<OwnerView, ShardLoad>();
 
-  of(owner: Owner): ShardLoad {
+  of(owner: OwnerView): ShardLoad {
     const load = this.#loads.get(owner) ?? new ShardLoad(owner);
     this.#loads.set(owner, load);
     return load;
@@ -165,7 +171,7 @@ function ageOf(since: number, now: number): number | undefined {
 }
 
 /** The time of the first dead letter or kept result in each mailbox, or `Infinity`. */
-function oldestEnds({ deadLetters, tasks, mailboxes }: ShardState): Float64Array {
+function oldestEnds({ deadLetters, tasks, mailboxes }: StateView): Float64Array {
   const oldest = new Float64Array(mailboxes.end).fill(Infinity);
   deadLetters.forEach(({ at }, slot) => {
     const id = tasks.mailbox[slot]!;
@@ -175,7 +181,7 @@ function oldestEnds({ deadLetters, tasks, mailboxes }: ShardState): Float64Array
 }
 
 /** The time of the earliest suspension in each mailbox, or `Infinity`. */
-function oldestQuestions({ tasks, mailboxes }: ShardState): Float64Array {
+function oldestQuestions({ tasks, mailboxes }: StateView): Float64Array {
   const oldest = new Float64Array(mailboxes.end).fill(Infinity);
   const { state, mailbox, notBefore, end } = tasks;
   for (let slot = 0; slot < end; slot++) {
@@ -194,7 +200,7 @@ interface Corrections {
   inTransit: number;
 }
 
-function pendingCorrections({ state: { tasks }, log: { uncommitted } }: Owner): Map<number, Corrections> {
+function pendingCorrections({ state: { tasks }, log: { uncommitted } }: OwnerView): Map<number, Corrections> {
   const byMailbox = new Map<number, Corrections>();
   const end = Math.min(tasks.end, uncommitted.transition.length);
   for (let slot = 0; slot < end; slot++) {

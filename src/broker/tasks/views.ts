@@ -3,7 +3,8 @@ import { create, fromBinary } from '@bufbuild/protobuf';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
-import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
+import type { StateView } from '../../core/shard/state-view.ts';
+import type { DeadLetterInfo } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
@@ -21,6 +22,7 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
+import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../queries/scan.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import { causeOf } from './wait-reason.ts';
@@ -108,7 +110,7 @@ export function baseOf(mailbox: string): string {
 }
 
 /** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */
-function lookUp({ dedup }: ShardState, hash: Uint32Array): { slot: number; outcome: number | undefined } {
+function lookUp({ dedup }: StateView, hash: Uint32Array): { slot: number; outcome: number | undefined } {
   const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
   if (entry < 0) return { slot: NONE, outcome: undefined };
   const slot = dedup.slot(entry);
@@ -172,14 +174,14 @@ export function resultOf(found: Found): Result | undefined {
   });
 }
 
-function keptResult({ tasks, batches }: ShardState, slot: number): Result {
+function keptResult({ tasks, batches }: StateView, slot: number): Result {
   return fromBinary(ResultSchema, entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
 /** The API's view of a live task, a dead letter or a kept result. `withContent` adds the task, see `completeView`. */
 export function viewSlot(
   broker: ViewContext,
-  owner: Owner,
+  owner: OwnerView,
   slot: number,
   now: number,
   withContent: boolean,
@@ -227,7 +229,7 @@ export function viewSlot(
 
 /** The question of a suspended task, which is its last event. */
 function viewQuestion(
-  { streams }: ShardState,
+  { streams }: StateView,
   slot: number,
 ): Pick<ViewMessage, 'question' | 'questionNumber'> {
   const stream = streams.get(slot)!;
@@ -245,7 +247,7 @@ function viewDeadLetter({
 }
 
 /** The state of a task in a slot. */
-export function stateOf(owner: Owner, slot: number, now: number): TaskState {
+export function stateOf(owner: OwnerView, slot: number, now: number): TaskState {
   const { tasks } = owner.state;
   switch (tasks.state[slot] as (typeof State)[keyof typeof State]) {
     case State.dead:

@@ -1,12 +1,12 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { Flag, State } from '../../core/shard/task-table.ts';
 import { acceptsType } from '../../core/shard/subscription.ts';
+import { Flag, State } from '../../core/shard/task-table.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
-import type { Owner } from '../owner/owner.ts';
+import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import type { OwnerView } from '../owner/view.ts';
 
 /** What a task is waiting for, as the API shows it. */
 type Wait = MessageInitShape<typeof TaskWaitSchema>;
@@ -15,7 +15,7 @@ type Wait = MessageInitShape<typeof TaskWaitSchema>;
 const MAX_AHEAD = 100_000;
 
 /** What a live task is waiting for; `undefined` for a dead letter. */
-export function waitOf(owner: Owner, slot: number, now: number): Wait | undefined {
+export function waitOf(owner: OwnerView, slot: number, now: number): Wait | undefined {
   const { state } = owner;
   const { ready, subscriptions, leaseTable } = owner.queues;
   const { uncommitted } = owner.log;
@@ -55,7 +55,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
 }
 
 /** What a queued, delayed or suspended task is waiting for. Cheap enough to call for each task of a list. */
-export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
+export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause {
   const { state } = owner;
   const { ready, subscriptions } = owner.queues;
   const { tasks, types } = state;
@@ -81,13 +81,13 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
 }
 
 /** The id of the other task that has the serial key of a blocked task, or ''. */
-function blockerOf({ state, queues }: Owner, slot: number): string {
+function blockerOf({ state, queues }: OwnerView, slot: number): string {
   const holder = queues.serialKeys.queueOf(slot)?.holder ?? slot;
   return holder === slot ? '' : fieldsOf(state, holder).id;
 }
 
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
-function throttledFor(owner: Owner, slot: number, now: number): number {
+function throttledFor(owner: OwnerView, slot: number, now: number): number {
   if (!owner.delivery.dispatcher.canDeliver(now)) return 0;
   return (
     owner.queues.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait(fieldsOf(owner.state, slot).cost) ??

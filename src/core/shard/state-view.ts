@@ -30,11 +30,11 @@ export interface StateView extends Only<
   readonly mailboxes: Without<ShardState['mailboxes'], 'acquire' | 'retain' | 'release'>;
   readonly types: Without<ShardState['types'], 'acquire' | 'retain' | 'release'>;
   readonly sessions: Without<ShardState['sessions'], 'acquire' | 'retain' | 'release'>;
-  readonly streams: Only<ShardState['streams'], 'get' | 'bytes'>;
+  readonly streams: Only<ShardState['streams'], 'get' | 'bytes' | 'offloadableBytes'>;
   readonly records: Only<ShardState['records'], 'get' | 'values' | 'bytes' | 'byNamespace'>;
-  readonly batches: Only<ShardState['batches'], 'bytes'>;
+  readonly batches: Only<ShardState['batches'], 'bytes' | 'retainedBytes'>;
   readonly packs: Only<ShardState['packs'], 'bytes'>;
-  readonly offloaded: Only<ShardState['offloaded'], 'get' | 'lengthOf'>;
+  readonly offloaded: Only<ShardState['offloaded'], 'get' | 'lengthOf' | 'bytes'>;
   readonly failures: Only<ShardState['failures'], 'get'>;
   readonly dedup: Only<ShardState['dedup'], 'find' | 'slot' | 'outcome' | 'size'>;
   readonly outbox: Only<ShardState['outbox'], 'has' | 'pending' | 'oldest' | 'size' | 'bytes' | 'shards'>;

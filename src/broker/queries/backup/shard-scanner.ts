@@ -1,6 +1,7 @@
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
-import type { ShardState } from '../../../core/shard/state.ts';
+import type { StateView } from '../../../core/shard/state-view.ts';
 import { Kind, NONE, orderOf, State } from '../../../core/shard/task-table.ts';
+import { taskKey } from '../../../core/task-name.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { promised, succeeded } from '../../../std/done.ts';
 import { HubError, toHubError } from '../../../std/errors.ts';
@@ -9,10 +10,9 @@ import type { BackupItem, ImportedTask } from '../../../wire/gen/agenthub/v1/adm
 import { withoutPayloads } from '../../../wire/native/task-record.ts';
 import type { Broker } from '../../broker.ts';
 import { damaged, exportedBytes, exportTask } from '../../ingress/import-export.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { ShardPosition } from './position.ts';
-import { taskKey } from '../../../core/task-name.ts';
 
 /** Items of a shard, and the position after them. */
 export interface ShardPage {
@@ -28,7 +28,7 @@ export class ShardScanner {
   readonly #broker: ScannerBroker;
   readonly #clock: Clock;
   /** Caches the sorted orders of a shard during a scan. They are complete up to `until`. */
-  readonly #sorted = new WeakMap<ShardState, { readonly until: number; readonly orders: Float64Array }>();
+  readonly #sorted = new WeakMap<StateView, { readonly until: number; readonly orders: Float64Array }>();
 
   constructor(broker: ScannerBroker, clock: Clock) {
     this.#broker = broker;
@@ -36,7 +36,7 @@ export class ShardScanner {
   }
 
   /** Reads the page at a position. Rejects with `aborted` while messages to other shards are stuck. */
-  async page(owner: Owner, position: ShardPosition): Promise<ShardPage> {
+  async page(owner: OwnerView, position: ShardPosition): Promise<ShardPage> {
     await succeeded((done) => owner.log.readBarrier.waitForEnd(done));
     switch (position.step) {
       case 'tasks':
@@ -51,7 +51,7 @@ export class ShardScanner {
     }
   }
 
-  async #tasks(owner: Owner, position: Step<'tasks'>): Promise<ShardPage> {
+  async #tasks(owner: OwnerView, position: Step<'tasks'>): Promise<ShardPage> {
     const { state } = owner;
     const { order, kind } = state.tasks;
     const { after, until = lastOrder(state), omitsRoots } = position;
@@ -71,13 +71,13 @@ export class ShardScanner {
     return { items, next };
   }
 
-  async #task(owner: Owner, slot: number): Promise<BackupItem> {
+  async #task(owner: OwnerView, slot: number): Promise<BackupItem> {
     const source = { generation: this.#broker.log.generation, now: this.#clock.now() };
     const value = await promised<ImportedTask>((done) => exportTask(owner, slot, source, done));
     return itemOf({ case: 'task', value });
   }
 
-  *#slotsBetween(state: ShardState, after: number, until: number): Generator<number> {
+  *#slotsBetween(state: StateView, after: number, until: number): Generator<number> {
     let sorted = this.#sorted.get(state);
     if (!sorted || sorted.until < until) {
       const orders = new Float64Array(state.tasks.count);
@@ -92,7 +92,10 @@ export class ShardScanner {
     }
   }
 
-  async #records(owner: Owner, { after, until = owner.state.sequence }: Step<'records'>): Promise<ShardPage> {
+  async #records(
+    owner: OwnerView,
+    { after, until = owner.state.sequence }: Step<'records'>,
+  ): Promise<ShardPage> {
     const pending = [...owner.state.records.values()]
       .map(({ mailbox, id, sequence }) => ({ mailbox, id, sequence, key: taskKey({ mailbox, id }) }))
       .filter(({ key, sequence }) => key > after && sequence <= until)
@@ -114,7 +117,7 @@ export class ShardScanner {
     return { items, next: { step: 'scanned', until } };
   }
 
-  async #record({ offload }: Owner, { mailbox, id, bytes }: EndedRecord): Promise<BackupItem> {
+  async #record({ offload }: OwnerView, { mailbox, id, bytes }: EndedRecord): Promise<BackupItem> {
     try {
       const whole = await promised<Uint8Array>((done) => offload.contents.loadRecord(bytes, done));
       const value = this.#broker.history.storesPayloads(mailbox) ? whole : withoutPayloads(whole);
@@ -125,7 +128,7 @@ export class ShardScanner {
     }
   }
 
-  async #waitUntil({ shard }: Owner, condition: () => boolean): Promise<void> {
+  async #waitUntil({ shard }: OwnerView, condition: () => boolean): Promise<void> {
     if (await waitFor(this.#clock, condition)) return;
     // The router would replace an `unavailable` with an error of its own.
     const message = `shard ${shard} has not passed on its results or tasks; another shard may be full or unavailable`;
@@ -140,15 +143,15 @@ function damageItem(cause: unknown): BackupItem {
   return itemOf({ case: 'damage', value: error.message });
 }
 
-function lastOrder({ sequence }: ShardState): number {
+function lastOrder({ sequence }: StateView): number {
   return orderOf(sequence + 1, 0) - 1;
 }
 
-function isRoot({ streams }: ShardState, slot: number): boolean {
+function isRoot({ streams }: StateView, slot: number): boolean {
   return (streams.get(slot)?.ledger?.nodes.length ?? 0) > 0;
 }
 
-function hasEnded(state: ShardState, order: number): boolean {
+function hasEnded(state: StateView, order: number): boolean {
   const slot = state.at(order);
   return slot === NONE || state.tasks.state[slot] === State.dead;
 }

@@ -47,7 +47,7 @@ export class ShardViews {
     const reported = responses.flatMap(({ response }) => response?.shards ?? []);
     const shards = Array.from({ length: broker.shards.count }, (_, shard) => {
       const views = reported.filter((view) => view.shard === shard).sort((a, b) => Number(b.epoch - a.epoch));
-      return views[0] ?? this.unserved(shard);
+      return views[0] ?? this.ownerless(shard);
     });
     const { pools } = broker.shardMap.layout;
     for (const view of shards) {
@@ -84,7 +84,7 @@ export class ShardViews {
   }
 
   /** Describes a shard for which no broker has responded, from the metadata and the log. */
-  private unserved(shard: number): ShardView {
+  private ownerless(shard: number): ShardView {
     const { broker } = this;
     const claim = broker.cluster.claim(shard);
     const { first, last, bytes } = broker.log.extent(shard);

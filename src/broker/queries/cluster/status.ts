@@ -12,7 +12,7 @@ import { FEATURE_LEVEL } from '../../../wire/feature-level.ts';
 import type { BrokerView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Broker } from '../../broker.ts';
 import { memoryOf } from '../../ingress/memory-watermark.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import type { MailboxTotals } from '../mailboxes/totals.ts';
 import { mailboxTotals, oldestHeld } from '../mailboxes/totals.ts';
 import { MailboxTraffic } from '../mailboxes/traffic.ts';
@@ -44,7 +44,7 @@ export interface StatusOptions {
 export class BrokerStatus {
   private readonly options: StatusOptions;
   private readonly shardRates = new Map<number, Rate>();
-  private readonly traffic = new WeakMap<Owner, MailboxTraffic>();
+  private readonly traffic = new WeakMap<OwnerView, MailboxTraffic>();
 
   constructor(options: StatusOptions) {
     this.options = options;
@@ -106,7 +106,7 @@ export class BrokerStatus {
     };
   }
 
-  private shardCapacity(owner: Owner): Capacity['shards'][number] {
+  private shardCapacity(owner: OwnerView): Capacity['shards'][number] {
     const { shard, state } = owner;
     const fields = {
       shard,
@@ -123,7 +123,7 @@ export class BrokerStatus {
     return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
   }
 
-  private sampleTraffic(owner: Owner): MailboxTraffic {
+  private sampleTraffic(owner: OwnerView): MailboxTraffic {
     const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
     this.traffic.set(owner, traffic);
     traffic.sample({ state: owner.state, arrivals: owner.tasks.arrivals }, this.options.clock.elapsed());

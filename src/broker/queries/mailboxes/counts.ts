@@ -4,7 +4,7 @@ import { runSliced } from '../../../std/slices.ts';
 import type { CardView, ListCardsResponse } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { ListCardsResponseSchema } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { Broker } from '../../broker.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { message } from '../../rpc/method.ts';
 import type { ShardRpc } from '../../rpc/router.ts';
 import { readParts } from '../scan.ts';
@@ -45,7 +45,7 @@ export class MailboxCounts {
     return { views, missingPools };
   }
 
-  *#countLocally(views: readonly CardView[], owners: readonly Owner[]): Sliced<ListCardsResponse> {
+  *#countLocally(views: readonly CardView[], owners: readonly OwnerView[]): Sliced<ListCardsResponse> {
     const { shardMap } = this.#broker;
     const counted: CardView[] = [];
     for (let from = 0; from < views.length; from += SLICE) {

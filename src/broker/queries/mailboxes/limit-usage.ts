@@ -9,12 +9,17 @@ import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { MailboxView } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { LimitUsageSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Broker } from '../../broker.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 
 type Controls = Pick<MailboxView, 'paused' | 'limits' | 'usage' | 'heldUntilMs'>;
 
 /** The pause, the hold and the limits of a mailbox. Of a shared limit, its owner knows only the mailbox's own usage. */
-export function controlsOf({ queues }: Owner, throttles: Throttles, mailbox: string, now: number): Controls {
+export function controlsOf(
+  { queues }: OwnerView,
+  throttles: Throttles,
+  mailbox: string,
+  now: number,
+): Controls {
   // A glob may match a mailbox of dead letters, which are never delivered anyway.
   const found = sourceMailbox(mailbox) === mailbox ? throttles.of(mailbox) : undefined;
   const gate = queues.throttling.existingGate(mailbox);

@@ -13,7 +13,7 @@ import { Admin, ListMailboxesResponseSchema } from '../../../wire/gen/agenthub/v
 import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { Broker } from '../../broker.ts';
 import { requireFeature } from '../../feature-gate.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { scopedRpcMethodOf } from '../../rpc/method.ts';
 import type { ShardRpc } from '../../rpc/router.ts';
@@ -76,7 +76,7 @@ export class MailboxList {
 
   private listOrReuse(
     scoped: Scoped<ListMailboxesRequest>,
-    owners: readonly Owner[],
+    owners: readonly OwnerView[],
     done: Done<ListMailboxesResponse>,
   ): void {
     const { broker, clock, recent } = this;
@@ -96,7 +96,7 @@ export class MailboxList {
 
   private listLocal(
     scoped: Scoped<ListMailboxesRequest>,
-    owners: readonly Owner[],
+    owners: readonly OwnerView[],
     done: Done<ListMailboxesResponse>,
   ): void {
     const { broker, clock } = this;

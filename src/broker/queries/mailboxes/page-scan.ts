@@ -1,15 +1,15 @@
-import type { Owner } from '../../owner/owner.ts';
-import { scanMailboxes } from '../scan.ts';
-import type { Scoped } from '../../rpc/method.ts';
 import { bareName, DEFAULT_NAMESPACE, isBroadcast, isIn } from '../../../core/namespace.ts';
 import { TopList } from '../../../std/collections/top-list.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import type { ListMailboxesRequest } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { OwnerView } from '../../owner/view.ts';
+import type { Scoped } from '../../rpc/method.ts';
 import { Page, pageSize } from '../page.ts';
+import { scanMailboxes } from '../scan.ts';
 
 /** A mailbox that was found. */
 export interface FoundMailbox {
-  readonly owner: Owner;
+  readonly owner: OwnerView;
   readonly name: string;
   /** Its number of tasks if the list is sorted by that, otherwise 0. */
   readonly held: number;
@@ -26,7 +26,7 @@ export interface MailboxPage {
  * out by one comparison, before any filter or allocation.
  */
 export function* findMailboxPage(
-  owners: readonly Owner[],
+  owners: readonly OwnerView[],
   pausedByShard: ReadonlyMap<number, readonly string[]>,
   scoped: Scoped<ListMailboxesRequest>,
 ): Sliced<MailboxPage> {
@@ -35,7 +35,7 @@ export function* findMailboxPage(
   const page = new Page<FoundMailbox>(request);
   const first = new TopList<FoundMailbox>(pageSize(request.pageSize) + 1, compare);
   const matches = filterOf(scoped);
-  const offer = (owner: Owner, name: string, held: number): void => {
+  const offer = (owner: OwnerView, name: string, held: number): void => {
     const { bound } = first;
     if (held === bound?.held && name > bound.name) return;
     if (!matches(name)) return;

@@ -13,7 +13,7 @@ import { OTHER } from '../../../obs/instruments.ts';
 import { TopList } from '../../../std/collections/top-list.ts';
 import type { Glob } from '../../../std/glob.ts';
 import type { Sliced } from '../../../std/slices.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes } from '../scan.ts';
 import type { ShardLoad } from '../shard-load.ts';
 
@@ -22,7 +22,7 @@ import type { ShardLoad } from '../shard-load.ts';
  * own series, and the rest share `other`.
  */
 export function* mailboxSeries(
-  broker: { readonly owners: readonly Owner[]; throttles(): Throttles },
+  broker: { readonly owners: readonly OwnerView[]; throttles(): Throttles },
   globs: readonly Glob[],
   max: number,
 ): Sliced<MailboxSeries[]> {

@@ -2,7 +2,7 @@ import { namespaceOf, TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { awaitSliced } from '../../../std/slices.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes, scanOwners } from '../scan.ts';
 import type { ShardLoad } from '../shard-load.ts';
 
@@ -29,7 +29,7 @@ type TickClock = Pick<Clock, 'now' | 'soon'>;
 
 /** Computes the totals over the mailboxes of these owners, in one namespace or in all. */
 export async function mailboxTotals(
-  owners: readonly Owner[],
+  owners: readonly OwnerView[],
   clock: TickClock,
   namespace?: string,
 ): Promise<MailboxTotals> {
@@ -84,7 +84,7 @@ export interface Stored {
  * What counts against the quota of each namespace. Unlike a load, that includes dead letters and results, and only
  * committed changes. The count does not yield, because a publish checks its quota synchronously.
  */
-export function storedByNamespace(owners: readonly Owner[]): Map<string, Stored> {
+export function storedByNamespace(owners: readonly OwnerView[]): Map<string, Stored> {
   const byNamespace = new Map<string, Stored>();
   for (const { state } of owners) {
     const { mailboxes } = state;
@@ -102,7 +102,7 @@ export function storedByNamespace(owners: readonly Owner[]): Map<string, Stored>
 
 /** The longest time that a worker has held a task, in seconds, for each label of the task types. */
 export async function oldestHeld(
-  owners: readonly Owner[],
+  owners: readonly OwnerView[],
   clock: TickClock,
   labelOf: (type: string) => string,
 ): Promise<ReadonlyMap<string, number>> {
@@ -135,7 +135,7 @@ export interface AttachmentTotals {
 }
 
 /** Counts the attachments to all mailboxes of these owners. */
-export async function attached(owners: readonly Owner[], clock: TickClock): Promise<AttachmentTotals> {
+export async function attached(owners: readonly OwnerView[], clock: TickClock): Promise<AttachmentTotals> {
   const sum: AttachmentTotals = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
   const scan = scanOwners(owners, ({ queues }) => {
     queues.subscriptions.forEach(({ listener, inFlight, free }) => {

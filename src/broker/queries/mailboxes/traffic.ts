@@ -1,9 +1,9 @@
-import type { ShardState } from '../../../core/shard/state.ts';
+import type { StateView } from '../../../core/shard/state-view.ts';
 import { sequenceOf } from '../../../core/shard/task-table.ts';
 
 /** The part of a shard's owner that {@link MailboxTraffic} reads. */
 export interface SampledShard {
-  readonly state: Pick<ShardState, 'tasks' | 'mailboxes' | 'sequence'>;
+  readonly state: Pick<StateView, 'tasks' | 'mailboxes' | 'sequence'>;
   /** The number of tasks and results that have arrived. */
   readonly arrivals: number;
 }

@@ -2,7 +2,7 @@ import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { Done } from '../../../std/done.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import { runSliced } from '../../../std/slices.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import type { Codec } from '../../rpc/method.ts';
 import { nothing } from '../../rpc/method.ts';
 import type { Router, ShardRpc } from '../../rpc/router.ts';
@@ -39,7 +39,7 @@ export class WebhookCounts {
   }
 }
 
-function* countByType(owner: Owner, mailbox: string): Sliced<TypeCounts> {
+function* countByType(owner: OwnerView, mailbox: string): Sliced<TypeCounts> {
   const { mailboxes, tasks, types } = owner.state;
   const id = mailboxes.find(mailbox);
   const counts: TypeCounts = new Map();

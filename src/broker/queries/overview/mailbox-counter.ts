@@ -1,11 +1,10 @@
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import { bareName } from '../../../core/namespace.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { awaitSliced } from '../../../std/slices.ts';
 import type { Broker } from '../../broker.ts';
 import { scanMailboxes } from '../scan.ts';
 import type { ShardLoad } from '../shard-load.ts';
-import { sourceMailbox } from '../../../core/mailbox-name.ts';
-import { bareName } from '../../../core/namespace.ts';
-import { parsePartition } from '../../../core/placement/rules.ts';
-import type { Clock } from '../../../std/clock.ts';
-import { awaitSliced } from '../../../std/slices.ts';
 import { addAffected, emptyCounts } from './counts.ts';
 import type { Counts } from './messages.ts';
 
@@ -24,9 +23,7 @@ export async function countMailboxes(
     if (!counts) byNamespace.set(namespace, (counts = emptyCounts()));
     if (mailboxes.isForDeadLetters(id)) return addDeadLetters(counts, load, id);
     addTasks(counts, load, id, now);
-    const workers = load.workers(id);
-    if (workers > 0 && (shardMap.neverHadRules || !isLaterPartition(mailboxes.name(id))))
-      counts.totals.workers += workers;
+    counts.totals.workers += shardMap.neverHadRules ? load.workers(id) : load.summableWorkers(id);
   });
   await awaitSliced(clock, scan);
   return byNamespace;
@@ -58,9 +55,4 @@ function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, no
       mailbox: bareName(load.mailboxes.name(id)),
       oldestMs: load.oldestQuestionMs(id, now),
     }));
-}
-
-/** A worker of a split capability is attached to every partition, and counts only in the first. */
-function isLaterPartition(mailbox: string): boolean {
-  return mailbox.includes('~') && (parsePartition(mailbox)?.number ?? 0) > 0;
 }
