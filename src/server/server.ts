@@ -1,7 +1,7 @@
 import { Api } from '../api/api.ts';
 import { ControlStore } from '../api/controls/control-store.ts';
 import type { OpsTarget } from '../api/ops-target.ts';
-import { withLargeResults } from '../api/payloads/history-markers.ts';
+import { withLargeResults } from '../broker/payloads/history-markers.ts';
 import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
 import { accessWarnings } from '../auth/warnings.ts';

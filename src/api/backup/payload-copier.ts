@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
+import { parseUploadId } from '../../broker/payloads/upload-format.ts';
+import { UploadStore } from '../../broker/payloads/upload-store.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -9,8 +11,6 @@ import {
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { received } from '../../wire/native/service.ts';
-import { parseUploadId } from '../payloads/upload-format.ts';
-import { UploadStore } from '../payloads/upload-store.ts';
 import type { BackupSources } from './sources.ts';
 
 const PART_BYTES = 1024 * 1024;

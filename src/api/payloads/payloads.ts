@@ -1,20 +1,20 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
+import type { CollectorOptions } from '../../broker/payloads/collector.ts';
+import { Collector } from '../../broker/payloads/collector.ts';
+import type { UploadId } from '../../broker/payloads/upload-format.ts';
+import { nameHash, parseUploadId, uploadId } from '../../broker/payloads/upload-format.ts';
+import { payloadNotFound, UploadStore } from '../../broker/payloads/upload-store.ts';
 import type { Random } from '../../std/clock.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkAddress } from '../../wire/native/task-scan.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { requireDownloadAccess, requireUploadAccess } from './access.ts';
-import type { CollectorOptions } from './collector.ts';
-import { Collector } from './collector.ts';
 import { chunksUnlessStalled, TransferSlots, unlessStalled } from './transfers.ts';
-import type { UploadId } from './upload-format.ts';
-import { nameHash, parseUploadId, uploadId } from './upload-format.ts';
 import type { UploadQuotaOptions } from './upload-quota.ts';
 import { UploadQuota } from './upload-quota.ts';
-import { payloadNotFound, UploadStore } from './upload-store.ts';
 
 /** The large payloads and results of all front ends, with the caller's permissions, namespace and quotas. */
 export class Payloads {

@@ -1,12 +1,12 @@
 import type { Broker } from '../../broker/broker.ts';
+import type { Collector } from '../../broker/payloads/collector.ts';
+import type { ScopeBytes } from '../../broker/payloads/ledger.ts';
 import { namespaceOf } from '../../core/namespace.ts';
 import { SETTLING_BLOBS_FACTOR } from '../../log/blob-store.ts';
 import { RESERVED_SHARE } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 import { invalid, limitReached } from '../../std/errors.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
-import type { Collector } from './collector.ts';
-import type { ScopeBytes } from './ledger.ts';
 
 /** Quotas are checked again whenever so many more bytes have arrived. */
 const CHECK_BYTES = 4 * 1024 * 1024;

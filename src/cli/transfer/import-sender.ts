@@ -1,5 +1,5 @@
 import { exportPayload } from '../../api/backup/payload-copier.ts';
-import { UploadStore } from '../../api/payloads/upload-store.ts';
+import { UploadStore } from '../../broker/payloads/upload-store.ts';
 import { damaged } from '../../broker/ingress/import-export.ts';
 import type { Log } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';

@@ -9,7 +9,7 @@ import { ANONYMOUS } from '../../../src/auth/policy/principal.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { NamespaceMapper } from '../../../src/wire/native/namespace-mapper.ts';
-import { payloadNotFound } from '../../../src/api/payloads/upload-store.ts';
+import { payloadNotFound } from '../../../src/broker/payloads/upload-store.ts';
 
 const permissions = Permissions.of(ANONYMOUS, undefined);
 

@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import { keptByHistory } from '../../../../src/api/payloads/history-markers.ts';
-import { MIN_SCANS, UploadLedger } from '../../../../src/api/payloads/ledger.ts';
+import { keptByHistory } from '../../../../src/broker/payloads/history-markers.ts';
+import { MIN_SCANS, UploadLedger } from '../../../../src/broker/payloads/ledger.ts';
 import { TransferSlots, unlessStalled } from '../../../../src/api/payloads/transfers.ts';
-import { markerName, uploadId } from '../../../../src/api/payloads/upload-format.ts';
+import { markerName, uploadId } from '../../../../src/broker/payloads/upload-format.ts';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 

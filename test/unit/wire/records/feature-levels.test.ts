@@ -23,7 +23,7 @@ import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OpsSink } from '../../../../src/wire/peer/ops.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { uploadId } from '../../../../src/api/payloads/upload-format.ts';
+import { uploadId } from '../../../../src/broker/payloads/upload-format.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { StateFeeder } from '../../../support/fixtures/shard.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';

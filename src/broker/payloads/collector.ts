@@ -1,14 +1,14 @@
 import { z } from 'zod';
-import type { Broker } from '../../broker/broker.ts';
-import { PayloadReferences } from '../../broker/payloads/references.ts';
-import { json } from '../../broker/rpc/method.ts';
-import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { promised, whenSettled } from '../../std/done.ts';
 import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
+import type { Broker } from '../broker.ts';
+import { json } from '../rpc/method.ts';
+import type { ShardRpc } from '../rpc/router.ts';
 import { keptByHistory } from './history-markers.ts';
 import { MIN_SCANS, SCOPES, UploadLedger } from './ledger.ts';
+import { PayloadReferences } from './references.ts';
 import type { UploadStore } from './upload-store.ts';
 
 /** The owner of this shard has the ledger. */
