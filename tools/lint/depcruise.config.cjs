@@ -94,6 +94,21 @@ module.exports = {
       to: { path: '^src/broker/', pathNot: '^src/broker/(owner/|ingress/tracing\\.ts$)' },
     },
     {
+      name: 'the-api-knows-no-owners-or-shards',
+      comment:
+        'The API decides who may, and the broker knows how. Only sessions call an owner, on the hot path.',
+      severity: 'error',
+      from: { path: '^src/api/', pathNot: '^src/api/sessions/' },
+      to: { path: '^src/(broker/owner|core/shard)/' },
+    },
+    {
+      name: 'queries-only-read-owners',
+      comment: 'A query gets an OwnerView.',
+      severity: 'error',
+      from: { path: '^src/broker/queries/' },
+      to: { path: '^src/broker/owner/owner\\.ts$' },
+    },
+    {
       name: 'no-cycles',
       severity: 'error',
       from: {},
