@@ -4,6 +4,7 @@ import { decode } from '../../wire/codec/decode.ts';
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { OwnerView } from '../owner/view.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
 
@@ -11,7 +12,7 @@ import { resultOf } from './views.ts';
  * Gives `view.task` its payload, if that is offloaded. Call right after the view was made. A damaged task is removed from
  * the view, so that its dead letter can still be inspected.
  */
-export function completeView(found: Found, view: TaskView, done: Done<TaskView>): void {
+export function completeView(found: Found<OwnerView>, view: TaskView, done: Done<TaskView>): void {
   if (!view.task || !('slot' in found) || found.owner.state.offloaded.lengthOf(found.slot) === 0)
     return done(undefined, view);
   found.owner.offload.contents.loadBody(found.slot, (error, body) => {

@@ -41,9 +41,9 @@ const CAPABILITY = capabilityMailbox('');
  * A task that was found: live or a dead letter, or ended with an outcome (0 if the outcome is no longer known). `kept`
  * is the slot of its result, if that is kept.
  */
-export type Found =
-  | { readonly owner: Owner; readonly slot: number }
-  | { readonly owner: Owner; readonly outcome: number; readonly kept?: number };
+export type Found<O extends OwnerView = Owner> =
+  | { readonly owner: O; readonly slot: number }
+  | { readonly owner: O; readonly outcome: number; readonly kept?: number };
 
 /**
  * Finds a task by mailbox and id in any of these shards, wherever the mailbox lives now. Throws HubError `invalid` if

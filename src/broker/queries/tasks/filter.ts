@@ -6,7 +6,7 @@ import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
 import { TaskMatcher } from '../../../wire/native/task-matcher.ts';
 import type { Verdict } from '../../../wire/native/text-matcher.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { stateOf } from '../../tasks/views.ts';
 import type { Selection } from './selection.ts';
 
@@ -20,14 +20,14 @@ const Inclusion = { unknown: 0, included: 1, excluded: 2 } as const;
 export class TaskFilter {
   /** The work so far, in units of about one comparison of a column. */
   work = 0;
-  private readonly owner: Owner;
+  private readonly owner: OwnerView;
   private readonly selection: Selection;
   private readonly now: number;
   private readonly matcher: TaskMatcher;
   /** The latest {@link Inclusion} for each mailbox id, which saves reading its name for each task. */
   private readonly inclusions: Uint8Array;
 
-  constructor(owner: Owner, selection: Selection, now: number) {
+  constructor(owner: OwnerView, selection: Selection, now: number) {
     this.owner = owner;
     this.selection = selection;
     this.now = now;

@@ -2,7 +2,7 @@ import { State } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Owner } from '../../owner/owner.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import { TaskFilter } from './filter.ts';
 import type { Position } from './order.ts';
 import { NEWEST_FIRST } from './order.ts';
@@ -13,7 +13,7 @@ const SLICE_WORK = 200_000;
 
 /** A task that matched during the scan. */
 export interface Match extends Position {
-  readonly owner: Owner;
+  readonly owner: OwnerView;
   readonly slot: number;
   readonly filter: TaskFilter;
 }
@@ -58,7 +58,7 @@ export class FirstTasks {
   }
 
   /** Scans the shards, and returns at most `limit` matches, in order. */
-  *scan(owners: readonly Owner[]): Sliced<readonly Match[]> {
+  *scan(owners: readonly OwnerView[]): Sliced<readonly Match[]> {
     let budget = SLICE_WORK;
     for (const owner of owners) {
       if (!this.mayBeOnPage(owner.shard)) continue;
@@ -85,7 +85,7 @@ export class FirstTasks {
   }
 
   /** The slots in the order of the scan. Each range has its first slot, and the slot beyond its last one. */
-  private rangesOf(owner: Owner): (readonly [number, number])[] {
+  private rangesOf(owner: OwnerView): (readonly [number, number])[] {
     const { newest, end } = owner.state.tasks;
     return this.isNewestFirst
       ? [
@@ -99,7 +99,13 @@ export class FirstTasks {
   }
 
   /** Scans from `first` up or down to `stop`, or until the budget is spent. Returns the next slot. */
-  private scanRange(owner: Owner, filter: TaskFilter, first: number, stop: number, budget: number): number {
+  private scanRange(
+    owner: OwnerView,
+    filter: TaskFilter,
+    first: number,
+    stop: number,
+    budget: number,
+  ): number {
     const { state, accepted, order } = owner.state.tasks;
     const { deliveredAt } = owner.log.uncommitted;
     const { wantsBacklog, wantsOnlyQuestions, untilMs } = this;

@@ -16,8 +16,8 @@ import {
 import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { Broker } from '../../broker.ts';
 import { isUpgrading, requireFeature } from '../../feature-gate.ts';
-import type { Owner } from '../../owner/owner.ts';
 import { addresseeOf, offloadedPayloadBytes } from '../../owner/tasks/task-fields.ts';
+import type { OwnerView } from '../../owner/view.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { message, scoped } from '../../rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../rpc/router.ts';
@@ -132,7 +132,7 @@ export class ShardTasks {
 
   private async localPart(
     selection: Selection,
-    owners: readonly Owner[],
+    owners: readonly OwnerView[],
     entryOf: (match: Match) => Promise<PageEntry>,
   ): Promise<Part> {
     const { clock } = this;
