@@ -9,15 +9,17 @@ import type { RecordParts } from '../../wire/native/task-record.ts';
 import { decodeRecord } from '../../wire/native/task-record.ts';
 import { endedState, isUnfinished } from '../../wire/native/task-state.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { mayReadOutput } from './output-access.ts';
 import type { TaskLookup } from './lookup.ts';
+import { mayReadOutput } from './output-access.ts';
+
+type HistoryBroker = Pick<Broker, 'cluster' | 'history' | 'records' | 'shardOf'>;
 
 /** Reads the history of ended tasks, within the caller's permissions. */
 export class TaskHistory {
-  private readonly broker: Broker;
+  private readonly broker: HistoryBroker;
   private readonly lookup: TaskLookup;
 
-  constructor(broker: Broker, lookup: TaskLookup) {
+  constructor(broker: HistoryBroker, lookup: TaskLookup) {
     this.broker = broker;
     this.lookup = lookup;
   }
