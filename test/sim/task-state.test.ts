@@ -2,7 +2,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
 import { BatchAck } from '../../src/broker/ingress/batch-ack.ts';
-import { exportTask, TaskImporter } from '../../src/broker/ingress/import-export.ts';
+import { TaskImporter } from '../../src/broker/ingress/task-importer.ts';
+import { exportTask } from '../../src/broker/queries/backup/task-export.ts';
 import type { CompactionPolicy } from '../../src/broker/owner/log/compactor.ts';
 import { Compactor } from '../../src/broker/owner/log/compactor.ts';
 import { Replayer } from '../../src/broker/owner/log/replay.ts';

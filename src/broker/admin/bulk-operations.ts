@@ -18,7 +18,7 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Broker } from '../broker.ts';
 import { requireFeature } from '../feature-gate.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
-import { TaskImporter } from '../ingress/import-export.ts';
+import { TaskImporter } from '../ingress/task-importer.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../rpc/router.ts';
 import type { BulkOperation } from '../tasks/bulk.ts';

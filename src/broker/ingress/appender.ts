@@ -15,7 +15,7 @@ import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
 import type { StoredTasks } from '../../core/shard/admission.ts';
 import { Admission } from '../../core/shard/admission.ts';
 import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
-import type { ImportedEntry } from './import-export.ts';
+import type { ImportedEntry } from './task-importer.ts';
 import type { Refusals } from './refusals.ts';
 
 /** How long an append is retried while the log is unavailable, in milliseconds. */

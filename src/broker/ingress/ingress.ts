@@ -33,7 +33,7 @@ import type { BatchItem, DuplicateReports } from './batch-ack.ts';
 import { BatchAck } from './batch-ack.ts';
 import { isBacklogLimit } from './backlog-limits.ts';
 import { HeldTasks } from './held-tasks.ts';
-import type { ImportedEntry } from './import-export.ts';
+import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/streams/stream-quota.ts';

@@ -1,6 +1,6 @@
 import { itemOf } from '../../broker/queries/backup/page.ts';
 import { referenceIn } from '../../api/backup/references.ts';
-import { damaged } from '../../broker/ingress/import-export.ts';
+import { damaged } from '../../broker/queries/backup/task-export.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';

@@ -1,6 +1,6 @@
 import { exportPayload } from '../../api/backup/payload-copier.ts';
 import { UploadStore } from '../../broker/payloads/upload-store.ts';
-import { damaged } from '../../broker/ingress/import-export.ts';
+import { damaged } from '../../broker/queries/backup/task-export.ts';
 import type { Log } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts';
 import { PendingTransition } from '../../broker/owner/log/uncommitted.ts';
-import { exportedBytes, exportTask } from '../../broker/ingress/import-export.ts';
+import { exportedBytes, exportTask } from '../../broker/queries/backup/task-export.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import { TREE_MESSAGES_MAILBOX } from '../../core/namespace.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';

@@ -1,4 +1,4 @@
-import { exportTask } from '../../../src/broker/ingress/import-export.ts';
+import { exportTask } from '../../../src/broker/queries/backup/task-export.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind } from '../../../src/core/shard/task-table.ts';

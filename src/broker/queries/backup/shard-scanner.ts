@@ -9,10 +9,10 @@ import { waitFor } from '../../../std/wait-for.ts';
 import type { BackupItem, ImportedTask } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { withoutPayloads } from '../../../wire/native/task-record.ts';
 import type { Broker } from '../../broker.ts';
-import { damaged, exportedBytes, exportTask } from '../../ingress/import-export.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { ShardPosition } from './position.ts';
+import { damaged, exportedBytes, exportTask } from './task-export.ts';
 
 /** Items of a shard, and the position after them. */
 export interface ShardPage {

@@ -1,4 +1,4 @@
-import { TaskImporter } from '../../../../src/broker/ingress/import-export.ts';
+import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { KeyMigration } from '../../../../src/broker/key-migration.ts';
 import { MaintenanceScheduler } from '../../../../src/broker/maintenance-scheduler.ts';
 import { KeyScheduler } from '../../../../src/broker/owner/queues/key-scheduler.ts';

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
-import { TaskImporter } from '../../../../src/broker/ingress/import-export.ts';
+import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';

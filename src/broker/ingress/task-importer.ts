@@ -1,6 +1,6 @@
-import { create, fromBinary } from '@bufbuild/protobuf';
+import { fromBinary } from '@bufbuild/protobuf';
 import { checkRepeat } from '../../core/cron.ts';
-import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import { checkName, deadMailbox, keptMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import {
   bareName,
   checkQualified,
@@ -12,35 +12,28 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import type { StateView } from '../../core/shard/state-view.ts';
 import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
-import type { Done } from '../../std/done.ts';
 import { HubError, invalid, messageOf } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
-import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { ImportedTaskSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { payloadRefIn } from '../../wire/native/payload-ref.ts';
 import { checkEvents } from '../../wire/native/stream-events.ts';
 import { partitionWord, readTaskKeys } from '../../wire/native/task-keys.ts';
 import { checkAddress, MAX_DATE_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
 import { checkContent } from '../../wire/native/write-scan.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
-import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
+import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
-import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
+import { writeFailure } from '../../wire/records/failure-text.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
-import { decodeExtensions, snapshotOf } from '../../wire/records/task-snapshot.ts';
+import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
 import { decodeLedger } from '../../wire/records/tree-ledger.ts';
-import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
-import type { OwnerView } from '../owner/view.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
@@ -51,89 +44,6 @@ export interface ImportedEntry {
   readonly mailbox: string;
   readonly type: string;
   readonly entry: Uint8Array;
-}
-
-/** Where and when a task is exported. */
-export interface ExportSource {
-  /** The generation of the task's log. */
-  readonly generation: string;
-  readonly now: number;
-}
-
-/**
- * Exports the task, dead letter or result in this slot for another cluster, as it is now. `done` may be called
- * synchronously. The error is `corrupt`, with the name of the task, if it is damaged.
- */
-export function exportTask(
-  owner: OwnerView,
-  slot: number,
-  source: ExportSource,
-  done: Done<ImportedTask>,
-): void {
-  const { state } = owner;
-  const { contents } = owner.offload;
-  const task = exportFields(owner, slot, source);
-  const kind = state.tasks.kind[slot] === Kind.result ? 'result' : 'task';
-  const { id } = fieldsOf(state, slot);
-  contents.load(slot, (error, whole) => {
-    if (error)
-      return done(error.code === 'corrupt' ? damaged(kind, id, task.mailbox, error) : error, undefined);
-    task.content = { case: kind, value: entryBody(whole.entry, 0) };
-    if (whole.extensions) task.extensions = whole.extensions;
-    done(undefined, task);
-  });
-}
-
-/**
- * The approximate size of a task with its events, its saved state and its errors. A large payload counts too, so that a
- * batch is copied before the payloads of tasks that end meanwhile are deleted.
- */
-export function exportedBytes(state: StateView, slot: number): number {
-  const { tasks, batches, deadLetters } = state;
-  const body = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
-  const ref = tasks.kind[slot] === Kind.treeMessage ? undefined : payloadRefIn(body);
-  return (
-    state.wholeBytesOf(slot) + Buffer.byteLength(deadLetters.get(slot)?.error ?? '') + Number(ref?.size ?? 0)
-  );
-}
-
-/** The error for a task, a result or a record that can't be exported. */
-export function damaged(what: string, id: string, mailbox: string, cause: HubError): HubError {
-  const namespace = namespaceOf(mailbox);
-  const where = bareName(mailbox) + (namespace === DEFAULT_NAMESPACE ? '' : ` of the namespace ${namespace}`);
-  return new HubError('corrupt', `the ${what} ${id} in ${where} is damaged: ${cause.message}`, { cause });
-}
-
-/** The fields that are always in memory. */
-function exportFields(
-  { state, queues }: OwnerView,
-  slot: number,
-  { generation, now }: ExportSource,
-): ImportedTask {
-  const { tasks, batches, mailboxes } = state;
-  const record = batches.bytes(tasks.batch[slot]!);
-  const offset = tasks.offset[slot]!;
-  const isResult = tasks.kind[slot] === Kind.result;
-  const { flags, attempts, accepted, notBefore, deadline, deadLetter } = snapshotOf(state, slot);
-  // The export requeues a running task, so its retention time starts again. A lost task may lack that time.
-  const isRequeued = queues.leaseTable.isHeld(slot) || (flags & Flag.lost && notBefore === 0);
-  const name = mailboxes.name(tasks.mailbox[slot]!);
-  const failure = readFailure(deadLetter?.error ?? '');
-  return create(ImportedTaskSchema, {
-    mailbox: sourceMailbox(name),
-    resultId: isResult ? `${generation}/${entryHash(record, offset).join('-')}` : '',
-    sessionId: flags & Flag.shared ? '' : originOf(state, slot),
-    attempts,
-    started: queues.leaseTable.delivery(slot) > 0,
-    acceptedAtMs: milliseconds(accepted),
-    notBeforeMs: milliseconds(isRequeued ? now : notBefore),
-    deadlineMs: flags & Flag.deadline ? milliseconds(deadline) : 0n,
-    deadReason: deadLetter?.reason ?? '',
-    deadError: failure.error,
-    deadExecutor: failure.executor,
-    deadStack: failure.stack,
-    deadAtMs: milliseconds(deadLetter?.at ?? 0),
-  });
 }
 
 /** Validates exported tasks and converts them into entries for this cluster's log. */
