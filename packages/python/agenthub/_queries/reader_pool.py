@@ -43,6 +43,7 @@ class Connection:
     channel: grpc.aio.Channel
     calls: set["Call"] = field(default_factory=set)
     takes_calls: bool = True
+    has_read_events: bool = False
 
 
 @dataclass(frozen=True)
@@ -105,6 +106,7 @@ class ReaderPool:
         stub = broker_pb2_grpc.BrokerStub(connection.channel)
         call = Call(connection, stub.ReadEvents(request, metadata=connection.route.metadata))
         connection.calls.add(call)
+        connection.has_read_events |= not request.progress_only
         return call
 
     def end_call(self, call: Call) -> None:
@@ -134,9 +136,12 @@ class ReaderPool:
         return connection.takes_calls and connection.route is self.link.route
 
     def _close_idle(self) -> None:
-        """Keeps one idle connection, for the next stream."""
+        """Keeps one idle connection for the next stream, unless the connection has served only requests.
+
+        An open connection keeps a forked child from reading events, and a mere request must not have that effect.
+        """
         idle = [each for each in self._connections if not each.calls]
-        spare = next(filter(self._is_current, idle), None)
+        spare = next((each for each in idle if each.has_read_events and self._is_current(each)), None)
         for connection in idle:
             if connection is not spare:
                 self._close(connection)

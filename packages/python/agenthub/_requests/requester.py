@@ -15,6 +15,7 @@ from agenthub._base.futures import HubFuture, on_done, running_future
 from agenthub._base.polling import Polled, Poller
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
+from agenthub._queries.progress_readers import ProgressReaders
 from agenthub._queries.wait_warnings import WaitWarnings
 from agenthub._requests.progress import LatestProgress
 from agenthub._requests.publishing import Publisher
@@ -69,7 +70,13 @@ class Requester:
     """The requests of one agent. Its state is guarded by the lock of the session."""
 
     def __init__(
-        self, session: Session, publisher: Publisher, traces: Traces, agent: str, warnings: WaitWarnings
+        self,
+        session: Session,
+        publisher: Publisher,
+        traces: Traces,
+        agent: str,
+        warnings: WaitWarnings,
+        readers: ProgressReaders,
     ) -> None:
         self._session = session
         self._link = session.link
@@ -82,6 +89,7 @@ class Requester:
         # Tasks whose result was polled. It may arrive a second time, by delivery.
         self._kept: deque[Key] = deque(maxlen=MAX_REMEMBERED)
         self._warnings = warnings
+        self._readers = readers
 
     def start(self) -> None:
         """Starts the thread that detects lost results, and warns about waits."""
@@ -171,7 +179,7 @@ class Requester:
         self._cancel_if_abandoned(pending)
         if not pending.awaits_push:
             # The broker pushes progress and the result only to the session that published the id first.
-            self._poller.add(partial(self._poll, pending))
+            self._start_polling(pending)
 
     def _forget(self, pending: Pending, request: Future[Result]) -> None:
         """A request that is done and still listed was cancelled, or its `on_question` has failed."""
@@ -209,11 +217,27 @@ class Requester:
             request.end(outcome)
 
     def _poll(self, pending: Pending) -> Polled:
+        """Looks the task up. If possible, the next lookup follows a wait at the broker instead of a timer."""
         if not pending.requests:
             return Polled.FINISHED
         before = pending.progress.report
-        self._look_up(pending)
+        found = self._look_up(pending)
+        is_unfinished = isinstance(found, broker_pb2.TaskView) and found.state not in FINAL_STATES
+        if is_unfinished and self._wait_at_broker(pending):
+            return Polled.FINISHED
         return Polled.UNCHANGED if pending.progress.report is before else Polled.CHANGED
+
+    def _start_polling(self, pending: Pending) -> None:
+        if pending.requests:
+            self._poller.add(partial(self._poll, pending))
+
+    def _wait_at_broker(self, pending: Pending) -> bool:
+        return self._readers.start(
+            *pending.key,
+            on_progress=partial(self._report, pending, polled=True),
+            is_wanted=lambda: bool(pending.requests),
+            on_end=partial(self._start_polling, pending),
+        )
 
     def _detect_lost_results(self) -> None:
         """Fails requests whose result is lost: a result is delivered only once, and an in-memory broker loses its tasks

@@ -10,6 +10,7 @@ from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
 from agenthub._payloads.upload import Upload
+from agenthub._queries.progress_readers import ProgressReaders
 from agenthub._queries.reader_pool import ReaderPool
 from agenthub._queries.stream import Stream
 from agenthub._queries.wait_warnings import WaitWarnings
@@ -34,8 +35,8 @@ class Sender:
         self.threads = Threads()
         self.publisher = Publisher(session, traces)
         warnings = WaitWarnings(session.link)
-        self.requester = Requester(session, self.publisher, traces, agent, warnings)
         self.readers = ReaderPool(session.link, warnings)
+        self.requester = Requester(session, self.publisher, traces, agent, warnings, ProgressReaders(self.readers))
         self.loop: asyncio.AbstractEventLoop | None = None
         """The event loop of the hub's async handlers, which no wait for a result may block."""
         self._read_replies = read_replies

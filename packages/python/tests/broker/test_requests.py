@@ -75,6 +75,25 @@ def test_a_second_requester_gets_progress_and_the_kept_result(hub, address, mail
     assert seen.empty()
 
 
+def test_a_second_requester_waits_at_the_broker_and_looks_the_task_up_only_twice(hub, other, mailbox, monkeypatch):
+    # Without the search for lost results, which also looks tasks up.
+    monkeypatch.setattr(Requester, "start", lambda _: None)
+    lookups, look_up, seen = [], Requester._look_up, queue.Queue()
+    monkeypatch.setattr(Requester, "_look_up", lambda *arguments: lookups.append(None) or look_up(*arguments))
+
+    def handler(task, job):
+        for percent in 1, 2, 3:
+            job.progress(percent)
+            assert seen.get(timeout=TIMEOUT_S).percent == percent
+
+    hub.publish(mailbox, id="a", keep_result=True, requester="first").result(TIMEOUT_S)
+    request = other.request(mailbox, id="a", keep_result=True, on_progress=seen.put)
+    until(lambda: other._sender.readers._connections)
+    hub.work(mailbox, handler)
+    assert (request.result(TIMEOUT_S).attempts, len(lookups)) == (1, 2)
+    assert other._sender.readers._connections == []
+
+
 def test_requests_that_have_created_their_task_do_not_poll(hub, mailbox):
     polls = []
     hub._sender.requester._poller.add = polls.append

@@ -22,6 +22,7 @@ def test_the_creator_of_a_dead_task_waits_one_more_lookup_for_the_pushed_result(
         None,
         "planner",
         None,
+        None,
     )
     request = OpenRequest()
     pending = Pending(("clerk", "a"), keep_result=True, requests={request: Span()}, awaits_push=True)
