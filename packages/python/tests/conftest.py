@@ -1,4 +1,7 @@
-"""Fixtures for the tests that need a broker. test/integration/sdks/python-sdk.test.ts starts one and runs them."""
+"""Fixtures for the tests that need a broker. test/integration/sdks/python-sdk.test.ts starts one and runs them.
+
+`TEST_BROKER` is the address of the broker, and `TEST_BROKER_DIR` is its data folder.
+"""
 
 import os
 import uuid

@@ -13,10 +13,13 @@ const python = await preparePython();
 const oldest = await preparePython('oldest');
 const { start } = brokers();
 
+/** The broker of `tests/uploads`, whose tests damage its files. */
+const UPLOADS = { data: { log: 'file' }, limits: { taskBytes: '1MiB', payloadBytes: '8MiB' } };
+
 /** Runs parts of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
 async function pytestFailures({ path, env }: Python, ...parts: string[]): Promise<string> {
-  const broker = await start();
-  const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${broker.embedded.grpcPort}` } };
+  const { embedded, dir } = await start(parts.includes('uploads') ? UPLOADS : {});
+  const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${embedded.grpcPort}`, TEST_BROKER_DIR: dir } };
   // A test that hangs ends the run with the stacks of all threads.
   const watchdog = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_timeout=true'];
   const args = [
@@ -32,7 +35,7 @@ async function pytestFailures({ path, env }: Python, ...parts: string[]): Promis
 }
 
 describe('the Python SDK', () => {
-  test.each(['unit', 'broker'])(
+  test.each(['unit', 'broker', 'uploads'])(
     'passes the tests in packages/python/tests/%s',
     async (part) => {
       expect(await pytestFailures(python, part)).toBe('');
@@ -48,8 +51,8 @@ print(google.protobuf.__version__, grpc.__version__)
     const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
     const project = readFileSync('packages/python/pyproject.toml', 'utf8');
     expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
-    const parts = ['broker/test_browse.py', 'broker/test_cards.py', 'broker/test_handlers.py'];
-    expect(await pytestFailures(oldest, ...parts)).toBe('');
+    // test/e2e/python-oldest.test.ts runs all tests.
+    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
   });
 
   test('has the license of the project', () => {
@@ -111,17 +114,5 @@ with Hub("127.0.0.1:${grpcPort}") as hub:
     print(hub.request("type:echo", "hello").result(40).text(), [card.mailbox for card in hub.cards()])
 `);
     expect(stdout).toBe("PERMISSION_DENIED\nhello ['type:echo']\n");
-  });
-
-  test('works and looks up tasks in the namespace that it is given', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub
-
-with Hub("${address}", namespace="team-a") as inside, Hub("${address}") as outside:
-    inside.publish("notebook", id="note").result(timeout=40)
-    print([hub.get_task("notebook", "note").result(timeout=40) is not None for hub in (inside, outside)])
-`);
-    expect(stdout).toBe('[True, False]\n');
   });
 });

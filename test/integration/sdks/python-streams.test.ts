@@ -117,7 +117,7 @@ with Hub("${proxy.address}") as hub:
     },
   );
 
-  test('readers use the CA and the token of their hub', async () => {
+  test('a hub and its readers use the CA and the token that they are given', async () => {
     const { dir } = await start();
     const [certFile, keyFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem')];
     writeFileSync(certFile, CERTIFICATE);

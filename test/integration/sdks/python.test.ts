@@ -1,25 +1,19 @@
-import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { promisify } from 'node:util';
 import { describe, expect, test } from '@jest/globals';
-import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
+import { Admin, connect } from '../../../src/client/index.ts';
 import { brokers } from '../../support/brokers/broker.ts';
-import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
 import { TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { Program } from '../../support/clients/program.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import { until } from '../../support/inbox.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
-
-/** The time limit of tests that download packages or a model. */
-const DOWNLOAD_MS = 300_000;
 
 const python = await preparePython();
 const { start } = brokers();
@@ -31,31 +25,6 @@ describe('the Python SDK', () => {
     expect(output).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
-  test(
-    "the wheel has the broker's version, and runs the example in the README",
-    async () => {
-      const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
-      const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
-      await promisify(execFile)(python.path, build);
-      const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
-      const [wheel = ''] = readdirSync(folder);
-      expect(wheel).toBe(`agenthub_broker_client-${version}-py3-none-any.whl`);
-      expect(readFileSync(join(folder, wheel), 'latin1')).toContain('.dist-info/licenses/LICENSE');
-
-      const address = `localhost:${(await start()).embedded.grpcPort}`;
-      const hub = await connect({ address, agent: 'reader' });
-      await hub.work({ capability: 'summarize' }, (task) => ({ summary: task.text().split('. ')[0] }));
-      const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
-      // Takes precedence over the installed package.
-      const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
-      const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
-      expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
-      await hub.close();
-      rmSync(folder, { recursive: true });
-    },
-    DOWNLOAD_MS,
-  );
-
   test('a worker keeps its tasks across reconnects, publishes once, sees a cancellation, and reports failures', async () => {
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
@@ -64,7 +33,7 @@ describe('the Python SDK', () => {
     const request = (payload: string, onProgress = (): void => {}) =>
       hub.request({ to: 'patient', payload, backoffMs: 1 }, { onProgress });
 
-    expect((await request('take your time', proxy.cut)).text()).toBe('take your time: done');
+    expect((await request('outlast the connection', proxy.cut)).text()).toBe('outlast the connection: done');
     expect((await request('fail once')).attempts).toBe(2);
     await request('publish', proxy.cut);
     const notes: string[] = [];
@@ -83,7 +52,7 @@ describe('the Python SDK', () => {
 
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
     const orders = [
-      'take your time',
+      'outlast the connection',
       'fail once',
       'fail once',
       'publish',
@@ -108,12 +77,12 @@ describe('the Python SDK', () => {
       proxy.shut(false);
     };
     const asked = hub.request(
-      { to: 'patient', payload: 'take your time' },
+      { to: 'patient', payload: 'outlast the connection' },
       { onProgress: () => void sleep() },
     );
     expect(await asked).toMatchObject({ attempts: 1 });
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
-    expect(await worker).toBe('take your time\nend\n');
+    expect(await worker).toBe('outlast the connection\nend\n');
     await hub.close();
     await proxy.close();
   });
@@ -153,55 +122,6 @@ with Hub("${address}", "parent") as hub:
     print(os.waitpid(child, 0)[1])
 `);
     expect(stdout).toBe('0\n');
-  });
-
-  test('publish_batch accepts a batch above the message size limit', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub, task
-
-with Hub("${address}", "reader") as hub:
-    hub.work("reader", lambda task, job: None)
-    pages = [task("notebook", "x" * 10_000) for _ in range(1000)]
-    ack = hub.publish_batch([*pages, task("*")]).result(timeout=20)
-    print([each.index for each in ack.recipients])
-`);
-    expect(stdout).toBe('[1000]\n');
-    const hub = await connect({ address, agent: 'asker' });
-    let pages = 0;
-    for await (const _ of hub.listTasks({ mailbox: 'notebook' })) pages++;
-    expect(pages).toBe(1000);
-    await hub.close();
-  });
-
-  test('a second work() for the same mailbox replaces the handler', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub
-
-with Hub("${address}", "notebook") as hub:
-    hub.work("type:think", lambda task, job: "former", concurrency=1)
-    print(hub.request("type:think").result(timeout=20).text())
-    hub.work("type:think", lambda task, job: "current", concurrency=20)
-    print({hub.request("type:think").result(timeout=20).text() for _ in range(20)})
-`);
-    expect(stdout).toBe("former\n{'current'}\n");
-  });
-
-  test('a schedule runs repeatedly, each time with another id', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import queue
-from agenthub import Hub
-
-ids = queue.Queue()
-with Hub("${address}", "clock") as hub:
-    hub.work("clock", lambda task, job: ids.put(task.id))
-    hub.publish("clock", id="tick", repeat={"cron": "* * * * * *", "time_zone": "Asia/Tokyo"}).result(timeout=20)
-    first, second = ids.get(timeout=20), ids.get(timeout=20)
-    print(first < second, first.startswith("tick@"))
-`);
-    expect(stdout).toBe('True True\n');
   });
 
   test('watch reports task events with and without asyncio, also across a reconnect', async () => {
@@ -283,157 +203,6 @@ with Hub("${address}", durability="synced") as hub:
     ]);
   });
 
-  test('a request without a worker logs a warning', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import logging
-import queue
-from logging.handlers import QueueHandler
-from agenthub import Hub
-
-said = queue.Queue()
-logging.getLogger("agenthub").addHandler(QueueHandler(said))
-with Hub("${address}", "novice") as hub:
-    hub.request("summarize", "a text", id="a")
-    print(said.get(timeout=20).getMessage())
-`);
-    expect(stdout).toBe('a request for task a is waiting, because there is no worker for summarize\n');
-  });
-
-  test('invalid arguments raise at once', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import datetime
-from agenthub import Hub
-
-def attempt(call, *arguments):
-    try:
-        call(*arguments)
-    except Exception as error:
-        print(error)
-
-async def think(task, job):
-    return "thought"
-
-hub = Hub("${address}", "novice")
-attempt(hub.work, "novice", lambda task: task.text())
-attempt(hub.work, "novice", think)
-attempt(hub.publish, "novice", {"since": datetime.timedelta(1)})
-attempt(lambda: hub.request("novice", keep_result=True))
-attempt(lambda: hub.request("novice", repeat={"cron": "0 7 * * *"}))
-attempt(lambda: hub.request("novice", id=17))
-attempt(hub.work, "reply:novice", print)
-hub.results("novice", print)
-attempt(hub.request, "novice")
-attempt(hub.request, "novice")
-hub.close()
-attempt(hub.work, "novice", print)
-`);
-    const taken =
-      'reply:novice already has a reader, perhaps for requests: use another agent for one of them';
-    expect(stdout.trimEnd().split('\n')).toEqual([
-      'a handler is called with a task and a job: too many positional arguments',
-      'an async handler runs on the event loop: call `work` in a coroutine',
-      'payload.since is not JSON-serializable: unsupported type timedelta',
-      'keep_result needs an explicit id, to request the result again',
-      'a task that repeats has many results: publish it with a requester, and read its `results`',
-      expect.stringMatching(/^id=17: /),
-      'reply:novice has no tasks: use `results`',
-      taken,
-      taken,
-      'the session has ended',
-    ]);
-  });
-
-  test('result() raises instead of blocking the event loop of the async handlers', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import asyncio
-from agenthub import Hub
-
-async def think(task, job):
-    return "thought"
-
-async def main():
-    async with Hub("${address}", "thinker") as hub:
-        hub.work("type:think", think)
-        request = hub.request("type:think")
-        try:
-            request.result(timeout=1)
-        except RuntimeError as error:
-            print(error)
-        print((await request).text(), request.result().text())
-
-asyncio.run(main())
-`);
-    expect(stdout).toMatch(/^await the request: .*\nthought thought\n$/);
-  });
-
-  test('closing never blocks the event loop of the async handlers', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import asyncio
-from agenthub import Hub
-
-async def main():
-    begun, left = asyncio.Event(), asyncio.Event()
-
-    async def think(task, job):
-        begun.set()
-        await left.wait()
-        return "thought"
-
-    async with Hub("${address}", "asker") as asker:
-        with Hub("${address}", "thinker") as hub:
-            hub.work("type:think", think)
-            request = asker.request("type:think")
-            await begun.wait()
-            try:
-                hub.wait()
-            except RuntimeError as error:
-                print(error)
-        left.set()
-        print((await asyncio.wait_for(request, 20)).text())
-
-asyncio.run(main())
-`);
-    expect(stdout).toMatch(/^`await hub.wait_closed\(\)`: .*\nthought\n$/);
-  });
-
-  test('a task is requeued without using an attempt if its event loop has ended', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const worker = python.evaluate(`
-import asyncio
-import logging
-import queue
-from logging.handlers import QueueHandler
-from agenthub import Hub
-
-said = queue.Queue()
-logging.getLogger("agenthub").addHandler(QueueHandler(said))
-hub = Hub("${address}", "careless")
-
-async def think(task, job):
-    return "thought"
-
-async def main():
-    hub.work("type:think", think)
-
-asyncio.run(main())
-print("the loop has ended", flush=True)
-print(said.get(timeout=20).getMessage())
-hub.close()
-`);
-    // An earlier task could still run on the loop.
-    await once(worker.child.stdout!, 'data');
-    const hub = await connect({ address, agent: 'asker' });
-    const thought = hub.request({ capability: 'think' });
-    expect((await worker).stdout).toMatch(/^the loop has ended\ncan't work on type:think, /);
-    await hub.work({ capability: 'think' }, () => 'thought');
-    expect(await thought).toMatchObject({ attempts: 1, executor: 'asker' });
-    await hub.close();
-  });
-
   test("oversized results, progress reports and batches don't end the session", async () => {
     const broker = await start({ limits: { taskBytes: '1KiB' }, grpc: { maxMessageBytes: '128KiB' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
@@ -455,32 +224,16 @@ hub.close()
     await hub.close();
   });
 
-  test('a hub trusts the CA that it is given', async () => {
-    const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
-    const [certFile, keyFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem')];
-    writeFileSync(certFile, CERTIFICATE);
-    writeFileSync(keyFile, KEY);
-    const address = `localhost:${(await start({ tls: { certFile, keyFile } })).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import grpc
-from agenthub import Hub
-
-trusted = grpc.ssl_channel_credentials(open("${certFile}", "rb").read())
-with Hub("${address}", tls=trusted) as hub:
-    hub.work("type:shout", lambda task, job: task.text().upper())
-    print(hub.request("type:shout", "hello").result(timeout=20).text())
-`);
-    expect(stdout).toBe('HELLO\n');
-    rmSync(dir, { recursive: true });
-  });
-
   test('a hub reconnects after a silent connection failure', async () => {
     const { grpcPort } = (await start({ session: { heartbeatMs: '500ms' } })).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
     const worker = python.run('test/support/programs/worker.py', proxy.address);
     const stall = (): void => proxy.stall(true);
-    const result = await hub.request({ to: 'patient', payload: 'take your time' }, { onProgress: stall });
+    const result = await hub.request(
+      { to: 'patient', payload: 'outlast the connection' },
+      { onProgress: stall },
+    );
     expect(result).toMatchObject({ attempts: 1 });
 
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
@@ -554,114 +307,6 @@ hub.close()
     expect((await answer).stdout).toBe('succeeded\n');
   });
 
-  test('a request fails if its result was already delivered', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'tool' });
-    await hub.work('tool', () => 'done');
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub
-from agenthub._requests import requester
-
-requester.GRACE_S = 1
-hub = Hub("${address}", "asker")
-print(hub.request("tool", id="order-17").result(timeout=20).payload)
-print(hub.request("tool", id="order-17").exception(timeout=20))
-hub.close()
-`);
-    expect(stdout).toBe(
-      "b'done'\ntask order-17 for tool has ended, and its result was already delivered: choose another id\n",
-    );
-    await hub.close();
-  });
-
-  test('a kept result, including that of a dead letter, can be requested repeatedly with bounded memory', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'tool', logger: false });
-    let done = 0;
-    await hub.work('tool', (task) => {
-      if (task.text() === 'nonsense') throw new PermanentError('no way');
-      return `done ${++done}`;
-    });
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub
-from agenthub._requests import requester
-
-requester.MAX_REMEMBERED = 1
-for _ in range(2):
-    hub = Hub("${address}", "asker")
-    for _ in range(2):
-        print(hub.request("tool", id="order-17", keep_result=True).result(timeout=20).payload)
-        print(hub.request("tool", "nonsense", id="order-18", keep_result=True).exception(timeout=20))
-    print(len(hub._sender.requester._kept), "remembered")
-    hub.close()
-`);
-    expect(stdout).toBe(`${"b'done 1'\nno way\n".repeat(2)}1 remembered\n`.repeat(2));
-    await hub.close();
-  });
-
-  test('many kept results are looked up with a few threads', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import threading
-from agenthub import Hub, task
-from agenthub._requests.requester import Requester
-
-looks = threading.Semaphore(0)
-look_up = Requester._look_up
-Requester._look_up = lambda *arguments: looks.acquire() and look_up(*arguments)
-
-with Hub("${address}", "asker") as hub:
-    hub.publish_batch(task("tool", id=str(number), keep_result=True, requester="first") for number in range(100)).result()
-    requests = [hub.request("tool", id=str(number), keep_result=True) for number in range(100)]
-    while not all(request.accepted for request in requests):
-        pass
-    print(threading.active_count() < 50)
-    looks.release(100_000)
-    hub.work("tool", lambda task, job: task.id)
-    print(sum(int(request.result(timeout=20).text()) for request in requests))
-`);
-    expect(stdout).toBe('True\n4950\n');
-  });
-
-  test('handler threads are reused, and end when they are idle', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import threading
-import time
-from agenthub import Hub
-from agenthub._base import threads
-
-threads.IDLE_S = 0.5
-with Hub("${address}", "tool") as hub:
-    hub.work("tool", lambda task, job: threading.current_thread().name)
-    print(len({hub.request("tool").result(timeout=20).text() for _ in range(100)}) < 20)
-while any("_work" in thread.name for thread in threading.enumerate()):
-    time.sleep(0.1)
-`);
-    expect(stdout).toBe('True\n');
-  });
-
-  test('cancel ends a task whose result is kept', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub, TaskFailedError
-
-with Hub("${address}", "chooser") as hub:
-    begun = hub.request("type:search", id="source-9", keep_result=True)
-    print(hub.cancel("type:search", "source-9").result(timeout=20))
-    for request in begun, hub.request("type:search", id="source-9", keep_result=True):
-        try:
-            request.result(timeout=20)
-        except TaskFailedError as error:
-            print(error)
-    print(hub.cancel("type:search", "source-9").result(timeout=20))
-    print(hub.cancel("type:", "source-9").exception(timeout=20).code)
-`);
-    expect(stdout).toBe(
-      `cancelled\n${'cancelled by chooser\n'.repeat(2)}too_late\nStatusCode.INVALID_ARGUMENT\n`,
-    );
-  });
-
   test('a HubError has the details of the refusal', async () => {
     const { embedded } = await start({
       auth: { tokens: ['a-token-that-is-known'] },
@@ -690,69 +335,6 @@ refused("a-token-that-is-not-known", "tool", "")
       expect.stringMatching(/^UNAUTHENTICATED[|]{3}the token is not known/),
       '',
     ]);
-  });
-
-  test('a handler is not retried when its sub-task has used up its attempts', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker', logger: false });
-    await hub.work('inner', () => {
-      throw new PermanentError('no idea');
-    });
-    const { stdout } = await python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("${address}", "outer")
-hub.work("outer", lambda task, job: hub.request("inner").result(timeout=20).payload)
-error = hub.request("outer").exception(timeout=20)
-print(error.result.attempts, error.result.error)
-hub.close()
-`);
-    expect(stdout).toMatch(/^1 .*no idea\n$/);
-  });
-
-  test('a request gets a result that arrived long before it was made', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    await hub.work('tool', () => 'done');
-    await hub.publish({ id: 'order-17', to: 'tool' });
-    await hub.close();
-    const { stdout } = await python.evaluate(`
-import threading
-from agenthub import Hub
-from agenthub._requests import requester
-
-requester.GRACE_S = 1
-returned = threading.Semaphore(0)
-
-hub = Hub("${address}", "asker")
-settle = hub._session.settle
-hub._session.settle = lambda settlement: settle(settlement) or returned.release()
-hub.request("nobody")
-for _ in range(4):
-    returned.acquire()
-print(hub.request("tool", id="order-17").result(timeout=20).payload)
-hub.close()
-`);
-    expect(stdout).toBe("b'done'\n");
-  });
-
-  test('a slow token function does not cause a heartbeat timeout', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import threading
-import time
-from agenthub import Hub
-
-def token():
-    time.sleep(4)  # longer than between two heartbeats
-    return ""
-
-threading.excepthook = lambda failure: print(failure.thread.name, failure.exc_value)
-hub = Hub("${address}", "patient", token)
-hub.publish("somebody").result(timeout=20)
-hub.close()
-`);
-    expect(stdout).toBe('');
   });
 
   test('a hub retries while a proxy has no backend, and logs that once', async () => {
@@ -798,110 +380,8 @@ print("ended")
     expect(stdout).toBe('ended\n');
   });
 
-  test('close lets running handlers finish', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    const worker = python.run('test/support/programs/worker.py', address);
-    const end = (): unknown => hub.publish({ to: 'patient', payload: 'end', requester: '' });
-    const result = await hub.request({ to: 'patient', payload: 'take your time' }, { onProgress: end });
-    expect(result.attempts).toBe(1);
-    await worker;
-    await hub.close();
-  });
-
-  test('close lets handlers finish that wait for sub-tasks', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    await hub.work('inner', async () => {
-      const isAttached = async (): Promise<boolean> =>
-        (await hub.call(Admin.method.listAgents, {})).agents.some(({ mailbox }) => mailbox === 'outer');
-      while (await isAttached());
-      return 'done';
-    });
-    const worker = python.evaluate(`
-import threading
-from agenthub import Hub
-
-hub = Hub("${address}", "outer")
-
-def delegate(task, job):
-    request = hub.request("inner")
-    threading.Thread(target=hub.close).start()
-    return request.result().text()
-
-hub.work("outer", delegate)
-hub.wait()
-`);
-    const result = await hub.request({ to: 'outer' }, { timeoutMs: 30_000 });
-    expect([result.text(), result.attempts]).toEqual(['done', 1]);
-    await worker;
-    await hub.close();
-  });
-
-  test('the return value of an aborted handler is discarded, and its task is redelivered', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    const worker = python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("${address}", "hasty")
-
-def write(task, job):
-    job.progress(1, "begun")
-    job.aborted.wait()
-    return "half a text"
-
-hub.work("type:write", write)
-while not hub._session.held:
-    pass
-hub.close(grace_s=1)
-`);
-    const text = hub.request({ capability: 'write' });
-    await worker;
-    await hub.work({ capability: 'write' }, () => 'a whole text');
-    expect(await text).toMatchObject({ attempts: 1, executor: 'asker' });
-    expect((await text).text()).toBe('a whole text');
-    await hub.close();
-  });
-
-  test('aborting a handler cancels its requests', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    const [begun, stopped] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-    await hub.work('researcher', (_task, { signal }) => {
-      signal.addEventListener('abort', () => stopped.resolve());
-      begun.resolve();
-      return stopped.promise;
-    });
-    const worker = python.evaluate(`
-import threading
-from concurrent.futures import CancelledError
-from agenthub import Hub
-
-ended = threading.Event()
-
-def write(task, job):
-    try:
-        return hub.request("researcher").result()
-    except CancelledError:
-        ended.set()
-
-with Hub("${address}", "writer") as hub:
-    hub.work("writer", write)
-    ended.wait()
-`);
-    const cancelled = new AbortController();
-    const asked = hub.request({ to: 'writer' }, { signal: cancelled.signal });
-    await begun.promise;
-    cancelled.abort();
-    await expect(asked).rejects.toMatchObject({ code: 'cancelled' });
-    await stopped.promise;
-    await worker;
-    await hub.close();
-  });
-
   test('the session ends if no handler thread can be started, and the task is redelivered', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
+    const address = `127.0.0.1:${(await start({ session: { graceMs: '500ms' } })).embedded.grpcPort}`;
     const worker = python.evaluate(`
 import threading
 from agenthub import Hub
@@ -923,20 +403,6 @@ hub.wait()
     await hub.close();
   });
 
-  test('the session ends with the refusal if its mailbox is denied', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const worker = python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("${address}", "nosy")
-hub.work("dead:planner", print)
-hub.wait()
-`);
-    await expect(worker).rejects.toMatchObject({
-      stderr: expect.stringContaining('dead:planner was refused'),
-    });
-  });
-
   test('a worker waits while a policy denies its mailbox, and then resumes', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
     const allow = (work: string): string =>
@@ -950,7 +416,9 @@ hub.wait()
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.evaluate(`
 from agenthub import Hub
+from agenthub._connection import session
 
+session.DENIED_RETRY_MS = 100
 hub = Hub("${address}", "thinker")
 hub.work("type:think", lambda task, job: "thought")
 hub.wait()
@@ -1075,16 +543,12 @@ hub.wait()
     expect(notes.size).toBe(300);
   });
 
-  test('a handler can extend its time limit, and a hung handler blocks neither other tasks nor the exit', async () => {
+  test('a hung handler does not block the exit', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/programs/worker.py', address);
-    // As many as its concurrency.
-    const hang = { to: 'patient', payload: 'hang', maxRunMs: 1000, maxAttempts: 1 };
-    const hanging = Array.from({ length: 10 }, () => hub.request(hang));
-    for (const { status } of await Promise.allSettled(hanging)) expect(status).toBe('rejected');
-    expect((await hub.request({ to: 'patient', payload: 'take longer', maxRunMs: 3000 })).attempts).toBe(1);
-
+    const hang = { to: 'patient', payload: 'hang', maxRunMs: 500, maxAttempts: 1 };
+    await expect(hub.request(hang)).rejects.toMatchObject({ result: { attempts: 1 } });
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
     expect(await worker).toMatch(/end\n$/);
     await hub.close();
@@ -1098,25 +562,4 @@ hub.wait()
       stderr: expect.stringContaining('UNAVAILABLE'),
     });
   });
-
-  test(
-    'the embedding agent finds an answer that uses other words',
-    async () => {
-      await python.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")');
-      const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));
-      writeFileSync(
-        join(folder, 'cat.txt'),
-        'Our cat sleeps on the sofa most of the day, and hunts at night.',
-      );
-      writeFileSync(
-        join(folder, 'flat.txt'),
-        'The landlord has the stairs swept once a week, at his own expense.',
-      );
-      const args = ['examples/ask.ts', python.path, 'Who pays for the cleaning?', folder];
-      const { stdout } = await promisify(execFile)(process.execPath, args);
-      expect(stdout).toMatch(/Who pays for the cleaning\?\n\nflat\.txt \(0\.\d\d\): The landlord/);
-      rmSync(folder, { recursive: true });
-    },
-    DOWNLOAD_MS,
-  );
 });

@@ -40,6 +40,7 @@ def fail(error):
 
 async def ponder(task, job):
     try:
+        job.progress(1)
         await asyncio.sleep(float(task.payload))
         return f"pondered as {task.type}"
     except asyncio.CancelledError:
@@ -108,8 +109,11 @@ async def ask(hub):
     waiting.cancel()
     pondered = await request("0.01", to="type:ponder")
     print(pondered.executor, pondered.text(), flush=True)
+    endless = request("60", to="type:ponder")
+    while not endless.progress.percent:
+        await asyncio.sleep(0.01)
     try:
-        await asyncio.wait_for(request("60", to="type:ponder"), timeout=1)
+        await asyncio.wait_for(endless, timeout=0.01)
     except TimeoutError:
         print("timeout", flush=True)
 

@@ -13,9 +13,11 @@ told_to_end = threading.Event()
 def handle(received, job):
     order = received.text()
     print(order, flush=True)
+    connection = hub._link.incarnation
     job.progress(1, "begun")
-    if order == "take your time":
-        time.sleep(1.5)
+    if order == "outlast the connection":
+        with hub._link.lock:
+            hub._link.lock.wait_for(lambda: hub._link.incarnation > connection and hub._link.welcomed)
     if order == "fail once" and job.attempt == 1:
         raise KeyError("out of luck")
     if order == "exit once" and job.attempt == 1:
@@ -39,9 +41,6 @@ def handle(received, job):
         print("aborted", flush=True)
     if order == "hang":
         threading.Event().wait()
-    if order == "take longer":
-        job.extend(60)
-        time.sleep(4)
     if order == "publish":
         acks = []
         for number in range(300):
@@ -56,4 +55,4 @@ def handle(received, job):
 
 hub.work("patient", handle)
 told_to_end.wait()
-hub.close(grace_s=3)
+hub.close(grace_s=0.5)

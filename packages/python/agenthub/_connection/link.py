@@ -33,6 +33,9 @@ FATAL_CODES = {
 # The feature level from which a broker has task events, suspension, history and the registry.
 STREAMS_LEVEL = 3
 
+# The interval of heartbeats until a broker has named its own, in seconds.
+FIRST_HEARTBEAT_S = 3.0
+
 # How long a unary call may take, including the wait for a connection, and the pause between its tries, in seconds.
 CALL_S = 30
 CALL_PAUSE_S = 0.25
@@ -78,7 +81,7 @@ class Link:
         self.session_id = ""
         self.incarnation = 0
         """The number of the current connection, from 1."""
-        self.heartbeat_s = 3.0
+        self.heartbeat_s = FIRST_HEARTBEAT_S
         self._last_frame_at = time.monotonic()
         self.limits = session_pb2.Limits()
         self.level, self.version = 0, ""

@@ -43,3 +43,40 @@ def test_an_argument_of_the_wrong_type_is_refused_with_its_name_and_the_expected
     with pytest.raises(TypeError, match=re.escape(message)) as raised:
         call(hub)
     assert isinstance(raised.value, ValueError)
+
+
+async def think(task, job):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("call", "error", "message"),
+    [
+        (
+            lambda hub: hub.work("a", lambda task: None),
+            TypeError,
+            "a handler is called with a task and a job: too many",
+        ),
+        (lambda hub: hub.work("a", think), RuntimeError, "an async handler runs on the event loop: call `work` in a"),
+        (lambda hub: hub.work("reply:a", print), ValueError, "reply:a has no tasks: use `results`"),
+        (lambda hub: hub.publish("a", {"since": timedelta(1)}), TypeError, "payload.since is not JSON-serializable"),
+        (lambda hub: hub.request("a", keep_result=True), ValueError, "keep_result needs an explicit id"),
+        (
+            lambda hub: hub.request("a", repeat={"cron": "0 7 * * *"}),
+            ValueError,
+            "a task that repeats has many results",
+        ),
+        (lambda hub: hub.request("a", id=17), ValueError, "id=17: "),
+        (lambda hub: hub.close() or hub.work("a", print), RuntimeError, "the session has ended"),
+    ],
+)
+def test_a_call_that_can_not_work_raises_at_once(hub, call, error, message):
+    with pytest.raises(error, match=re.escape(message)):
+        call(hub)
+
+
+def test_each_request_is_refused_while_the_results_of_its_agent_have_a_reader(hub):
+    hub.results(hub._agent, print)
+    for _ in range(2):
+        with pytest.raises(ValueError, match="already has a reader, perhaps for requests: use another agent"):
+            hub.request("a")

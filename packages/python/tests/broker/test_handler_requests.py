@@ -123,3 +123,10 @@ def test_a_background_task_can_make_requests_after_the_handler_that_started_it_w
     until(lambda: len(contexts) == 2)
     second.cancel()
     assert contexts[0].run(hub.request, f"{mailbox}-echo", "hello").result(TIMEOUT_S).text() == "hello"
+
+
+def test_a_handler_is_not_retried_after_its_request_has_failed(hub, mailbox):
+    hub.work(f"{mailbox}-inner", lambda task, job: 1 / 0)
+    hub.work(mailbox, lambda task, job: hub.request(f"{mailbox}-inner", max_attempts=1).result())
+    failed = hub.request(mailbox).exception(TIMEOUT_S).result
+    assert (failed.attempts, failed.error) == (1, "agenthub.TaskFailedError: ZeroDivisionError: division by zero")

@@ -1,11 +1,10 @@
 import asyncio
-import contextlib
 import threading
 
 import pytest
 from waiting import TIMEOUT_S
 
-from agenthub import PermanentError, RetryLater, TaskFailedError
+from agenthub import RetryLater
 
 CHUNKS = "text", {"json": [1]}, b"\xff"
 
@@ -84,19 +83,6 @@ def test_a_chunk_that_can_not_be_stored_fails_the_task_permanently(hub, mailbox,
     stream, _ = read_with(lambda task, job: job.emit(chunk), hub, mailbox)
     assert (stream.result.outcome, stream.result.attempts) == ("failed", 1)
     assert error in stream.result.error
-
-
-def test_a_task_fails_if_the_broker_refuses_output_although_the_handler_ignores_the_error(hub, mailbox):
-    def handler(task, job):
-        with contextlib.suppress(PermanentError):
-            for _ in range(16):
-                job.emit(bytes(250_000))
-        return "complete"
-
-    hub.work(mailbox, handler)
-    with pytest.raises(TaskFailedError, match="limits.streamBytes") as raised:
-        hub.request(mailbox).result(TIMEOUT_S)
-    assert raised.value.result.attempts == 1
 
 
 def test_emitting_after_the_handler_has_ended_raises(hub, mailbox):

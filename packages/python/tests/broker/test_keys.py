@@ -1,10 +1,12 @@
+"""What the SDK adds to keys. test/conformance/keys checks how the broker orders the tasks."""
+
 import asyncio
 import queue
 import threading
 
 import grpc
 import pytest
-from waiting import TIMEOUT_S, round_trip, state_of, until
+from waiting import TIMEOUT_S, round_trip, until
 
 from agenthub import HubError, TaskFailedError, task
 from agenthub._connection.send_queue import FRAME_BYTES
@@ -47,38 +49,6 @@ def cancellation_of(request):
 def assert_rejected(error):
     assert isinstance(error, HubError)
     assert (error.code, error.field) == (grpc.StatusCode.ALREADY_EXISTS, "task.serial_key")
-
-
-def order_of_delivery(hub, mailbox, count):
-    delivered = []
-    hub.work(mailbox, lambda task, job: delivered.append(task.text()), concurrency=1)
-    until(lambda: len(delivered) == count)
-    return "".join(delivered)
-
-
-def test_the_turns_of_a_conversation_run_in_order_on_two_workers_while_another_goes_on(hub, other, mailbox, turns):
-    hub.work(mailbox, turns, concurrency=1)
-    other.work(mailbox, turns, concurrency=1)
-    requests = [hub.request(mailbox, text, id=text, serial_key="ann") for text in ("block", "second", "third")]
-    turns.blocked.get(timeout=TIMEOUT_S)
-    until_waiting_for_key(hub, mailbox, "third")
-    hub.request(mailbox, "bob", serial_key="bob").result(TIMEOUT_S)
-    turns.proceed.set()
-    for request in requests:
-        request.result(TIMEOUT_S)
-    assert turns.events == ["+block", "+bob", "-bob", "-block", "+second", "-second", "+third", "-third"]
-
-
-def test_replace_cancels_the_waiting_task_and_waits_for_the_running_one(hub, mailbox, turns):
-    hub.work(mailbox, turns)
-    running = hub.request(mailbox, "block", serial_key="ann")
-    turns.blocked.get(timeout=TIMEOUT_S)
-    draft = hub.request(mailbox, "draft", serial_key="ann", if_busy="queue")
-    final = hub.request(mailbox, "final", id="final", serial_key="ann", if_busy="replace")
-    assert cancellation_of(draft) == "replaced by task final"
-    turns.proceed.set()
-    assert [each.result(TIMEOUT_S).outcome for each in (running, final)] == ["succeeded", "succeeded"]
-    assert turns.events == ["+block", "-block", "+final", "-final"]
 
 
 @pytest.fixture
@@ -163,36 +133,11 @@ def test_the_id_of_a_rejected_async_request_can_be_used_when_the_key_is_free(hub
     assert asyncio.run(asyncio.wait_for(main(), TIMEOUT_S)).text() == "accepted"
 
 
-def test_a_repeated_publish_is_a_duplicate_and_is_not_rejected_for_its_own_key(hub, mailbox):
-    acks = [hub.publish(mailbox, id="a", serial_key="ann", if_busy="reject").result(TIMEOUT_S) for _ in range(2)]
-    assert [ack.duplicate for ack in acks] == [False, True]
-
-
 def test_a_rejected_task_does_not_affect_the_others_of_its_batch(hub, mailbox):
     keys = {"first": "ann", "second": "ann", "third": "bob"}
     batch = [task(mailbox, id=name, serial_key=key, if_busy="reject") for name, key in keys.items()]
     assert_rejected(hub.publish_batch(batch).exception(TIMEOUT_S))
     assert sorted(each.id for each in hub.list_tasks(mailbox)) == ["first", "third"]
-
-
-def test_the_only_task_of_a_customer_does_not_wait_for_the_backlog_of_another(hub, mailbox):
-    hub.publish_batch([task(mailbox, "a", fairness_key="acme")] * 200).result(TIMEOUT_S)
-    hub.publish(mailbox, "b", id="last", fairness_key="bob").result(TIMEOUT_S)
-    until(lambda: state_of(hub, mailbox, "last"))
-    assert order_of_delivery(hub, mailbox, 201).index("b") == 1
-
-
-def test_a_fairness_key_gets_as_many_deliveries_per_turn_as_its_weight(hub, mailbox):
-    heavy, light = task(mailbox, "a", fairness_key="acme", fairness_weight=3), task(mailbox, "b", fairness_key="bob")
-    hub.publish_batch([heavy] * 6 + [light] * 3).result(TIMEOUT_S)
-    assert order_of_delivery(hub, mailbox, 9) == "aaabaaabb"
-
-
-def test_tasks_with_an_affinity_key_go_to_the_worker_that_had_it_last(hub, mailbox):
-    for agent in "one", "two":
-        hub.work(mailbox, lambda task, job: None, agent=agent)
-    until(lambda: sum(each.mailbox == mailbox for each in hub.list_agents()) == 2)
-    assert len({hub.request(mailbox, affinity_key="ann").result(TIMEOUT_S).executor for _ in range(10)}) == 1
 
 
 @pytest.mark.parametrize("schedule", [{}, {"repeat": {"cron": "* * * * * *"}}], ids=["task", "schedule"])

@@ -1,10 +1,13 @@
+import queue
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
-from waiting import TIMEOUT_S
+from waiting import TIMEOUT_S, round_trip
 
-from agenthub import task
+from agenthub import Hub, task
+from agenthub._connection import link
 from agenthub._connection.send_queue import FRAME_BYTES
 from agenthub.v1 import session_pb2
 
@@ -29,3 +32,43 @@ def test_tasks_that_child_processes_publish_without_waiting_arrive(hub, address,
     published = run.stdout.splitlines()
     assert len(published) == 8
     assert sorted(each.id for each in hub.list_tasks(mailbox)) == sorted(published)
+
+
+def test_a_batch_may_be_larger_than_a_frame(hub, mailbox):
+    hub.work(hub._agent, lambda task, job: None)
+    round_trip(hub)
+    size = 500_000
+    count = hub._link.limits.frame_bytes // size + 1
+    ack = hub.publish_batch([*[task(mailbox, bytes(size))] * count, task("*")]).result(TIMEOUT_S)
+    assert [each.index for each in ack.recipients] == [count]
+    assert len(list(hub.list_tasks(mailbox))) == count
+
+
+def test_each_run_of_a_schedule_has_its_own_id(hub, mailbox):
+    ids = queue.Queue()
+    hub.work(mailbox, lambda task, job: ids.put(task.id))
+    hub.publish(mailbox, id="tick", repeat={"cron": "* * * * * *", "time_zone": "Asia/Tokyo"}).result(TIMEOUT_S)
+    first, second = ids.get(timeout=TIMEOUT_S), ids.get(timeout=TIMEOUT_S)
+    hub.cancel(mailbox, "tick").result(TIMEOUT_S)
+    assert first.startswith("tick@") and first < second
+
+
+def test_heartbeats_before_the_first_connection_do_no_harm(address, mailbox, monkeypatch):
+    checks, check_broker = threading.Semaphore(0), link.Link.check_broker
+    monkeypatch.setattr(link, "FIRST_HEARTBEAT_S", 0.01)
+
+    def counted(self, **options):
+        check_broker(self, **options)
+        checks.release()
+
+    def slow_token():
+        # More heartbeats than a silent broker may miss. The connection attempt itself gets the usual time.
+        assert all(checks.acquire(timeout=TIMEOUT_S) for _ in range(5))
+        created.get(timeout=TIMEOUT_S)._link.heartbeat_s = 3
+        return ""
+
+    created = queue.Queue()
+    monkeypatch.setattr(link.Link, "check_broker", counted)
+    with Hub(address, token=slow_token) as hub:
+        created.put(hub)
+        assert hub.publish(mailbox).result(TIMEOUT_S).duplicate is False

@@ -190,11 +190,6 @@ def test_an_async_callback_is_cancelled_when_its_task_ends(hub, mailbox):
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
 
 
-def test_a_request_with_a_callback_gets_the_result_of_a_task_that_asks_nothing(hub, mailbox):
-    hub.work(mailbox, lambda task, job: "done")
-    assert hub.request(mailbox, on_question=print).result(TIMEOUT_S).text() == "done"
-
-
 def test_an_input_that_the_handler_can_not_parse_fails_the_task_permanently(hub, mailbox):
     hub.work(mailbox, interview)
     with pytest.raises(TaskFailedError, match="JSONDecodeError") as raised:

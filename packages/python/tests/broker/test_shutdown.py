@@ -78,3 +78,21 @@ def test_a_closing_hub_requeues_only_the_failures_that_it_may_have_caused(hub, o
     proceed.set()
     until(lambda: state_of(hub, mailbox, "a") != "running")
     assert state_of(hub, mailbox, "a") == state
+
+
+def test_close_lets_a_handler_finish_that_waits_for_a_request(hub, other, mailbox):
+    _, proceed = start_task(hub, other, mailbox, lambda job: other.request(f"{mailbox}-inner").result().text())
+    proceed.set()
+    until(lambda: list(hub.list_tasks(f"{mailbox}-inner")))
+    begin_close(other, None)
+    hub.work(f"{mailbox}-inner", lambda task, job: "done")
+    result = hub.request(mailbox, id="a", keep_result=True).result(TIMEOUT_S)
+    assert (result.text(), result.attempts) == ("done", 1)
+
+
+def test_what_a_handler_returns_after_close_has_aborted_it_is_discarded(hub, other, mailbox):
+    start_task(hub, other, mailbox, lambda job: "half a text")
+    other.close(grace_s=0.01)
+    hub.work(mailbox, lambda task, job: "a whole text")
+    result = hub.request(mailbox, id="a", keep_result=True).result(TIMEOUT_S)
+    assert (result.text(), result.attempts) == ("a whole text", 1)

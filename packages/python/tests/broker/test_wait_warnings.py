@@ -33,3 +33,8 @@ def test_a_stream_without_a_worker_is_logged(hub, mailbox, caplog):
     until(lambda: f"a stream for task chat is waiting, because there is no worker for {mailbox}" in caplog.text)
     hub.cancel(mailbox, "chat")
     reading.result(TIMEOUT_S)
+
+
+def test_a_request_without_a_worker_is_logged(eager, mailbox, caplog):
+    eager.request(mailbox, id="a")
+    until(lambda: f"a request for task a is waiting, because there is no worker for {mailbox}" in caplog.messages)

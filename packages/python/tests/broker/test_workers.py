@@ -5,7 +5,8 @@ import threading
 import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
-from agenthub import PermanentError, RetryLater, TaskFailedError
+from agenthub import HubError, PermanentError, RetryLater, TaskFailedError
+from agenthub._base import threads
 from agenthub._connection.send_queue import Item
 from agenthub._workers import worker
 from agenthub.v1.session_pb2 import Settlement
@@ -199,3 +200,44 @@ def test_a_progress_report_that_can_not_be_encoded_is_logged_and_does_not_fail_t
     hub.work(mailbox, writer)
     assert hub.request(mailbox, max_attempts=1).result(TIMEOUT_S).text() == "done"
     assert "a progress report is not sent" in caplog.text
+
+
+def test_a_second_call_of_work_replaces_the_handler(hub, mailbox):
+    hub.work(mailbox, lambda task, job: "former", concurrency=1)
+    assert hub.request(mailbox).result(TIMEOUT_S).text() == "former"
+    hub.work(mailbox, lambda task, job: "current", concurrency=20)
+    assert {request.result(TIMEOUT_S).text() for request in [hub.request(mailbox) for _ in range(20)]} == {"current"}
+
+
+def test_handler_threads_are_reused_and_end_when_they_are_idle(hub, mailbox, monkeypatch):
+    monkeypatch.setattr(threads, "IDLE_S", 0.5)
+    used = set()
+    hub.work(mailbox, lambda task, job: used.add(threading.current_thread()))
+    for _ in range(30):
+        hub.request(mailbox).result(TIMEOUT_S)
+    assert len(used) < 15
+    until(lambda: not any(thread.is_alive() for thread in used))
+
+
+def test_a_handler_can_extend_its_time_limit(hub, mailbox):
+    extended, proceed = threading.Event(), threading.Event()
+
+    def handler(task, job):
+        if task.id == "extended":
+            job.extend(60)
+            extended.set()
+        proceed.wait(TIMEOUT_S)
+
+    hub.work(mailbox, handler)
+    request = hub.request(mailbox, id="extended", max_run_s=1, max_attempts=1)
+    assert extended.wait(TIMEOUT_S)
+    # A task that starts later with the same limit shows that the limit has passed.
+    assert isinstance(hub.request(mailbox, max_run_s=1, max_attempts=1).exception(TIMEOUT_S), TaskFailedError)
+    proceed.set()
+    assert request.result(TIMEOUT_S).attempts == 1
+
+
+def test_a_refused_mailbox_ends_the_session_with_the_refusal(hub):
+    hub.work("dead:planner", print)
+    with pytest.raises(HubError, match="dead:planner was refused"):
+        hub.wait()

@@ -1,10 +1,10 @@
-"""Uploads and downloads, with a broker whose files the tests can damage."""
+"""Uploads and downloads, with a broker whose limits are 1 MiB for a task and 8 MiB for an upload."""
 
 import asyncio
 import io
 import itertools
+import os
 import random
-import subprocess
 import threading
 import time
 from pathlib import Path
@@ -19,22 +19,6 @@ from agenthub._connection import transfers
 ROOT = Path(__file__).parents[4]
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(MIB + 7)
-
-
-@pytest.fixture(scope="module")
-def data_dir(tmp_path_factory):
-    return tmp_path_factory.mktemp("broker")
-
-
-@pytest.fixture(scope="module")
-def address(data_dir):
-    flags = ["--port=0", "--http-port=0", "--log-level=error", f"--data-dir={data_dir}"]
-    limits = ["--limits-task-bytes=1MiB", "--limits-payload-bytes=8MiB"]
-    # The end of its input kills the broker, also if this process dies.
-    guard = ["sh", "-c", '"$0" "$@" & exec >&-; read -r _; kill -9 $!; wait']
-    command = [*guard, "node_modules/.bin/node", "src/cli/main.ts", "serve", *flags, *limits]
-    with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as broker:
-        yield next(line.split()[1] for line in broker.stdout if line.split()[:1] == ["gRPC"])
 
 
 def echo(task, job):
@@ -252,7 +236,8 @@ def test_a_broker_without_uploads_is_named_as_the_cause(hub, mailbox):
         hub.publish(mailbox, Upload(DATA)).result(TIMEOUT_S)
 
 
-def test_a_damaged_file_fails_its_task_permanently(hub, mailbox, data_dir):
+def test_a_damaged_file_fails_its_task_permanently(hub, mailbox):
+    data_dir = Path(os.environ["TEST_BROKER_DIR"])
     before = set(data_dir.rglob("uploads/*"))
     request = hub.request(mailbox, Upload(DATA))
     [blob] = set(data_dir.rglob("uploads/*")) - before
