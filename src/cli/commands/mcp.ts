@@ -47,9 +47,9 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
     else fail(error);
   });
   const { mcpServer } = await import('../../frontend/mcp/tools.ts');
-  const { SessionTaskRunner } = await import('../../frontend/mcp/session-task-runner.ts');
-  const { listCardTools } = await import('../../frontend/mcp/card-tools.ts');
-  const { ToolWatch } = await import('../../frontend/mcp/tool-watch.ts');
+  const { SessionTaskRunner } = await import('../../frontend/mcp/tasks/session-task-runner.ts');
+  const { listCardTools } = await import('../../frontend/mcp/cards/card-tools.ts');
+  const { ToolWatch } = await import('../../frontend/mcp/cards/tool-watch.ts');
   const { StdioTransport } = await import('../../frontend/mcp/stdio-transport.ts');
   const { serveStdio } = await import('@modelcontextprotocol/server/stdio');
   const transport = new StdioTransport(terminal.stdin, terminal.stdout);

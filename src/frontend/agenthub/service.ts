@@ -11,17 +11,17 @@ import { MessageValidator } from '../../wire/codec/validator.ts';
 import { empty, invalid } from '../../wire/eventbus/request.ts';
 import * as pb from '../../wire/gen/compat/agenthub_pb.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
-import { cancelTask } from './cancel-task.ts';
+import { cancelTask } from './tasks/cancel-task.ts';
 import { brokerCard, registerAgent } from './cards.ts';
 import type { CallContext } from './context.ts';
-import { EventStream } from './event-stream.ts';
+import { EventStream } from './streams/event-stream.ts';
 import { checkAddress } from './names.ts';
-import { publishMessage } from './publish-message.ts';
-import { publishUpdate } from './publish-update.ts';
-import { subscribeToAgentEvents, subscribeToMessages } from './subscriptions.ts';
-import { listTasks } from './task-list.ts';
-import { findTask } from './task-reader.ts';
-import { TaskStream } from './task-stream.ts';
+import { publishMessage } from './publishing/publish-message.ts';
+import { publishUpdate } from './publishing/publish-update.ts';
+import { subscribeToAgentEvents, subscribeToMessages } from './streams/subscriptions.ts';
+import { listTasks } from './tasks/task-list.ts';
+import { findTask } from './tasks/task-reader.ts';
+import { TaskStream } from './streams/task-stream.ts';
 
 /** The methods whose events and responses are written as bytes. */
 const RAW = [

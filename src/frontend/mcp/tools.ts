@@ -7,15 +7,15 @@ import { HubError } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
 import { UNFINISHED_NAMES } from '../../wire/native/task-state.ts';
 import type { BrokerClient } from './broker-client.ts';
-import type { CardTool, ToolTask } from './card-tool.ts';
-import { TASK } from './card-tool.ts';
-import { text } from './content.ts';
-import { agentLines, explainDenial, MAX_TASKS, taskLines } from './listings.ts';
-import { notOpen } from './task-runner.ts';
-import { toolSetter } from './tool-set.ts';
-import type { ToolWatch } from './tool-watch.ts';
-import type { WaitOptions } from './waiting.ts';
-import { waitForReply } from './waiting.ts';
+import type { CardTool, ToolTask } from './cards/card-tool.ts';
+import { TASK } from './cards/card-tool.ts';
+import { text } from './replies/content.ts';
+import { agentLines, explainDenial, MAX_TASKS, taskLines } from './replies/listings.ts';
+import { notOpen } from './tasks/task-runner.ts';
+import { toolSetter } from './cards/tool-set.ts';
+import type { ToolWatch } from './cards/tool-watch.ts';
+import type { WaitOptions } from './tasks/waiting.ts';
+import { waitForReply } from './tasks/waiting.ts';
 
 const AGENT = z
   .string()

@@ -23,7 +23,7 @@ import { textContent } from '../../support/clients/event-text.ts';
 import { Client as McpClient, InMemoryTransport } from '@modelcontextprotocol/client';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { SessionTaskRunner } from '../../../src/frontend/mcp/session-task-runner.ts';
+import { SessionTaskRunner } from '../../../src/frontend/mcp/tasks/session-task-runner.ts';
 import { mcpServer } from '../../../src/frontend/mcp/tools.ts';
 import { systemClock } from '../../../src/std/system.ts';
 import { Payloads } from '../../../src/wire/gen/agenthub/v1/payload_pb.ts';

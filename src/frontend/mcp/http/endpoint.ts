@@ -13,11 +13,11 @@ import { acceptsEventStream } from '../../../transport/http/api/event-stream.ts'
 import type { Exchange, ExchangeHandler } from '../../../transport/http/api/exchange.ts';
 import { callInfoOf } from '../../../transport/http/api/exchange.ts';
 import { setAdviceHeaders, statusOf } from '../../../transport/http/api/problem.ts';
-import type { CardTool } from '../card-tool.ts';
-import { listCardTools } from '../card-tools.ts';
+import type { CardTool } from '../cards/card-tool.ts';
+import { listCardTools } from '../cards/card-tools.ts';
 import { parseMessage } from '../message.ts';
-import { TaskRunner } from '../task-runner.ts';
-import { TOOL_PREFIX } from '../tool-name.ts';
+import { TaskRunner } from '../tasks/task-runner.ts';
+import { TOOL_PREFIX } from '../cards/tool-name.ts';
 import { mcpServer } from '../tools.ts';
 import { ApiBroker } from './api-broker.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import { mcpServer } from '../../../../src/frontend/mcp/tools.ts';
-import { SessionTaskRunner } from '../../../../src/frontend/mcp/session-task-runner.ts';
+import { SessionTaskRunner } from '../../../../src/frontend/mcp/tasks/session-task-runner.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 

@@ -1,0 +1,83 @@
+/** What a tool tells the model about a task that has ended, or has asked a question. */
+import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server';
+import { TaskFailedError } from '../../../client/failures.ts';
+import type { StreamEvent, TaskResult } from '../../../client/index.ts';
+import { toHubError } from '../../../std/errors.ts';
+import type { BrokerClient } from '../broker-client.ts';
+import type { PageRequest } from './content.ts';
+import { blocksOfParts, blocksOfUpload, text } from './content.ts';
+import { textPart } from './parts.ts';
+import { outputBefore, wholeOutput } from './task-output.ts';
+import type { Question } from '../tasks/task-runner.ts';
+
+/** The broker fails a task whose result is too large to keep, and sends the result with this error. */
+const TOO_LARGE_TO_KEEP = /^its result has \d+ bytes, and at most \d+ can be kept/;
+
+/** How a reply reads the output of its task. */
+export interface OutputSource {
+  readonly broker: BrokerClient;
+  readonly signal: AbortSignal;
+}
+
+/** The answer of a task: its result or, if that is empty, its streamed output. A failed task is an error. */
+export async function answerReply(
+  result: TaskResult,
+  offset: number,
+  source: OutputSource,
+): Promise<CallToolResult> {
+  const { taskId: id, mailbox, outcome, error, size } = result;
+  const page = { id, mailbox, offset };
+  if (outcome === 'succeeded' && size === 0) return { content: await streamedAnswer(page, source) };
+  const content = result.uploaded ? await blocksOfUpload(result, page) : blocksOfParts([result], page);
+  if (outcome === 'succeeded' || outcome === 'delivered' || (TOO_LARGE_TO_KEEP.test(error) && size > 0))
+    return { content };
+  const failure = text(new TaskFailedError(result).message).content;
+  return { content: size === 0 ? failure : [...failure, ...content], isError: true };
+}
+
+/** The question of a task, the output that has led to it, and how to answer. */
+export async function questionReply(
+  question: Question,
+  offset: number,
+  source: OutputSource,
+): Promise<CallToolResult> {
+  const { id, mailbox, number, content } = question;
+  if (content === undefined)
+    return text(`Task ${id} waits for the answer to a question that you may not read.`);
+  const page = { id, mailbox, offset };
+  const output = await outputBefore(number, eventsOf(page, source));
+  const call = JSON.stringify({ task_id: id, question: number });
+  const advice = `To continue the task, call answer_question with ${call} and your answer. Ask the user if you don't know it.`;
+  // The question is first, so that long output can't push it off the page.
+  const parts =
+    output.length === 0 ? [content] : [content, textPart('[Output before the question:]'), ...output];
+  const asked = parts.filter(({ payload }) => payload.length > 0);
+  return {
+    content: [
+      ...text(`Task ${id} waits for the answer to a question:`).content,
+      ...blocksOfParts(asked, page),
+      ...text(advice).content,
+    ],
+  };
+}
+
+async function streamedAnswer(page: PageRequest, source: OutputSource): Promise<ContentBlock[]> {
+  const output = await wholeOutput(eventsOf(page, source)).catch((error: unknown) => {
+    const { code } = toHubError(error);
+    // A broker of release 0.1.0 has no streams.
+    if (code === 'precondition') return [];
+    if (code === 'not_found') return undefined;
+    throw error;
+  });
+  if (output !== undefined) return output.length === 0 ? text('').content : blocksOfParts(output, page);
+  return text(
+    `Task ${page.id} has succeeded without a result. If it has streamed output, that is not stored.`,
+  ).content;
+}
+
+function eventsOf(
+  { id, mailbox }: PageRequest,
+  { broker, signal }: OutputSource,
+): AsyncIterable<StreamEvent> {
+  return broker.events({ id, mailbox }, { signal });
+}

@@ -1,0 +1,15 @@
+import { systemRandom } from '../../../std/system.ts';
+import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
+
+/** A random id, followed by the mailbox in hexadecimal if that fits. So any server finds the task by the id alone. */
+export function newTaskId(mailbox: string): string {
+  const random = systemRandom.token(8);
+  const id = `${random}_${Buffer.from(mailbox).toString('hex')}`;
+  return id.length <= MAX_ID_BYTES ? id : random;
+}
+
+/** The mailbox in an id from {@link newTaskId}; undefined if the id has none. */
+export function mailboxIn(id: string): string | undefined {
+  const hex = /^[\da-f]{16}_((?:[\da-f]{2})+)$/.exec(id)?.[1];
+  return hex === undefined ? undefined : Buffer.from(hex, 'hex').toString();
+}
