@@ -1,6 +1,7 @@
+import { isTemporary } from '../../client/failures.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
-import { HubError, retryable, toHubError } from '../../std/errors.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
 import type { Screen } from '../../std/terminal.ts';
 import type { Refusal } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
@@ -82,9 +83,4 @@ export class Retries {
 /** The error after a signal. */
 export function interruptedError(): HubError {
   return new HubError('cancelled', 'interrupted; run the same command again to continue');
-}
-
-/** Without a retry delay, `exhausted` means that the item will never fit. */
-function isTemporary(error: HubError): boolean {
-  return retryable(error) && (error.code !== 'exhausted' || error.retryAfterMs !== undefined);
 }
