@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { configSchema } from '../src/config/schema.ts';
 import { startServer } from '../src/server/server.ts';
 import { silent } from '../src/std/logger.ts';
-import { OPTION_LIST } from '../src/wire/native/task-options.ts';
+import { OPTION_LIST } from '../src/wire/native/tasks/task-options.ts';
 
 /** It is installed with the linters, because it needs their older TypeScript. */
 const GENERATOR = join(import.meta.dirname, 'lint/node_modules/.bin/openapi-typescript');

@@ -17,7 +17,7 @@ import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelTaskResponseSchema, ReadEventsRequestSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { EventPage } from '../wire/native/event-page.ts';
+import type { EventPage } from '../wire/native/streams/event-page.ts';
 import type { AdminServices } from './admin.ts';
 import { AdminClient } from './admin.ts';
 import { CallerAccess } from './caller-access.ts';

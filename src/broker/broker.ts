@@ -18,7 +18,7 @@ import { idKey } from '../std/hash/id-hash.ts';
 import type { Logger } from '../std/logger.ts';
 import { TextCache } from '../wire/codec/text-cache.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { taskHash } from '../wire/native/task-scan.ts';
+import { taskHash } from '../wire/native/tasks/task-scan.ts';
 import type { MailboxLimits } from './ingress/capacity.ts';
 import { CapacityTracker } from './ingress/capacity.ts';
 import { Ingress } from './ingress/ingress.ts';

@@ -10,7 +10,7 @@ import { connectivityState, Metadata } from '@grpc/grpc-js';
 import type { TlsOptions } from '../client/connection/dial.ts';
 import { callOnce, dial } from '../client/connection/dial.ts';
 import type { UnaryMethod } from '../client/connection/link.ts';
-import { READS_PAYLOAD_REFS } from '../wire/native/payload-ref.ts';
+import { READS_PAYLOAD_REFS } from '../wire/native/tasks/payload-ref.ts';
 import { unreachable } from '../client/connection/unreachable.ts';
 import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';

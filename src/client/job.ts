@@ -1,7 +1,7 @@
 import { HubError } from '../std/errors.ts';
 import type { Timer } from '../std/clock.ts';
 import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { Suspension } from '../wire/native/client-batch.ts';
+import type { Suspension } from '../wire/native/frames/client-batch.ts';
 import { Content, Input } from './values/content.ts';
 import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';

@@ -4,14 +4,14 @@ import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { ReadTaskFields, TaskFields } from '../wire/native/task.ts';
+import type { ReadTaskFields, TaskFields } from '../wire/native/tasks/task.ts';
 import {
   BUSY_POLICIES,
   PRIORITIES,
   TASK_OPTIONS,
   unmetPrerequisite,
   unsupportedOption,
-} from '../wire/native/task-options.ts';
+} from '../wire/native/tasks/task-options.ts';
 import {
   checkHeaders,
   checkOptionNames,

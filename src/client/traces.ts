@@ -1,15 +1,15 @@
 import type * as OpenTelemetryApi from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
 import { messageOf } from '../std/errors.ts';
-import type { TaskOutput } from '../wire/native/client-batch.ts';
-import type { TraceContext } from '../wire/native/trace-context.ts';
+import type { TaskOutput } from '../wire/native/frames/client-batch.ts';
+import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
 import {
   SpanNames,
   traceContextOf,
   traceHeaders,
   TRACEPARENT,
   TRACESTATE,
-} from '../wire/native/trace-context.ts';
+} from '../wire/native/tasks/trace-context.ts';
 import type { OutgoingTask, ReceivedTask, TaskResult } from './messages.ts';
 
 /** The `@opentelemetry/api` module that the program has installed. */

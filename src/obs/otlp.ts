@@ -21,7 +21,7 @@ import {
 import { withHttpScheme, redactUrl } from '../std/redact-url.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
-import type { TraceContext } from '../wire/native/trace-context.ts';
+import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
 import type { Sampling, TracingSettings } from './otel-environment.ts';
 import type { Span, Spans, SpanStart } from './spans.ts';
 

@@ -1,4 +1,4 @@
-import type { TraceContext } from '../wire/native/trace-context.ts';
+import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
 
 /** Kinds of spans, as in OpenTelemetry. */
 export type SpanKind = 'internal' | 'server' | 'producer';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { fromBinary } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { Client, credentials } from '@grpc/grpc-js';
-import { encodeFrame } from '../../src/wire/native/client-frame.ts';
+import { encodeFrame } from '../../src/wire/native/frames/client-frame.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ServerFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { serviceDefinition } from '../../src/wire/native/service.ts';

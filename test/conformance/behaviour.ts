@@ -19,7 +19,7 @@ import {
 } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { leaseHashOf } from '../../src/wire/native/lease.ts';
+import { leaseHashOf } from '../../src/wire/native/frames/lease.ts';
 import { Agent } from '../support/clients/agent.ts';
 import type { Settings, TestBroker } from '../support/brokers/broker.ts';
 import { until } from '../support/inbox.ts';

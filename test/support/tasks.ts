@@ -1,10 +1,10 @@
 import { idKey } from '../../src/std/hash/id-hash.ts';
 import { Kind } from '../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../src/wire/codec/bytes.ts';
-import { Ranges } from '../../src/wire/native/client-frame.ts';
+import { Ranges } from '../../src/wire/native/frames/client-frame.ts';
 import { encodeEntry, sessionWords } from '../../src/wire/records/entry.ts';
-import { TaskScan } from '../../src/wire/native/task-scan.ts';
-import { type TaskFields, writeTask } from '../../src/wire/native/task.ts';
+import { TaskScan } from '../../src/wire/native/tasks/task-scan.ts';
+import { type TaskFields, writeTask } from '../../src/wire/native/tasks/task.ts';
 import { TasksRecordWriter } from '../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
 

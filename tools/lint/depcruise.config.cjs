@@ -12,7 +12,7 @@ const ALLOWED = {
   obs: [
     'std',
     'wire/documents/capacity.ts',
-    'wire/native/trace-context.ts',
+    'wire/native/tasks/trace-context.ts',
     'wire/native/status.ts',
     'wire/gen',
   ],

@@ -1,7 +1,7 @@
 import type { BackupItem } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { payloadRefIn } from '../../wire/native/payload-ref.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
+import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 
 /** The large payload that a cluster keeps for an item, and the serialized task or result that refers to it. */
 export function referenceIn(

@@ -12,7 +12,7 @@ import type { BackupItem, RestoreBackupResponse } from '../../wire/gen/agenthub/
 import { RestoreBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Refusal } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { readTaskRecord, withoutPayloads } from '../../wire/native/task-record.ts';
+import { readTaskRecord, withoutPayloads } from '../../wire/native/streams/task-record.ts';
 import { checkCard, checkCardMailbox } from '../registry/card-checks.ts';
 import { referenceIn } from './references.ts';
 import type { BackupSources } from './sources.ts';

@@ -9,7 +9,7 @@ import { payloadNotFound, UploadStore } from '../../broker/payloads/upload-store
 import type { Random } from '../../std/clock.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { checkAddress } from '../../wire/native/task-scan.ts';
+import { checkAddress } from '../../wire/native/tasks/task-scan.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { requireDownloadAccess, requireUploadAccess } from './access.ts';
 import { chunksUnlessStalled, TransferSlots, unlessStalled } from './transfers.ts';

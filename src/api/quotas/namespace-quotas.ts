@@ -17,7 +17,7 @@ import { limitReached, toHubError } from '../../std/errors.ts';
 import type { SharedUsage } from '../../std/fair-shares.ts';
 import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { Ranges } from '../../wire/native/client-frame.ts';
+import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 
 type QuotaBroker = Pick<Broker, 'cluster' | 'log' | 'intake' | 'owners' | 'sessions' | 'metrics'>;

@@ -3,7 +3,7 @@ import { fromBinary } from '@bufbuild/protobuf';
 import type { Random } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
-import { ClientFrameReader } from '../../wire/native/client-frame.ts';
+import { ClientFrameReader } from '../../wire/native/frames/client-frame.ts';
 import type { Hello } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Caller } from '../../auth/access-control.ts';

@@ -1,4 +1,4 @@
-import { ServerFrameWriter } from '../../wire/native/server-frame.ts';
+import { ServerFrameWriter } from '../../wire/native/frames/server-frame.ts';
 
 /** The maximum total capacity of the pooled writers, in bytes. */
 const MAX_POOLED_BYTES = 8 * 1024 * 1024;

@@ -2,10 +2,10 @@ import { create } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import type { Delivery } from '../../wire/native/delivery.ts';
+import type { Delivery } from '../../wire/native/frames/delivery.ts';
 import { ServerFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
-import type { ServerFrameWriter } from '../../wire/native/server-frame.ts';
+import type { ServerFrameWriter } from '../../wire/native/frames/server-frame.ts';
 import type { FramePool } from './frame-pool.ts';
 
 /**

@@ -1,6 +1,6 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashWords, idKey } from '../../std/hash/id-hash.ts';
-import type { Lease, LeaseId } from '../../wire/native/lease.ts';
+import type { Lease, LeaseId } from '../../wire/native/frames/lease.ts';
 
 const TAG = 4;
 

@@ -4,8 +4,8 @@ import type { Deliveries } from '../../broker/owner/queues/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { HubError } from '../../std/errors.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
-import { Lease, leaseBytes, leaseHash, copyLeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
+import { Lease, leaseBytes, leaseHash, copyLeaseId } from '../../wire/native/frames/lease.ts';
 import { LeaseDigest } from './lease-digest.ts';
 import type { LeaseTokens } from './lease-token.ts';
 

@@ -6,8 +6,8 @@ import type { Done } from '../../std/done.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
-import type { ClientFrameVisitor, Ranges } from '../../wire/native/client-frame.ts';
-import type { Delivery } from '../../wire/native/delivery.ts';
+import type { ClientFrameVisitor, Ranges } from '../../wire/native/frames/client-frame.ts';
+import type { Delivery } from '../../wire/native/frames/delivery.ts';
 import type {
   Attach,
   CancelCall,
@@ -21,7 +21,7 @@ import type {
   Refusal,
   Window,
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import { Attachments, FIRST_ASSIGNED_NUMBER } from './attachments.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { SessionAuth } from './session-auth.ts';
@@ -41,7 +41,7 @@ import type { Quotas } from '../quotas/quotas.ts';
 import type { Publisher } from '../tasks/publisher.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import { processWrites } from './writes.ts';
-import { inlineDelivery, unreadablePayload } from '../../wire/native/payload-ref.ts';
+import { inlineDelivery, unreadablePayload } from '../../wire/native/tasks/payload-ref.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 
 /** Settings shared by all sessions of a broker. Clients are told most of them in `Welcome`. Times in milliseconds. */

@@ -3,7 +3,7 @@ import type { ConsumerSpec } from '../../broker/owner/delivery/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
-import type { Delivery } from '../../wire/native/delivery.ts';
+import type { Delivery } from '../../wire/native/frames/delivery.ts';
 import { CreditWindow } from '../../core/credit.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
@@ -11,7 +11,7 @@ import type { Logger } from '../../std/logger.ts';
 import type { Action } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
-import { inlineDelivery } from '../../wire/native/payload-ref.ts';
+import { inlineDelivery } from '../../wire/native/tasks/payload-ref.ts';
 
 /**
  * A stream that accepts no data for this long is closed, in milliseconds. The timeout is long because many agents

@@ -12,7 +12,7 @@ import type { Tenant } from '../../std/fair-shares.ts';
 import type { CallInfo } from '../../transport/call-info.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { EventPage } from '../../wire/native/event-page.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { TaskClient } from '../client.ts';
 import type { Download } from '../payloads/payloads.ts';
 import type { TaskAction } from '../tasks/actions.ts';

@@ -1,7 +1,7 @@
 import type { Caller } from '../../auth/access-control.ts';
 import { HubError } from '../../std/errors.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { isUnfinished } from '../../wire/native/task-state.ts';
+import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import type { KnownTask } from './rerun.ts';
 import { rerunnableTask, rerunRefusal } from './rerun.ts';
 import { mayChangeTask } from './task-access.ts';

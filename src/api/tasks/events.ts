@@ -11,9 +11,9 @@ import { asBuffer } from '../../wire/codec/bytes.ts';
 import type { ReadEventsRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { EventPage } from '../../wire/native/event-page.ts';
+import { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
 

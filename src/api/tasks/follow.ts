@@ -2,7 +2,7 @@ import { backoff } from '../../std/backoff.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { retryable, toHubError } from '../../std/errors.ts';
-import type { EventPage } from '../../wire/native/event-page.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { ReadOptions } from './events.ts';
 
 const RETRY = { initialMs: 100, maxMs: 1000 };

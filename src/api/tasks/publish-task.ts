@@ -2,7 +2,7 @@ import { toBinary } from '@bufbuild/protobuf';
 import { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { Ranges } from '../../wire/native/client-frame.ts';
+import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import type { Batch, PublishOutcome } from './publisher.ts';
 
 /** Publishes a task as a batch of one. See `Client.publishTask`. */

@@ -6,7 +6,7 @@ import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { durabilityOf, durabilityRefusal } from '../../broker/ingress/durability.ts';
 import type { CallMetadata, PublishContext } from '../../broker/ingress/ingress.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Ranges } from '../../wire/native/client-frame.ts';
+import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import type { TaskLookup } from './lookup.ts';

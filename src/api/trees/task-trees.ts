@@ -20,7 +20,7 @@ import {
   WaitStepSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { isUnfinished } from '../../wire/native/task-state.ts';
+import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import type { TaskHistory } from '../tasks/history.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
 import { VisibleWaitGraph } from './wait-graph.ts';

@@ -5,7 +5,7 @@ import type { WaitGraph, WaitingTask } from '../../broker/queries/trees/wait-cha
 import type { TaskName } from '../../core/task-name.ts';
 import { taskKey } from '../../core/task-name.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { isUnfinished } from '../../wire/native/task-state.ts';
+import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
 
 /** The waiting tasks of the cluster. A serial key leads into another tree only if the caller may see its holder. */

@@ -4,7 +4,7 @@ import type { Metrics } from '../../obs/metrics.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { retryable, toHubError } from '../../std/errors.ts';
-import type { EventPage } from '../../wire/native/event-page.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { Notification, Notifier, WebhookFormats } from './format.ts';
 import type { Sender, SendFailure } from './sender.ts';
 import type { Slots, Waiter } from './slots.ts';

@@ -3,7 +3,7 @@ import { PermanentError } from '../../client/failures.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { EventPage } from '../../wire/native/event-page.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { Client } from '../client.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
 import type { Subscription } from './subscription.ts';

@@ -10,7 +10,7 @@ import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { TaskScan } from '../../wire/native/task-scan.ts';
+import type { TaskScan } from '../../wire/native/tasks/task-scan.ts';
 import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
 import type { StoredTasks } from '../../core/shard/admission.ts';
 import { Admission } from '../../core/shard/admission.ts';

@@ -15,8 +15,8 @@ import type { PayloadRef, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
-import type { Ranges } from '../../wire/native/client-frame.ts';
-import { fieldNameOf } from '../../wire/native/option-scan.ts';
+import type { Ranges } from '../../wire/native/frames/client-frame.ts';
+import { fieldNameOf } from '../../wire/native/tasks/option-scan.ts';
 import {
   MAX_DATE_MS,
   rehashed,
@@ -24,8 +24,8 @@ import {
   withCancelsOwnOnly,
   withId,
   taskHash,
-} from '../../wire/native/task-scan.ts';
-import { partitionWord } from '../../wire/native/task-keys.ts';
+} from '../../wire/native/tasks/task-scan.ts';
+import { partitionWord } from '../../wire/native/tasks/task-keys.ts';
 import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';

@@ -1,9 +1,9 @@
 import type { Span, Spans } from '../../obs/spans.ts';
 import type { Clock } from '../../std/clock.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { Ranges } from '../../wire/native/client-frame.ts';
+import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
-import type { TraceContext, TracedTask } from '../../wire/native/trace-context.ts';
+import type { TraceContext, TracedTask } from '../../wire/native/tasks/trace-context.ts';
 import {
   mayBeSampled,
   mayHaveTraceContext,
@@ -13,9 +13,9 @@ import {
   TRACEPARENT,
   TRACESTATE,
   writeContext,
-} from '../../wire/native/trace-context.ts';
+} from '../../wire/native/tasks/trace-context.ts';
 import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
-import { hasParent } from '../../wire/native/task-parent.ts';
+import { hasParent } from '../../wire/native/tasks/task-parent.ts';
 import { BatchAck } from './batch-ack.ts';
 
 /** Where tasks are published: an {@link Ingress}, with or without tracing. */

@@ -6,7 +6,7 @@ import type { ReadHandle, Subject } from '../../log/log.ts';
 import { HubError } from '../../std/errors.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { ConsumerSpec, Sink } from './delivery/consumer.ts';
 import { Consumer } from './delivery/consumer.ts';
 import { DeliveryGroup } from './delivery/delivery-group.ts';

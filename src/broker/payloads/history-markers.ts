@@ -3,8 +3,8 @@ import type { BlobInfo } from '../../log/blob-store.ts';
 import type { Log } from '../../log/log.ts';
 import type { Random } from '../../std/clock.ts';
 import { retryable, toHubError } from '../../std/errors.ts';
-import { payloadRefIn } from '../../wire/native/payload-ref.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
+import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import { markerName, parseMarker, parseUploadId } from './upload-format.ts';
 import { UploadStore } from './upload-store.ts';
 

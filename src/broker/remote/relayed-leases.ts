@@ -1,6 +1,6 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
-import { copyLeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
+import { copyLeaseId } from '../../wire/native/frames/lease.ts';
 import type { Binding } from '../sessions/binding.ts';
 
 /** Counts the leases that arrive for any session: the logical clock of {@link RelayedLeases.compare}. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../std/clock.ts';
 import type { GatewayVisitor } from '../../wire/peer/gateway-ops.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { Arrivals } from './relayed-leases.ts';
 import { RelayedLeases } from './relayed-leases.ts';
 import type { LocalSession } from '../sessions/registry.ts';

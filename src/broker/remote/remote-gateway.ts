@@ -3,12 +3,12 @@ import type { Link } from '../../cluster/link.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { SettlementScan } from '../../wire/native/client-frame.ts';
+import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { GatewayVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
 import { ProgressUpdateSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
-import { Lease } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
+import { Lease } from '../../wire/native/frames/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { TakeoverBarrier } from './takeover-barrier.ts';
 import { LEASE_LOST } from '../owner/delivery/consumer.ts';
@@ -20,7 +20,7 @@ import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/delivery/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
-import { WriteScan } from '../../wire/native/write-scan.ts';
+import { WriteScan } from '../../wire/native/frames/write-scan.ts';
 import { applyWrite } from '../owner/streams/write.ts';
 
 /** Options of {@link RemoteGateway}. */

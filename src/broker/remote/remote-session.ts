@@ -1,9 +1,9 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Link } from '../../cluster/link.ts';
-import type { Delivery } from '../../wire/native/delivery.ts';
+import type { Delivery } from '../../wire/native/frames/delivery.ts';
 import type { RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { LeaseId } from '../../wire/native/lease.ts';
+import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { Consumer, Progress } from '../owner/delivery/consumer.ts';
 import type { Binding } from '../sessions/binding.ts';

@@ -1,8 +1,8 @@
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
-import { SettlementScan } from '../../wire/native/client-frame.ts';
-import { Lease } from '../../wire/native/lease.ts';
+import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
+import { Lease } from '../../wire/native/frames/lease.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { PendingSettlement } from '../remote/pending-settlements.ts';
 import type { RelayClient } from '../remote/relay-client.ts';
@@ -12,7 +12,7 @@ import type { LocalSession, SessionRegistry } from './registry.ts';
 import { settle } from '../owner/delivery/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { PoisonDetector } from '../owner/delivery/poison-detector.ts';
-import { WriteScan } from '../../wire/native/write-scan.ts';
+import { WriteScan } from '../../wire/native/frames/write-scan.ts';
 import { applyWrite } from '../owner/streams/write.ts';
 
 /** Binds the attachments of local sessions to the owners of their mailboxes, local or remote. */

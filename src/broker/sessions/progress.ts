@@ -5,7 +5,7 @@ import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Lease } from '../../wire/native/lease.ts';
+import type { Lease } from '../../wire/native/frames/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { addresseeOf, fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';

@@ -10,8 +10,8 @@ import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/event-page.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/streams/event-page.ts';
+import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Progress } from '../owner/delivery/consumer.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
@@ -24,7 +24,7 @@ import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
-import type { RecordParts } from '../../wire/native/task-record.ts';
+import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import type { RecordReader } from './records.ts';
 
 /** How long a progress report waits for a later report or an event, in milliseconds. This limits a reader's pages. */

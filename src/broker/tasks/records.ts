@@ -8,8 +8,8 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { MailboxLocator, TaskCall } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { HubError } from '../../std/errors.ts';
-import type { RecordParts } from '../../wire/native/task-record.ts';
-import { readTaskRecord } from '../../wire/native/task-record.ts';
+import type { RecordParts } from '../../wire/native/streams/task-record.ts';
+import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 
 /** How many records are read from the store at a time. Each may have megabytes, and there may be thousands of readers. */
 const MAX_READS = 32;

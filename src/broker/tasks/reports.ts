@@ -14,7 +14,7 @@ import {
   readProgress,
   readResult,
 } from '../../wire/eventbus/reports.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import type { Broker } from '../broker.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';

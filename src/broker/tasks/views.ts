@@ -15,9 +15,9 @@ import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/age
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { decodeEvents } from '../../wire/native/stream-events.ts';
-import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/task-scan.ts';
-import { endedState } from '../../wire/native/task-state.ts';
+import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
+import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/tasks/task-scan.ts';
+import { endedState } from '../../wire/native/tasks/task-state.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';

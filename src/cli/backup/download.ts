@@ -5,7 +5,7 @@ import { toHubError } from '../../std/errors.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { readTaskFields } from '../../wire/native/task-scan.ts';
+import { readTaskFields } from '../../wire/native/tasks/task-scan.ts';
 import type { Caller } from '../caller.ts';
 import { exportParts } from './payloads.ts';
 import type { Retries } from './retries.ts';

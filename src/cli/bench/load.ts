@@ -1,5 +1,5 @@
 import type { BatchWorker, Delivery, Hub } from '../../client/index.ts';
-import { PRIORITIES } from '../../wire/native/task-options.ts';
+import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';

@@ -2,8 +2,13 @@ import type { Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import type { ReceivedTask, TaskInput } from '../../client/index.ts';
 import { HubError } from '../../std/errors.ts';
-import type { OptionName, OptionType, ShownName, TaskOption } from '../../wire/native/task-options.ts';
-import { labelOf, OPTION_LIST, SHOWN_OPTIONS, unmetPrerequisite } from '../../wire/native/task-options.ts';
+import type { OptionName, OptionType, ShownName, TaskOption } from '../../wire/native/tasks/task-options.ts';
+import {
+  labelOf,
+  OPTION_LIST,
+  SHOWN_OPTIONS,
+  unmetPrerequisite,
+} from '../../wire/native/tasks/task-options.ts';
 import { durationOption, integerParser, withChoices } from '../options.ts';
 import type { Fields } from '../output/output.ts';
 

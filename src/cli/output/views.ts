@@ -3,7 +3,7 @@ import type { OpenQuestion, StreamEvent, TaskInfo, TaskProgress, TaskResult } fr
 import { shortDuration } from '../../std/duration.ts';
 import { unescapeUnicode } from '../../std/json-escapes.ts';
 import { eventBusContent } from '../../wire/eventbus/content.ts';
-import { mediaKind } from '../../wire/native/payload-text.ts';
+import { mediaKind } from '../../wire/native/tasks/payload-text.ts';
 import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { optionFields, optionsView } from '../input/task-options.ts';

@@ -1,7 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
-import { encodeFrame } from '../../wire/native/client-frame.ts';
+import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
 import type { Attached, AttachSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import type { Receiver } from './delivery.ts';

@@ -1,6 +1,6 @@
 import type { HubError } from '../../std/errors.ts';
-import { LEASE_BYTES, leaseHashOf } from '../../wire/native/lease.ts';
-import type { DeliveryScan } from '../../wire/native/server-frame.ts';
+import { LEASE_BYTES, leaseHashOf } from '../../wire/native/frames/lease.ts';
+import type { DeliveryScan } from '../../wire/native/frames/server-frame.ts';
 
 /** Receives what is delivered to an attachment. Its methods must not throw. */
 export interface Receiver {

@@ -4,7 +4,7 @@ import { Metadata } from '@grpc/grpc-js';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { READS_PAYLOAD_REFS } from '../../wire/native/payload-ref.ts';
+import { READS_PAYLOAD_REFS } from '../../wire/native/tasks/payload-ref.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
 import { errorOf } from '../../wire/native/status.ts';
 import type { TlsOptions } from './dial.ts';

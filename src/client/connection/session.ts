@@ -2,7 +2,7 @@ import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { encodeFrame } from '../../wire/native/client-frame.ts';
+import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
 import type {
   Abort,
   GoAway,
@@ -12,8 +12,8 @@ import type {
   Welcome,
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { DeliveryScan, ServerFrameVisitor } from '../../wire/native/server-frame.ts';
-import { ServerFrameReader } from '../../wire/native/server-frame.ts';
+import type { DeliveryScan, ServerFrameVisitor } from '../../wire/native/frames/server-frame.ts';
+import { ServerFrameReader } from '../../wire/native/frames/server-frame.ts';
 import { Attachments } from './attachments.ts';
 import { CancelCalls } from '../publishing/cancel-calls.ts';
 import type { Receiver } from './delivery.ts';

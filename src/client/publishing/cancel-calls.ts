@@ -2,7 +2,7 @@ import { checkMailbox } from '../../core/mailbox-name.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { encodeFrame } from '../../wire/native/client-frame.ts';
+import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
 import type { CancelAnswer } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';

@@ -1,4 +1,4 @@
-import { MAX_COST } from '../../wire/native/task-options.ts';
+import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
 import { count, invalidField } from '../checks.ts';
 import type { Delivery } from '../connection/delivery.ts';
 

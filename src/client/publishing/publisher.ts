@@ -2,7 +2,7 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { ERRORS, HubError } from '../../std/errors.ts';
-import { PublishWriter, withDuplicateChecks } from '../../wire/native/client-batch.ts';
+import { PublishWriter, withDuplicateChecks } from '../../wire/native/frames/client-batch.ts';
 import type { PublishAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import { isTemporary } from '../failures.ts';

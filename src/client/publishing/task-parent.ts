@@ -1,4 +1,4 @@
-import type { ParentFields } from '../../wire/native/task.ts';
+import type { ParentFields } from '../../wire/native/tasks/task.ts';
 import { checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
 
 /** The unfinished task of which a new task is a sub-task. */

@@ -11,11 +11,11 @@ import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord as WireRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { isUnfinished, STATES_BY_NAME } from '../../wire/native/task-state.ts';
+import { isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
 import { Content } from '../values/content.ts';
 import type { Downloader, Priority, Repetition } from '../messages.ts';
-import { PRIORITIES } from '../../wire/native/task-options.ts';
+import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
 import { ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { Content as WireContent, Input as WireInput } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { ContentValue } from '../../wire/native/client-batch.ts';
+import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
 import { invalidField } from '../checks.ts';
 import { parseJson } from './json.ts';
 import { decodeText, encodePayload } from './payload.ts';

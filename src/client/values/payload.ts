@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
-import type { TaskOutput } from '../../wire/native/client-batch.ts';
+import type { TaskOutput } from '../../wire/native/frames/client-batch.ts';
 import { invalidField, name } from '../checks.ts';
 import { stringifyJson } from './json.ts';
 

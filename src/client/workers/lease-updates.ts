@@ -1,5 +1,5 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
-import { encodeFrame } from '../../wire/native/client-frame.ts';
+import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
 import { name, clampMs } from '../checks.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { Logger } from '../logger.ts';

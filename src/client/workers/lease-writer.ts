@@ -1,5 +1,5 @@
 import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { ContentValue, Write } from '../../wire/native/client-batch.ts';
+import type { ContentValue, Write } from '../../wire/native/frames/client-batch.ts';
 import type { Delivery } from '../connection/delivery.ts';
 
 /** Bytes of unacknowledged output per task above which `emit` waits. */

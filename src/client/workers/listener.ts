@@ -1,5 +1,5 @@
 import type { Clock } from '../../std/clock.ts';
-import { TaskReader } from '../../wire/native/task.ts';
+import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
 import type { Delivery, Receiver } from '../connection/delivery.ts';
 import { runCatching } from '../async/guarded.ts';

@@ -1,10 +1,10 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { truncateMessage, HubError } from '../../std/errors.ts';
-import type { Suspension, TaskOutput } from '../../wire/native/client-batch.ts';
-import { SettleWriter } from '../../wire/native/client-batch.ts';
-import type { ClientFrameVisitor, Ranges } from '../../wire/native/client-frame.ts';
-import { ClientFrameReader, SettlementScan } from '../../wire/native/client-frame.ts';
+import type { Suspension, TaskOutput } from '../../wire/native/frames/client-batch.ts';
+import { SettleWriter } from '../../wire/native/frames/client-batch.ts';
+import type { ClientFrameVisitor, Ranges } from '../../wire/native/frames/client-frame.ts';
+import { ClientFrameReader, SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { SettleAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import { clampMs } from '../checks.ts';

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { TaskFields } from '../../wire/native/task.ts';
+import type { TaskFields } from '../../wire/native/tasks/task.ts';
 
 const ID_DIGITS = 32;
 

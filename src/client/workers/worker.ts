@@ -1,8 +1,8 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import type { Suspension, TaskOutput } from '../../wire/native/client-batch.ts';
-import { TaskReader } from '../../wire/native/task.ts';
+import type { Suspension, TaskOutput } from '../../wire/native/frames/client-batch.ts';
+import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
 import type { BlockedWorkers, ObservedWorker } from './blocked-workers.ts';
 import type { CardOptions } from '../queries/card.ts';

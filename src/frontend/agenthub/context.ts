@@ -1,7 +1,7 @@
 import type { Client } from '../../api/client.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { CallMetadata } from '../../transport/grpc/call.ts';
-import { traceContextOf, TRACEPARENT, TRACESTATE } from '../../wire/native/trace-context.ts';
+import { traceContextOf, TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import type { Origin } from './events.ts';
 
 /** What the handler of one call works with. */

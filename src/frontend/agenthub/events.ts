@@ -5,7 +5,7 @@ import { asBuffer, ByteWriter } from '../../wire/codec/bytes.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { MessageValidator } from '../../wire/codec/validator.ts';
 import { AgentEventSchema } from '../../wire/gen/compat/agenthub_pb.ts';
-import type { TraceContext } from '../../wire/native/trace-context.ts';
+import type { TraceContext } from '../../wire/native/tasks/trace-context.ts';
 
 /** Field numbers of `agenthub.AgentEvent`. */
 const Field = {

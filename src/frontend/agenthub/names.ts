@@ -1,6 +1,6 @@
 import { checkAgentId, checkMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { invalid } from '../../std/errors.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 
 /*
  * A native task runs once, but this service executes every message with a task id, and its agents repeat ids. So each

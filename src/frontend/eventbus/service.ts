@@ -18,9 +18,9 @@ import {
   SubscribeToTaskResultsRequestSchema,
   SubscribeToTasksRequestSchema,
 } from '../../wire/gen/eventbus/eventbus_pb.ts';
-import { Ranges } from '../../wire/native/client-frame.ts';
+import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
-import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import { TaskMessageReader } from './task-reader.ts';
 import { taskMessageOf, taskProgressOf, taskResultOf } from './translate.ts';
 

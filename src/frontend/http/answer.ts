@@ -7,7 +7,12 @@ import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts
 import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { EndedSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { answersWithOutput, outputOf, payloadOfParts, withAnswer } from '../../wire/native/task-answer.ts';
+import {
+  answersWithOutput,
+  outputOf,
+  payloadOfParts,
+  withAnswer,
+} from '../../wire/native/tasks/task-answer.ts';
 import type { ContentDocument } from './documents/content.ts';
 import { payloadDocument } from './documents/content.ts';
 import type { TaskName } from './wait.ts';

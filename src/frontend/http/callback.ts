@@ -1,7 +1,7 @@
 import type { RouteConfig } from '@hono/zod-openapi';
 import type { WebhookFormat } from '../../api/webhooks/format.ts';
 import { serialize } from '../../transport/http/api/json.ts';
-import { OutputFold } from '../../wire/native/task-answer.ts';
+import { OutputFold } from '../../wire/native/tasks/task-answer.ts';
 import { endedDocument } from './documents/task.ts';
 
 /** The request to the callback URL of a task: one, with the document that `wait` would return, and the namespace. */

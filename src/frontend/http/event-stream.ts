@@ -7,7 +7,7 @@ import {
   KEEP_ALIVE,
   reconnectFrame,
 } from '../../transport/http/api/event-stream.ts';
-import type { EventPage } from '../../wire/native/event-page.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { Bindings } from './context.ts';
 import { eventDocument } from './documents/events.ts';
 

@@ -3,8 +3,8 @@ import { z } from '@hono/zod-openapi';
 import { invalid } from '../../std/errors.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { OptionName, OptionType, ShownName, TaskOption } from '../../wire/native/task-options.ts';
-import { OPTION_LIST, SHOWN_OPTIONS, unmetPrerequisite } from '../../wire/native/task-options.ts';
+import type { OptionName, OptionType, ShownName, TaskOption } from '../../wire/native/tasks/task-options.ts';
+import { OPTION_LIST, SHOWN_OPTIONS, unmetPrerequisite } from '../../wire/native/tasks/task-options.ts';
 import { boolean, integer, milliseconds, text } from './parameters.ts';
 
 type Value = string | number | boolean;

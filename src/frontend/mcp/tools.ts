@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { stringifyJson } from '../../client/values/json.ts';
 import { HubError } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
-import { UNFINISHED_NAMES } from '../../wire/native/task-state.ts';
+import { UNFINISHED_NAMES } from '../../wire/native/tasks/task-state.ts';
 import type { BrokerClient } from './broker-client.ts';
 import type { CardTool, ToolTask } from './cards/card-tool.ts';
 import { TASK } from './cards/card-tool.ts';

@@ -16,10 +16,10 @@ import {
   PublishResponseSchema,
   ReadEventsRequestSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { addIndexes, Ranges } from '../../wire/native/client-frame.ts';
+import { addIndexes, Ranges } from '../../wire/native/frames/client-frame.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
 import { decode } from '../../wire/codec/decode.ts';
-import { inlineResult, READS_PAYLOAD_REFS } from '../../wire/native/payload-ref.ts';
+import { inlineResult, READS_PAYLOAD_REFS } from '../../wire/native/tasks/payload-ref.ts';
 
 /** The service `agenthub.v1.Broker`. `Connect`, `Publish` and `ReadEvents` pass tasks and events on without decoding them. */
 export function brokerService(api: Api): Service {

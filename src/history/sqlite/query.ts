@@ -1,5 +1,5 @@
-import type { Verdict } from '../../wire/native/text-matcher.ts';
-import { TextMatcher } from '../../wire/native/text-matcher.ts';
+import type { Verdict } from '../../wire/native/search/text-matcher.ts';
+import { TextMatcher } from '../../wire/native/search/text-matcher.ts';
 import type { SummaryKey } from '../history.ts';
 import type { Summary } from './summary.ts';
 

@@ -4,7 +4,7 @@ import { hasInexactNumber, isDeeperThan } from '../../std/json-text.ts';
 import { asBuffer } from '../codec/bytes.ts';
 import type { Content, Task } from '../gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../gen/agenthub/v1/task_pb.ts';
-import { mediaKind, payloadText } from '../native/payload-text.ts';
+import { mediaKind, payloadText } from '../native/tasks/payload-text.ts';
 
 /** The payload of a task or a result. */
 export type Payload = Pick<Task, 'payload' | 'contentType'>;

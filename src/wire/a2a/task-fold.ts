@@ -5,7 +5,7 @@ import { TaskState as NativeState } from '../gen/agenthub/v1/broker_pb.ts';
 import type { Ended, Question, StreamEvent } from '../gen/agenthub/v1/stream_pb.ts';
 import type { Content, Input, Result } from '../gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../gen/agenthub/v1/task_pb.ts';
-import { mediaKind, payloadText } from '../native/payload-text.ts';
+import { mediaKind, payloadText } from '../native/tasks/payload-text.ts';
 import { Artifacts, plainText } from './artifacts.ts';
 import { artifactOf, isInterrupted, isTerminal, messageOf } from './messages.ts';
 import type { Metadata } from './metadata.ts';
@@ -15,7 +15,7 @@ import { followUpOf } from './request.ts';
 import type { TaskOrigin } from './task-origin.ts';
 import type { ArtifactUpdate, WorkerResponse } from './worker-response.ts';
 import { workerResponseIn } from './worker-response.ts';
-import { inlineResult } from '../native/payload-ref.ts';
+import { inlineResult } from '../native/tasks/payload-ref.ts';
 
 const { TASK_STATE_SUBMITTED: SUBMITTED, TASK_STATE_WORKING: WORKING } = TaskState;
 const { TASK_STATE_COMPLETED: COMPLETED, TASK_STATE_INPUT_REQUIRED: INPUT_REQUIRED } = TaskState;

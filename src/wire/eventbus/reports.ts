@@ -8,8 +8,8 @@ import type { ProgressSchema } from '../gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../gen/agenthub/v1/task_pb.ts';
 import type { TaskProgress, TaskResult } from '../gen/eventbus/eventbus_pb.ts';
 import { TaskProgressSchema, TaskResultSchema, TaskStatus } from '../gen/eventbus/eventbus_pb.ts';
-import type { ResultFields } from '../native/result.ts';
-import { encodeResult } from '../native/result.ts';
+import type { ResultFields } from '../native/tasks/result.ts';
+import { encodeResult } from '../native/tasks/result.ts';
 import { PROGRESS_TYPE, PROGRESS_VALIDATOR, RESULT_TYPE_BYTES, RESULT_VALIDATOR } from './payloads.ts';
 import { empty, LAST_SECOND, partOf } from './request.ts';
 

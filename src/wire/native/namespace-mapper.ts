@@ -6,7 +6,7 @@ import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK, qualified } from '..
 import { checkAgentId } from '../../core/mailbox-name.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
-import { checkAddress, CheckedText } from './task-scan.ts';
+import { checkAddress, CheckedText } from './tasks/task-scan.ts';
 import { file_agenthub_v1_admin } from '../gen/agenthub/v1/admin_pb.ts';
 import { file_agenthub_v1_broker } from '../gen/agenthub/v1/broker_pb.ts';
 import { file_agenthub_v1_registry } from '../gen/agenthub/v1/registry_pb.ts';

@@ -1,5 +1,5 @@
 import { sessionOf, writeSession } from '../records/entry.ts';
-import type { Lease, LeaseId } from '../native/lease.ts';
+import type { Lease, LeaseId } from '../native/frames/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**

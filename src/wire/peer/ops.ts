@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../codec/bytes.ts';
-import type { LeaseId } from '../native/lease.ts';
-import { Lease, LEASE_BYTES, writeLease } from '../native/lease.ts';
+import type { LeaseId } from '../native/frames/lease.ts';
+import { Lease, LEASE_BYTES, writeLease } from '../native/frames/lease.ts';
 import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /** The destination of operations. */

@@ -1,7 +1,7 @@
 import type { HubError } from '../../std/errors.ts';
-import { Delivery } from '../native/delivery.ts';
+import { Delivery } from '../native/frames/delivery.ts';
 import { readError, writeError } from './error-record.ts';
-import type { Lease, LeaseId } from '../native/lease.ts';
+import type { Lease, LeaseId } from '../native/frames/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**

@@ -2,7 +2,7 @@ import { Flag, ENTRY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 import type { ByteReader } from '../codec/bytes.ts';
 import { asBuffer, ByteWriter } from '../codec/bytes.ts';
-import { payloadRefIn } from '../native/payload-ref.ts';
+import { payloadRefIn } from '../native/tasks/payload-ref.ts';
 
 /**
  * The version of records with a schedule, which an older broker would deliver like a task. Records have the lowest

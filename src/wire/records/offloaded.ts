@@ -3,9 +3,9 @@ import { Outcome } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { Scanner } from '../codec/scanner.ts';
-import { varintSize } from '../native/client-frame.ts';
-import { writeField } from '../native/stream-events.ts';
-import { TaskField } from '../native/task-scan.ts';
+import { varintSize } from '../native/frames/client-frame.ts';
+import { writeField } from '../native/streams/stream-events.ts';
+import { TaskField } from '../native/tasks/task-scan.ts';
 import { endEntry, entryBodyStart, entryKind } from './entry.ts';
 
 /** Field numbers of `agenthub.v1.Result`. */

@@ -5,7 +5,7 @@ import type { StreamWriter } from '../../core/shard/task-streams.ts';
 import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
-import { appendEvents } from '../native/stream-events.ts';
+import { appendEvents } from '../native/streams/stream-events.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
 import { joinFailures } from './failure-list.ts';
 import { readOffloaded, writeOffloaded } from './offloaded.ts';

@@ -1,6 +1,6 @@
 import type { Hub, TaskInput } from '../../../src/client/index.ts';
 import { Broker, connect } from '../../../src/client/index.ts';
-import { SettleWriter } from '../../../src/wire/native/client-batch.ts';
+import { SettleWriter } from '../../../src/wire/native/frames/client-batch.ts';
 import { MOVE, WORKER } from '../bare/method.ts';
 import type { BatchShape, TaskKeys } from './bytes.ts';
 import { BatchTemplate, settleFrame } from './bytes.ts';

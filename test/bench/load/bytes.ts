@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../src/wire/codec/bytes.ts';
-import { LEASE_BYTES } from '../../../src/wire/native/lease.ts';
-import { ServerFrameWriter } from '../../../src/wire/native/server-frame.ts';
-import { writeTask } from '../../../src/wire/native/task.ts';
+import { LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
+import { ServerFrameWriter } from '../../../src/wire/native/frames/server-frame.ts';
+import { writeTask } from '../../../src/wire/native/tasks/task.ts';
 
 /** The length of the ids of tasks. */
 export const ID_DIGITS = 12;

@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises';
 import { closeSync, fdatasyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { SettleWriter } from '../../../src/wire/native/client-batch.ts';
+import { SettleWriter } from '../../../src/wire/native/frames/client-batch.ts';
 import { MOVE, WORKER } from '../bare/method.ts';
 import { BatchTemplate } from './bytes.ts';
 import type { Access, SessionEvents } from './stream.ts';

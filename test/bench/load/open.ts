@@ -1,4 +1,4 @@
-import { encodeFrame } from '../../../src/wire/native/client-frame.ts';
+import { encodeFrame } from '../../../src/wire/native/frames/client-frame.ts';
 import { MOVE, WORKER } from '../bare/method.ts';
 import type { Shape } from './batches.ts';
 import { templatesOf } from './batches.ts';

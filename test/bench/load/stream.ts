@@ -1,10 +1,10 @@
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
-import { encodeFrame } from '../../../src/wire/native/client-frame.ts';
+import { encodeFrame } from '../../../src/wire/native/frames/client-frame.ts';
 import type { ServerFrame } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { DeliveryScan } from '../../../src/wire/native/server-frame.ts';
-import { ServerFrameReader } from '../../../src/wire/native/server-frame.ts';
+import type { DeliveryScan } from '../../../src/wire/native/frames/server-frame.ts';
+import { ServerFrameReader } from '../../../src/wire/native/frames/server-frame.ts';
 import { serviceDefinition } from '../../../src/wire/native/service.ts';
 
 /** The method of sessions. */

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { connect } from '../../../src/client/index.ts';
-import { Lease, writeLease } from '../../../src/wire/native/lease.ts';
+import { Lease, writeLease } from '../../../src/wire/native/frames/lease.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';

@@ -7,7 +7,7 @@ import { CancelOutcome, Durability } from '../../../src/wire/gen/agenthub/v1/ses
 import type { TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome, Priority } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { systemClock } from '../../../src/std/system.ts';
-import { leaseHashOf } from '../../../src/wire/native/lease.ts';
+import { leaseHashOf } from '../../../src/wire/native/frames/lease.ts';
 import { Agent } from '../../support/clients/agent.ts';
 import type { Settings, TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';

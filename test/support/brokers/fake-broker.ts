@@ -27,7 +27,7 @@ import {
   ServerFrameSchema,
 } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { ResultSchema, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { LEASE_BYTES } from '../../../src/wire/native/lease.ts';
+import { LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 

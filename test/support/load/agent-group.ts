@@ -1,7 +1,7 @@
 import type { BatchWorker, ConnectOptions, Delivery, Hub, Priority } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
-import { TaskReader } from '../../../src/wire/native/task.ts';
+import { Lease, LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
+import { TaskReader } from '../../../src/wire/native/tasks/task.ts';
 import type { Ledger } from './ledger.ts';
 import type { SeededRandom } from '../random.ts';
 

@@ -2,7 +2,7 @@ import { expect } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { readTaskFields } from '../../../src/wire/native/task-scan.ts';
+import { readTaskFields } from '../../../src/wire/native/tasks/task-scan.ts';
 import { backUpToPipe, itemsOf, restoreFromPipe } from '../clients/backup.ts';
 import { TestBroker } from '../brokers/broker.ts';
 import { until } from '../inbox.ts';

@@ -10,7 +10,7 @@ import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../src/core/shard/task-table.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { readTaskRecord } from '../../../src/wire/native/task-record.ts';
+import { readTaskRecord } from '../../../src/wire/native/streams/task-record.ts';
 import { entryBody } from '../../../src/wire/records/entry.ts';
 import { NO_BLOB_FAULTS, SimBlobStore } from './fakes/blob-store.ts';
 import type { TaskHistory } from './checkers/ledger.ts';

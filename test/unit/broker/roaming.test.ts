@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { TaskState, WatchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { leaseHash, Lease } from '../../../src/wire/native/lease.ts';
+import { leaseHash, Lease } from '../../../src/wire/native/frames/lease.ts';
 import type { SimClient } from '../../support/sim/fakes/sim-brokers.ts';
 import { GRACE_MS, SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 

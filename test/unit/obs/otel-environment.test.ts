@@ -4,7 +4,7 @@ import { tracingSettings } from '../../../src/obs/otel-environment.ts';
 import type { OtlpSpans } from '../../../src/obs/otlp.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { openSpans } from '../../../src/server/tracing.ts';
-import type { TraceContext } from '../../../src/wire/native/trace-context.ts';
+import type { TraceContext } from '../../../src/wire/native/tasks/trace-context.ts';
 import { OtlpReceiver } from '../../support/obs/otlp.ts';
 
 type Variables = Readonly<Record<string, string>>;

@@ -10,7 +10,7 @@ import type {
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksRequestSchema, SearchTasksRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { formatCursor, parseCursor, wasListed, withListed } from './cursor.ts';
 import type { TaskLists } from './task-lists.ts';
 

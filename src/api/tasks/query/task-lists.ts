@@ -12,7 +12,7 @@ import { HubError, invalid } from '../../../std/errors.ts';
 import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { maySeeDetails, redact } from '../lookup.ts';
 import { mayReadOutput } from '../output-access.ts';
 import { isRequestedBy, requireListAccess, requireSearchAccess } from '../task-access.ts';

@@ -1,9 +1,9 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { CreditWindow } from '../../../core/credit.ts';
 import type { Attachment } from '../../../core/shard/subscription.ts';
-import type { Delivery } from '../../../wire/native/delivery.ts';
+import type { Delivery } from '../../../wire/native/frames/delivery.ts';
 import type { ProgressSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { LeaseId } from '../../../wire/native/lease.ts';
+import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 
 /** How fast adaptive windows follow the speed of a worker: the time constant, in milliseconds. */
 const SMOOTHING_MS = 500;

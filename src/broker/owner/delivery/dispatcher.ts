@@ -7,8 +7,8 @@ import { acceptsType } from '../../../core/shard/subscription.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import type { Clock } from '../../../std/clock.ts';
-import { Delivery, NO_BYTES } from '../../../wire/native/delivery.ts';
-import type { LeaseId } from '../../../wire/native/lease.ts';
+import { Delivery, NO_BYTES } from '../../../wire/native/frames/delivery.ts';
+import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
@@ -27,8 +27,8 @@ import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
 import type { WorkerAffinity } from './worker-affinity.ts';
 import type { Prefetcher } from './prefetcher.ts';
-import { withContinuation } from '../../../wire/native/stream-events.ts';
-import { payloadRefIn, unreadablePayload } from '../../../wire/native/payload-ref.ts';
+import { withContinuation } from '../../../wire/native/streams/stream-events.ts';
+import { payloadRefIn, unreadablePayload } from '../../../wire/native/tasks/payload-ref.ts';
 
 /** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
 const MAX_SCANNED = 4000;

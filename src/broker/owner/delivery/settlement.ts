@@ -3,10 +3,10 @@ import { HubError, invalid } from '../../../std/errors.ts';
 import { textOf } from '../../../wire/codec/bytes.ts';
 import { decode } from '../../../wire/codec/decode.ts';
 import { SuspensionSchema } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { SettlementScan } from '../../../wire/native/client-frame.ts';
-import { Verdict } from '../../../wire/native/client-frame.ts';
-import type { Lease } from '../../../wire/native/lease.ts';
-import type { ResultPayload } from '../../../wire/native/result.ts';
+import type { SettlementScan } from '../../../wire/native/frames/client-frame.ts';
+import { Verdict } from '../../../wire/native/frames/client-frame.ts';
+import type { Lease } from '../../../wire/native/frames/lease.ts';
+import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
 import type { Holder } from '../streams/event-writer.ts';
 import type { Owner } from '../owner.ts';
 

@@ -5,7 +5,7 @@ import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import { ResultFieldsScan } from '../../../wire/native/task-scan.ts';
+import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
   encodeEntry,
   entryBodyStart,
@@ -16,10 +16,10 @@ import {
   writeOrigin,
 } from '../../../wire/records/entry.ts';
 import type { OutboxMessageFields } from '../../../wire/records/owner-record.ts';
-import type { ResultOutcome, ResultPayload } from '../../../wire/native/result.ts';
-import { outputBytes, writeResult } from '../../../wire/native/result.ts';
+import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/result.ts';
+import { outputBytes, writeResult } from '../../../wire/native/tasks/result.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
-import { writePartitionKey } from '../../../wire/native/task-keys.ts';
+import { writePartitionKey } from '../../../wire/native/tasks/task-keys.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { Journal } from './journal.ts';

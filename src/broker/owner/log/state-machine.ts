@@ -6,7 +6,7 @@ import { Flag, ENTRY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../..
 import type { Subject } from '../../../log/log.ts';
 import { HubError } from '../../../std/errors.ts';
 import { ByteReader } from '../../../wire/codec/bytes.ts';
-import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/task-scan.ts';
+import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
 import { readMoved } from '../../../wire/records/moved-entry.ts';
 import type {

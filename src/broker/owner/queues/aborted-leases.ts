@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../std/clock.ts';
-import type { LeaseId } from '../../../wire/native/lease.ts';
+import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 
 const ABORT_GRACE_MS = 10_000;
 

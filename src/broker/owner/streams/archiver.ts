@@ -7,7 +7,7 @@ import type { Logger } from '../../../std/logger.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { lengthOf, rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
-import { withoutPayloads } from '../../../wire/native/task-record.ts';
+import { withoutPayloads } from '../../../wire/native/streams/task-record.ts';
 import type { Journal } from '../log/journal.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { StreamQuota } from './stream-quota.ts';

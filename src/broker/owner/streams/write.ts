@@ -1,8 +1,8 @@
 import { Kind } from '../../../core/shard/task-table.ts';
 import { HubError, invalid, messageOf } from '../../../std/errors.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Lease } from '../../../wire/native/lease.ts';
-import type { WriteScan } from '../../../wire/native/write-scan.ts';
+import type { Lease } from '../../../wire/native/frames/lease.ts';
+import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import type { Owner } from '../owner.ts';
 
 /**

@@ -12,7 +12,7 @@ import {
   entryHead,
   entryMaxAttempts,
 } from '../../../wire/records/entry.ts';
-import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/task-scan.ts';
+import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';

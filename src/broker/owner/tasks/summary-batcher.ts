@@ -2,8 +2,8 @@ import type { History } from '../../../history/history.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import type { RecordSource } from '../../../wire/native/task-record.ts';
-import { writeTaskRecord } from '../../../wire/native/task-record.ts';
+import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
+import { writeTaskRecord } from '../../../wire/native/streams/task-record.ts';
 import type { Journal } from '../log/journal.ts';
 
 /** The field number of `agenthub.v1.TaskRecords.records`. */

@@ -2,20 +2,24 @@ import { parsePartition } from '../../../core/placement/rules.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, KEY_FLAGS, State } from '../../../core/shard/task-table.ts';
-import type { TaskFields } from '../../../wire/native/task-scan.ts';
-import { readTaskFields } from '../../../wire/native/task-scan.ts';
-import type { TaskKeys } from '../../../wire/native/task-keys.ts';
-import { NO_KEYS, readTaskKeys } from '../../../wire/native/task-keys.ts';
+import type { TaskFields } from '../../../wire/native/tasks/task-scan.ts';
+import { readTaskFields } from '../../../wire/native/tasks/task-scan.ts';
+import type { TaskKeys } from '../../../wire/native/tasks/task-keys.ts';
+import { NO_KEYS, readTaskKeys } from '../../../wire/native/tasks/task-keys.ts';
 import { entryBody, entryBodyStart, entryOrigin } from '../../../wire/records/entry.ts';
 import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import { NO_BYTES } from '../../../wire/native/delivery.ts';
-import { resultPayloadBytes, taskPayloadBytes, writeTaskRecord } from '../../../wire/native/task-record.ts';
+import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
+import {
+  resultPayloadBytes,
+  taskPayloadBytes,
+  writeTaskRecord,
+} from '../../../wire/native/streams/task-record.ts';
 import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { readTaskParent } from '../../../wire/native/task-parent.ts';
-import type { ResultOutcome } from '../../../wire/native/result.ts';
+import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
+import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { readFailure } from '../../../wire/records/failure-text.ts';
-import type { RecordSource } from '../../../wire/native/task-record.ts';
+import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
 import { joinRecord, removedPayloadBytes } from '../../../wire/records/offloaded.ts';
 import type { CopiedTask } from '../../../wire/records/owner-record.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';

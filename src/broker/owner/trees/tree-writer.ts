@@ -9,7 +9,7 @@ import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
 import { RETURN_LEVEL } from '../../../wire/feature-level.ts';
-import type { ResultOutcome } from '../../../wire/native/result.ts';
+import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';

@@ -8,7 +8,7 @@ import { HubError } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { ImportedTask } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ImportedTaskSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
-import { payloadRefIn } from '../../../wire/native/payload-ref.ts';
+import { payloadRefIn } from '../../../wire/native/tasks/payload-ref.ts';
 import { entryBody, entryHash } from '../../../wire/records/entry.ts';
 import { readFailure } from '../../../wire/records/failure-text.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';

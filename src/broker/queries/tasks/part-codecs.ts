@@ -4,7 +4,7 @@ import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { Scanner } from '../../../wire/codec/scanner.ts';
 import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { writeField } from '../../../wire/native/stream-events.ts';
+import { writeField } from '../../../wire/native/streams/stream-events.ts';
 import type { Codec } from '../../rpc/method.ts';
 import { message } from '../../rpc/method.ts';
 import type { Position } from './order.ts';

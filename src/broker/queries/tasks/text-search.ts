@@ -1,5 +1,5 @@
 import type { Clock } from '../../../std/clock.ts';
-import type { Verdict } from '../../../wire/native/text-matcher.ts';
+import type { Verdict } from '../../../wire/native/search/text-matcher.ts';
 import type { Match } from './first-tasks.ts';
 
 /** How many tasks that may contain the text one page examines. More than the largest page has. */

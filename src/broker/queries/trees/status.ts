@@ -1,7 +1,7 @@
 import type { GetTaskResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { endedState, isUnfinished } from '../../../wire/native/task-state.ts';
+import { endedState, isUnfinished } from '../../../wire/native/tasks/task-state.ts';
 import type { TaskStatus } from './tree.ts';
 
 /**

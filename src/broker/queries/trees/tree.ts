@@ -3,7 +3,7 @@ import type { TreeTask } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TreeTaskSchema, WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TreeNode } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { endedState } from '../../../wire/native/task-state.ts';
+import { endedState } from '../../../wire/native/tasks/task-state.ts';
 
 /** The part of a task in a tree that changes while the task is unfinished. */
 export type TaskStatus = Pick<TreeTask, 'state' | 'waitsFor' | 'startedAtMs' | 'finishedAtMs'>;

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../../client/index.ts';
 import { withoutResults } from '../../../client/queries/task-summary.ts';
-import { UNFINISHED_NAMES } from '../../../wire/native/task-state.ts';
+import { UNFINISHED_NAMES } from '../../../wire/native/tasks/task-state.ts';
 import type { Cli } from '../../cli.ts';
 import { hintAtCapability } from '../../output/suggestions.ts';
 import { examples, integerParser, withChoices } from '../../options.ts';

@@ -2,7 +2,7 @@ import type { Message } from '@a2a-js/sdk';
 import { Role } from '@a2a-js/sdk';
 import { ExtensionSupportRequiredError, RequestMalformedError, TaskNotFoundError } from '@a2a-js/sdk/errors';
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
-import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
+import { MAX_ID_BYTES } from '../../../wire/native/tasks/task-scan.ts';
 import { declaredIn, requiredExtensionsOf } from '../../../wire/a2a/agent-card.ts';
 
 /** The id of an input is that of its message, and may have a suffix. */

@@ -10,7 +10,7 @@ import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
+import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import { A2A_MEDIA_TYPE, A2aHeader } from '../../../wire/a2a/media-type.ts';
 import { isInterrupted, isTerminal } from '../../../wire/a2a/messages.ts';
 import type { AddressedRequest } from '../../../wire/a2a/request.ts';

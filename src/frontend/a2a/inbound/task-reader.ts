@@ -9,7 +9,7 @@ import {
   TaskState,
   TaskViewSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { EventPage } from '../../../wire/native/event-page.ts';
+import type { EventPage } from '../../../wire/native/streams/event-page.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
 import { originOf } from '../../../wire/a2a/task-origin.ts';
 import { taskNotFound } from './checks.ts';

@@ -7,7 +7,7 @@ import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { A2A_MEDIA_TYPE } from '../../../wire/a2a/media-type.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
 import { outcomeOf } from '../../../wire/a2a/task-fold.ts';
-import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 
 /** A2A wants a total and an order that no index has, so a list covers this many unfinished and ended tasks each. */
 const MAX_ROWS = 1000;

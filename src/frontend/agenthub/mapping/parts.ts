@@ -6,7 +6,7 @@ import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Part } from '../../../wire/gen/compat/a2a_pb.ts';
 import { MessageSchema, PartSchema } from '../../../wire/gen/compat/a2a_pb.ts';
-import { mediaKind, payloadText } from '../../../wire/native/payload-text.ts';
+import { mediaKind, payloadText } from '../../../wire/native/tasks/payload-text.ts';
 import { fromTypedJson, isObject, parseForStruct, TYPE_KEY, typedJson } from './typed-json.ts';
 
 const TEXT = 'text/plain';

@@ -4,8 +4,8 @@ import { TaskSchema as NativeTaskSchema } from '../../../wire/gen/agenthub/v1/ta
 import type { Message } from '../../../wire/gen/compat/a2a_pb.ts';
 import { MessageSchema, Role } from '../../../wire/gen/compat/a2a_pb.ts';
 import { Priority } from '../../../wire/gen/compat/agenthub_pb.ts';
-import type { TraceContext } from '../../../wire/native/trace-context.ts';
-import { traceHeaders } from '../../../wire/native/trace-context.ts';
+import type { TraceContext } from '../../../wire/native/tasks/trace-context.ts';
+import { traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import type { IncomingMessage } from './message-reader.ts';
 import { taskIdOf } from '../names.ts';
 import type { Body } from './parts.ts';

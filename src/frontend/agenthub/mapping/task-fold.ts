@@ -18,7 +18,7 @@ import {
   outlivesDelivery,
   updateOf,
 } from './updates.ts';
-import { inlineResult } from '../../../wire/native/payload-ref.ts';
+import { inlineResult } from '../../../wire/native/tasks/payload-ref.ts';
 
 /** The states of this service for the outcomes that are no success. */
 const FAILURES: Readonly<Record<number, readonly TaskState[]>> = {

@@ -10,7 +10,7 @@ import {
   PublishTaskResultRequestSchema,
   TaskStatus as BusStatus,
 } from '../../../wire/gen/eventbus/eventbus_pb.ts';
-import { isUnfinished } from '../../../wire/native/task-state.ts';
+import { isUnfinished } from '../../../wire/native/tasks/task-state.ts';
 import { agentIdOf, updateWithId } from '../tasks/agent-ids.ts';
 import type { CallContext } from '../context.ts';
 import { originOf } from '../context.ts';

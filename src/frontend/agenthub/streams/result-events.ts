@@ -4,7 +4,7 @@ import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskSchema } from '../../../wire/gen/compat/a2a_pb.ts';
 import { Priority } from '../../../wire/gen/compat/agenthub_pb.ts';
-import { traceContextOf, TRACEPARENT } from '../../../wire/native/trace-context.ts';
+import { traceContextOf, TRACEPARENT } from '../../../wire/native/tasks/trace-context.ts';
 import { cancellationEvent } from '../tasks/cancel-task.ts';
 import { encodeEvent, eventIdOf } from '../events.ts';
 import { taskIdOf } from '../names.ts';

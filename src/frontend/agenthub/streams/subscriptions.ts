@@ -2,8 +2,8 @@ import type {
   SubscribeToAgentEventsRequest,
   SubscribeToMessagesRequest,
 } from '../../../wire/gen/compat/agenthub_pb.ts';
-import type { ReadTaskFields } from '../../../wire/native/task.ts';
-import { TaskReader } from '../../../wire/native/task.ts';
+import type { ReadTaskFields } from '../../../wire/native/tasks/task.ts';
+import { TaskReader } from '../../../wire/native/tasks/task.ts';
 import type { CallContext } from '../context.ts';
 import type { EventStream } from './event-stream.ts';
 import { encodeEvent, eventIdOf, storedMessageEvent } from '../events.ts';

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import type { TaskContext } from '../../../client/job.ts';
 import type { ReceivedTask } from '../../../client/messages.ts';
-import { PRIORITIES } from '../../../wire/native/task-options.ts';
+import { PRIORITIES } from '../../../wire/native/tasks/task-options.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
 import { decode } from '../../../wire/codec/decode.ts';
@@ -10,7 +10,7 @@ import { CancelTaskRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb
 import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskState } from '../../../wire/gen/compat/a2a_pb.ts';
 import { AgentEventSchema } from '../../../wire/gen/compat/agenthub_pb.ts';
-import { traceContextOf, TRACEPARENT } from '../../../wire/native/trace-context.ts';
+import { traceContextOf, TRACEPARENT } from '../../../wire/native/tasks/trace-context.ts';
 import { taskWithId, updateWithId } from '../tasks/agent-ids.ts';
 import { encodeEvent, eventIdOf } from '../events.ts';
 import type { HeldTaskInfo } from './held-task.ts';

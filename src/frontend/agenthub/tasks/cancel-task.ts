@@ -6,7 +6,7 @@ import type { Task, TaskStatus } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskState } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { CancelTaskRequest } from '../../../wire/gen/compat/agenthub_pb.ts';
 import { Priority } from '../../../wire/gen/compat/agenthub_pb.ts';
-import { isUnfinished } from '../../../wire/native/task-state.ts';
+import { isUnfinished } from '../../../wire/native/tasks/task-state.ts';
 import type { CallContext } from '../context.ts';
 import { originOf } from '../context.ts';
 import type { Origin } from '../events.ts';

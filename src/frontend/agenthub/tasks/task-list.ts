@@ -8,7 +8,7 @@ import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskSchema, TaskState } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { ListTasksRequest, ListTasksResponse } from '../../../wire/gen/compat/agenthub_pb.ts';
 import { ListTasksResponseSchema } from '../../../wire/gen/compat/agenthub_pb.ts';
-import { UNFINISHED_STATES } from '../../../wire/native/task-state.ts';
+import { UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { stateFilterOf } from '../filters.ts';
 import { checkAddress, holdsMessages, isCapability, taskIdOf } from '../names.ts';
 import { joinRuns, runsOf } from './task-reader.ts';

@@ -2,8 +2,8 @@ import { z } from '@hono/zod-openapi';
 import { JsonText } from '../../../transport/http/api/json.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { Content, Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { mediaKind, payloadText } from '../../../wire/native/payload-text.ts';
-import { downloadPath } from '../../../wire/native/payload-ref.ts';
+import { mediaKind, payloadText } from '../../../wire/native/tasks/payload-text.ts';
+import { downloadPath } from '../../../wire/native/tasks/payload-ref.ts';
 
 /** A payload, a result, a chunk, a question or an input. It is always inside JSON, so a browser never runs it. */
 export const contentSchema = z

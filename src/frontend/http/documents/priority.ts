@@ -1,6 +1,6 @@
 import { z } from '@hono/zod-openapi';
 import type { Priority } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { PRIORITIES } from '../../../wire/native/task-options.ts';
+import { PRIORITIES } from '../../../wire/native/tasks/task-options.ts';
 
 /** The name of a priority. */
 export const prioritySchema = z.enum(PRIORITIES);

@@ -11,7 +11,7 @@ import {
   isUnfinished,
   STATES_BY_NAME,
   UNFINISHED_NAMES,
-} from '../../../wire/native/task-state.ts';
+} from '../../../wire/native/tasks/task-state.ts';
 import { optionFields, optionsDocument } from '../task-options.ts';
 import { parentDocument, parentSchema } from '../task-parent.ts';
 import { contentDocument, contentSchema, payloadDocument } from './content.ts';

@@ -9,7 +9,7 @@ import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen
 import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { traceContextOf, traceHeaders } from '../../../wire/native/trace-context.ts';
+import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import { answeredEnd, getAnsweredTask, outputBeforeQuestion } from '../answer.ts';
 import { authenticate } from '../authentication.ts';
 import { CALLBACK_OPERATION } from '../callback.ts';

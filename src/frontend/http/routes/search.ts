@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
 import type { SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { SearchTasksRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { END_NAMES, STATES_BY_NAME, UNFINISHED_NAMES } from '../../../wire/native/task-state.ts';
+import { END_NAMES, STATES_BY_NAME, UNFINISHED_NAMES } from '../../../wire/native/tasks/task-state.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { recordDocument, taskSchema, unfinishedDocument } from '../documents/task.ts';

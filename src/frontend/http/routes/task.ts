@@ -16,7 +16,7 @@ import { readBody } from '../../../transport/http/api/body.ts';
 import { parseJsonBody } from '../../../transport/http/api/json-body.ts';
 import { decodeUtf8 } from '../body.ts';
 import type { App } from '../context.ts';
-import { mediaKind } from '../../../wire/native/payload-text.ts';
+import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath } from '../parameters.ts';

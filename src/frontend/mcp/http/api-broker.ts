@@ -33,8 +33,8 @@ import {
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import { Ranges } from '../../../wire/native/client-frame.ts';
-import { writeTask } from '../../../wire/native/task.ts';
+import { Ranges } from '../../../wire/native/frames/client-frame.ts';
+import { writeTask } from '../../../wire/native/tasks/task.ts';
 import type { BrokerClient, TaskRef, TaskUpdate } from '../broker-client.ts';
 import { downloaderOf } from './downloader.ts';
 

@@ -5,7 +5,7 @@ import type { Body } from '../../../client/messages.ts';
 import { HubError } from '../../../std/errors.ts';
 import { unescapeUnicode, withoutOpenEscape } from '../../../std/json-escapes.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
-import { mediaKind } from '../../../wire/native/payload-text.ts';
+import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
 import { mediaBlockOf, MAX_MEDIA_BYTES } from './media.ts';
 import type { Part } from './parts.ts';
 import { partsIn } from './parts.ts';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
-import { mediaKind } from '../../../wire/native/payload-text.ts';
+import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
 import { isDeeperThan } from '../../../std/json-text.ts';
 import { parseExactly } from '../../../std/exact-json.ts';
 

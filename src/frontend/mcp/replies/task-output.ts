@@ -3,7 +3,7 @@ import { Content, encodeContent } from '../../../client/values/content.ts';
 import type { StreamEvent } from '../../../client/index.ts';
 import { StreamEventSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { StreamEvent as WireEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { OutputFold } from '../../../wire/native/task-answer.ts';
+import { OutputFold } from '../../../wire/native/tasks/task-answer.ts';
 import type { Part } from './parts.ts';
 
 /** All output of a task that has ended, without that of failed attempts; undefined if some of it is not stored. */

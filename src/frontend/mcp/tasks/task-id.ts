@@ -1,5 +1,5 @@
 import { systemRandom } from '../../../std/system.ts';
-import { MAX_ID_BYTES } from '../../../wire/native/task-scan.ts';
+import { MAX_ID_BYTES } from '../../../wire/native/tasks/task-scan.ts';
 
 /** A random id, followed by the mailbox in hexadecimal if that fits. So any server finds the task by the id alone. */
 export function newTaskId(mailbox: string): string {

@@ -32,7 +32,7 @@ import type { Append, LogReader } from '../../../../src/log/log.ts';
 import type { Timer } from '../../../../src/std/clock.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { Entry } from '../../../../src/wire/records/entry.ts';
-import { TaskScan } from '../../../../src/wire/native/task-scan.ts';
+import { TaskScan } from '../../../../src/wire/native/tasks/task-scan.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
 import { TappedLog } from '../checkers/shadows.ts';

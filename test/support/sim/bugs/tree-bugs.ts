@@ -6,7 +6,7 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
-import type { ResultOutcome } from '../../../../src/wire/native/result.ts';
+import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';

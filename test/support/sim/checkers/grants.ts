@@ -8,10 +8,10 @@ import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import { entryBodyStart } from '../../../../src/wire/records/entry.ts';
 import { LeaseTokens } from '../../../../src/api/sessions/lease-token.ts';
-import type { LeaseId } from '../../../../src/wire/native/lease.ts';
-import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';
-import type { ReadTaskFields } from '../../../../src/wire/native/task.ts';
-import { TaskReader } from '../../../../src/wire/native/task.ts';
+import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
+import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
+import type { ReadTaskFields } from '../../../../src/wire/native/tasks/task.ts';
+import { TaskReader } from '../../../../src/wire/native/tasks/task.ts';
 import { leaseName, leaseText } from '../traffic/frames.ts';
 
 /** A lease that an owner has granted. Its delivery may leave the broker later, or never. */

@@ -3,7 +3,7 @@ import { KeyScheduler } from '../../../../src/broker/owner/queues/key-scheduler.
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import type { TransitionsOptions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
-import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';
+import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
 import { FairnessChecker } from './fairness-checker.ts';
 import { leaseText } from '../traffic/frames.ts';
 import { OwnerView } from './owner-view.ts';

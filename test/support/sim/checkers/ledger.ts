@@ -7,8 +7,8 @@ import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.t
 import type { Refusal, ServerFrame, Welcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { Lease, LEASE_BYTES } from '../../../../src/wire/native/lease.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import { Lease, LEASE_BYTES } from '../../../../src/wire/native/frames/lease.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { Observer, SimConnection } from '../fakes/connection.ts';
 import type { Grant } from './grants.ts';
 import type { ClientFrame, Delivered, Event, ClientOp, SimSettlement } from '../traffic/frames.ts';

@@ -15,7 +15,7 @@ import type {
   Subject,
 } from '../../../../src/log/log.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import type { LeaseId } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { InvariantViolation } from './ledger.ts';
 import type { ProcessClock } from '../fakes/process-clock.ts';

@@ -1,8 +1,8 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { Clock, Timer } from '../../../../src/std/clock.ts';
-import { PublishWriter, SettleWriter } from '../../../../src/wire/native/client-batch.ts';
-import { encodeFrame } from '../../../../src/wire/native/client-frame.ts';
+import { PublishWriter, SettleWriter } from '../../../../src/wire/native/frames/client-batch.ts';
+import { encodeFrame } from '../../../../src/wire/native/frames/client-frame.ts';
 import type {
   GoAway,
   PublishAck,
@@ -12,7 +12,7 @@ import type {
   Welcome,
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { leaseHashOf } from '../../../../src/wire/native/lease.ts';
+import { leaseHashOf } from '../../../../src/wire/native/frames/lease.ts';
 import { textContent } from '../../clients/event-text.ts';
 import type { SeededRandom } from '../../random.ts';
 import type { ClientEnd, SimConnection } from '../fakes/connection.ts';

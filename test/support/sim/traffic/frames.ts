@@ -7,12 +7,12 @@ import type {
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { Suspension } from '../../../../src/wire/native/client-batch.ts';
-import { Lease, LEASE_BYTES } from '../../../../src/wire/native/lease.ts';
-import type { DeliveryScan, ServerFrameVisitor } from '../../../../src/wire/native/server-frame.ts';
-import { ServerFrameReader } from '../../../../src/wire/native/server-frame.ts';
-import type { ReadTaskFields } from '../../../../src/wire/native/task.ts';
-import { TaskReader } from '../../../../src/wire/native/task.ts';
+import type { Suspension } from '../../../../src/wire/native/frames/client-batch.ts';
+import { Lease, LEASE_BYTES } from '../../../../src/wire/native/frames/lease.ts';
+import type { DeliveryScan, ServerFrameVisitor } from '../../../../src/wire/native/frames/server-frame.ts';
+import { ServerFrameReader } from '../../../../src/wire/native/frames/server-frame.ts';
+import type { ReadTaskFields } from '../../../../src/wire/native/tasks/task.ts';
+import { TaskReader } from '../../../../src/wire/native/tasks/task.ts';
 
 /** How a holder settles a lease. */
 export interface SimSettlement {

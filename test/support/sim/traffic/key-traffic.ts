@@ -1,5 +1,5 @@
 import { BusyPolicy } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { SeededRandom } from '../../random.ts';
 
 /** The weight of each fairness key; 0 is the default weight. */

@@ -6,7 +6,7 @@ import { HubError } from '../../../../src/std/errors.ts';
 import type { SendInputResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import type { EventPage } from '../../../../src/wire/native/event-page.ts';
+import type { EventPage } from '../../../../src/wire/native/streams/event-page.ts';
 import { eventText, textContent } from '../../clients/event-text.ts';
 import type { ClientEnvironment } from './client.ts';
 import { SimRecordStore } from '../fakes/record-store.ts';

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../src/std/clock.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { SeededRandom } from '../../random.ts';
 import type { GeneratedTask, Subscription, ClientBehavior } from './client.ts';
 import { KeyTraffic } from './key-traffic.ts';

@@ -1,5 +1,5 @@
 import type { TreeLimits } from '../../../../src/core/shard/tree-limits.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { SeededRandom } from '../../random.ts';
 import { taskFields } from '../../tasks.ts';
 import type { ClientEnvironment } from './client.ts';

@@ -1,6 +1,6 @@
 import { findTaskIn, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { SeededRandom } from '../../random.ts';
 import { taskFields } from '../../tasks.ts';
 import type { Job, ClientEnvironment, ClientBehavior } from '../traffic/client.ts';

@@ -7,7 +7,7 @@ import { CronSchedule } from '../../../../src/core/cron.ts';
 import type { Subject } from '../../../../src/log/log.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
 import { batchOf, taskBytes } from '../../tasks.ts';

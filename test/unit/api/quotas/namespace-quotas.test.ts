@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { NamespaceQuotas } from '../../../../src/api/quotas/namespace-quotas.ts';
-import { Ranges } from '../../../../src/wire/native/client-frame.ts';
+import { Ranges } from '../../../../src/wire/native/frames/client-frame.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { retainedBufferBytes } from '../../../support/retained-buffers.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { FramePool } from '../../../../src/api/sessions/frame-pool.ts';
 import { FrameSender } from '../../../../src/api/sessions/frame-sender.ts';
-import { Delivery } from '../../../../src/wire/native/delivery.ts';
+import { Delivery } from '../../../../src/wire/native/frames/delivery.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 

@@ -3,7 +3,7 @@ import type { Broker } from '../../../../src/broker/broker.ts';
 import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { Subscription } from '../../../../src/api/sessions/subscription.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { Delivery } from '../../../../src/wire/native/delivery.ts';
+import { Delivery } from '../../../../src/wire/native/frames/delivery.ts';
 import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
 import { TestCall } from '../../../support/clients/call.ts';
 import { VirtualClock } from '../../../support/clock.ts';

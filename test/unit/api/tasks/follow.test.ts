@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { resuming } from '../../../../src/api/tasks/follow.ts';
 import type { Clock } from '../../../../src/std/clock.ts';
 import { HubError, limitReached, toHubError } from '../../../../src/std/errors.ts';
-import { EventPage } from '../../../../src/wire/native/event-page.ts';
+import { EventPage } from '../../../../src/wire/native/streams/event-page.ts';
 
 const failure = (code: HubError['code']) => new HubError(code, code);
 const FULL = limitReached('limits.readers', 'full', 1000);

@@ -5,7 +5,7 @@ import type { Subscription } from '../../../../src/api/webhooks/subscription.ts'
 import { TargetReader } from '../../../../src/api/webhooks/target-reader.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { GetTaskResponseSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { livePage } from '../../../../src/wire/native/event-page.ts';
+import { livePage } from '../../../../src/wire/native/streams/event-page.ts';
 
 const subscription: Subscription = {
   id: 'mine',

@@ -6,9 +6,9 @@ import { Ingress, type PublishContext } from '../../../../src/broker/ingress/ing
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { HubError, limitReached } from '../../../../src/std/errors.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import { Entry, entryBody } from '../../../../src/wire/records/entry.ts';
-import { readTaskFields } from '../../../../src/wire/native/task-scan.ts';
+import { readTaskFields } from '../../../../src/wire/native/tasks/task-scan.ts';
 import { readTasks } from '../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import type { Done } from '../../../../src/std/done.ts';

@@ -4,7 +4,7 @@ import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { DEFAULT_NAMESPACE } from '../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { resultRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';

@@ -5,7 +5,7 @@ import { stateOf } from '../../../../src/broker/tasks/views.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';

@@ -10,8 +10,8 @@ import { HubError } from '../../../../src/std/errors.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import type { GatewayVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
 import { GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
-import { Delivery } from '../../../../src/wire/native/delivery.ts';
-import type { LeaseId } from '../../../../src/wire/native/lease.ts';
+import { Delivery } from '../../../../src/wire/native/frames/delivery.ts';
+import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 

@@ -3,7 +3,7 @@ import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
-import { taskHash } from '../../../../src/wire/native/task-scan.ts';
+import { taskHash } from '../../../../src/wire/native/tasks/task-scan.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { FakeCluster } from '../../../support/fixtures/peers.ts';

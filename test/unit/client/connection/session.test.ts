@@ -9,7 +9,7 @@ import { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { leaseHashOf } from '../../../../src/wire/native/lease.ts';
+import { leaseHashOf } from '../../../../src/wire/native/frames/lease.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const broken = (): HubError => new HubError('unavailable', 'the wire was cut');

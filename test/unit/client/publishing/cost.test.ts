@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { MAX_COST } from '../../../../src/wire/native/task-options.ts';
+import { MAX_COST } from '../../../../src/wire/native/tasks/task-options.ts';
 import { failureOf } from '../../../../src/client/workers/handler-error.ts';
 import type { BatchHandler, Handler, WorkOptions } from '../../../../src/client/index.ts';
 import { RetryLater } from '../../../../src/client/index.ts';

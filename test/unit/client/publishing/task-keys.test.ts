@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Hub, ReceivedTask, TaskInput } from '../../../../src/client/index.ts';
-import { BUSY_POLICIES } from '../../../../src/wire/native/task-options.ts';
+import { BUSY_POLICIES } from '../../../../src/wire/native/tasks/task-options.ts';
 import { ERRORS } from '../../../../src/std/errors.ts';
 import { BusyPolicy, Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';

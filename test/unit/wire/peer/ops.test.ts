@@ -9,10 +9,10 @@ import type {
   RelayedAttachment,
   RelayedSession,
 } from '../../../../src/wire/peer/gateway-ops.ts';
-import { Delivery } from '../../../../src/wire/native/delivery.ts';
+import { Delivery } from '../../../../src/wire/native/frames/delivery.ts';
 import { GatewayOps, GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
-import type { LeaseId } from '../../../../src/wire/native/lease.ts';
-import { Lease } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
+import { Lease } from '../../../../src/wire/native/frames/lease.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import { OwnerOps, OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
 import { bytes, longText, text, time } from '../arbitrary.ts';

@@ -6,7 +6,7 @@ import {
   readTaskRecord,
   withoutPayloads,
   writeTaskRecord,
-} from '../../../../src/wire/native/task-record.ts';
+} from '../../../../src/wire/native/streams/task-record.ts';
 import {
   checkFailures,
   decodeFailures,

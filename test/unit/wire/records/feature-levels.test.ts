@@ -18,7 +18,7 @@ import { movedEntry } from '../../../../src/wire/records/moved-entry.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { GatewayOps } from '../../../../src/wire/peer/gateway-ops.ts';
 import type { GatewayVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
-import type { LeaseId } from '../../../../src/wire/native/lease.ts';
+import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import type { OpsSink } from '../../../../src/wire/peer/ops.ts';

@@ -7,7 +7,7 @@ import {
   ListTasksResponseSchema,
   SearchTasksResponseSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { END_STATES, UNFINISHED_STATES } from '../../../../../src/wire/native/task-state.ts';
+import { END_STATES, UNFINISHED_STATES } from '../../../../../src/wire/native/tasks/task-state.ts';
 import { SeededRandom } from '../../../../support/random.ts';
 
 /** The tasks to and from `ann`. */

@@ -5,8 +5,8 @@ import { PoisonDetector } from '../../../../../src/broker/owner/delivery/poison-
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { Delivery } from '../../../../../src/wire/native/delivery.ts';
-import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
+import type { Delivery } from '../../../../../src/wire/native/frames/delivery.ts';
+import type { LeaseId } from '../../../../../src/wire/native/frames/lease.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';

@@ -4,12 +4,12 @@ import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/deliver
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { settle } from '../../../../../src/broker/owner/delivery/settlement.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
-import { SettlementScan } from '../../../../../src/wire/native/client-frame.ts';
+import { SettlementScan } from '../../../../../src/wire/native/frames/client-frame.ts';
 import { entryBody } from '../../../../../src/wire/records/entry.ts';
 import { ResultSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { Delivery } from '../../../../../src/wire/native/delivery.ts';
-import type { LeaseId } from '../../../../../src/wire/native/lease.ts';
-import { Lease } from '../../../../../src/wire/native/lease.ts';
+import type { Delivery } from '../../../../../src/wire/native/frames/delivery.ts';
+import type { LeaseId } from '../../../../../src/wire/native/frames/lease.ts';
+import { Lease } from '../../../../../src/wire/native/frames/lease.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';

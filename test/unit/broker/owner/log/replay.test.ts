@@ -6,7 +6,7 @@ import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { encodeEntry, type EntryHead } from '../../../../../src/wire/records/entry.ts';
-import { taskHash } from '../../../../../src/wire/native/task-scan.ts';
+import { taskHash } from '../../../../../src/wire/native/tasks/task-scan.ts';
 import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';

@@ -6,7 +6,7 @@ import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
 import { qualified } from '../../../../../src/core/namespace.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
-import type { TaskFields } from '../../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 import { ownerOptions } from '../../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';

@@ -22,7 +22,7 @@ import { entryBody, entryHash } from '../../../../../src/wire/records/entry.ts';
 import { readFailure } from '../../../../../src/wire/records/failure-text.ts';
 import { ResultSchema, type Result } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { OutboxMessageFields } from '../../../../../src/wire/records/owner-record.ts';
-import type { TaskFields } from '../../../../../src/wire/native/task.ts';
+import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 import { HeldLog, operations, outboxMessages } from '../../../../support/fixtures/held-log.ts';

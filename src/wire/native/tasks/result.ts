@@ -1,0 +1,126 @@
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, ByteWriter, textOf } from '../../codec/bytes.ts';
+import type { Ranges } from '../frames/client-frame.ts';
+import { varintSize } from '../frames/client-frame.ts';
+import type { ResultFieldsScan } from './task-scan.ts';
+import type { PayloadRef } from '../../gen/agenthub/v1/task_pb.ts';
+import { writePayloadRef } from './payload-ref.ts';
+
+/** The fields of a result that describe its outcome: all except the payload and the fields copied from the task. */
+export interface ResultOutcome {
+  readonly to: string;
+  /** An `agenthub.v1.Outcome`. */
+  readonly outcome: number;
+  readonly executor: string;
+  readonly error: string;
+  readonly attempts: number;
+  /** Unix milliseconds. */
+  readonly finishedAtMs: number;
+}
+
+/** All fields of a result except the payload. */
+export interface ResultFields extends ResultOutcome {
+  readonly taskId: string;
+  readonly type: string;
+  readonly requester: string;
+  readonly contextId: string;
+}
+
+/** A worker's output, as positions in the bytes of its frame. */
+export interface ResultPayload {
+  readonly bytes: Uint8Array;
+  readonly payloadStart: number;
+  readonly payloadEnd: number;
+  readonly payloadRef?: PayloadRef | undefined;
+  readonly contentTypeStart: number;
+  readonly contentTypeEnd: number;
+  /** The headers, as serialized map entries. */
+  readonly headers: Ranges | undefined;
+}
+
+/** Content types of text, or none. */
+const TEXT = /^(text\/|$)|json/i;
+
+/**
+ * The size of a worker's output in bytes: payload, content type and headers. Each header counts with its tag and
+ * length, because there can be millions of tiny headers, and the log refuses oversized records.
+ */
+export function outputBytes(output: Omit<ResultPayload, 'bytes'>): number {
+  const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = output;
+  let bytes = payloadEnd - payloadStart + contentTypeEnd - contentTypeStart;
+  for (let index = 0; index < (headers?.count ?? 0); index++) {
+    const length = headers!.end(index) - headers!.start(index);
+    bytes += 1 + varintSize(length) + length;
+  }
+  return bytes;
+}
+
+/** The payload if it is text, otherwise ''. */
+export function outputText(output: ResultPayload): string {
+  const { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd } = output;
+  if (!TEXT.test(textOf(bytes, contentTypeStart, contentTypeEnd))) return '';
+  const payload = asBuffer(bytes).subarray(payloadStart, payloadEnd);
+  return isUtf8(payload) ? payload.toString() : '';
+}
+
+/** Encodes an `agenthub.v1.Result`. */
+export function encodeResult(fields: ResultFields, output: ResultPayload | undefined): Buffer {
+  const writer = new ByteWriter(256);
+  text(writer, 1, fields.taskId);
+  text(writer, 3, fields.type);
+  text(writer, 4, fields.requester);
+  text(writer, 13, fields.contextId);
+  writeOutcome(writer, fields, output);
+  return writer.take();
+}
+
+/** Writes the serialized `agenthub.v1.Result` for `task`, whose fields are copied without decoding them. */
+export function writeResult(
+  writer: ByteWriter,
+  task: Uint8Array,
+  scan: ResultFieldsScan,
+  outcome: ResultOutcome,
+  output: ResultPayload | undefined,
+): void {
+  range(writer, 1, task, scan.idStart, scan.idEnd);
+  range(writer, 3, task, scan.typeStart, scan.typeEnd);
+  range(writer, 4, task, scan.requesterStart, scan.requesterEnd);
+  range(writer, 13, task, scan.contextStart, scan.contextEnd);
+  writeOutcome(writer, outcome, output);
+}
+
+function writeOutcome(writer: ByteWriter, outcome: ResultOutcome, output: ResultPayload | undefined): void {
+  text(writer, 2, outcome.to);
+  number(writer, 5, outcome.outcome);
+  text(writer, 6, outcome.executor);
+  text(writer, 9, outcome.error);
+  number(writer, 10, outcome.attempts);
+  number(writer, 11, Math.floor(outcome.finishedAtMs));
+  if (!output) return;
+  range(writer, 7, output.bytes, output.payloadStart, output.payloadEnd);
+  range(writer, 8, output.bytes, output.contentTypeStart, output.contentTypeEnd);
+  if (output.payloadRef) writePayloadRef(writer, output.payloadRef);
+  if (!output.headers) return;
+  for (let index = 0; index < output.headers.count; index++) {
+    range(writer, 12, output.bytes, output.headers.start(index), output.headers.end(index));
+  }
+}
+
+function text(writer: ByteWriter, field: number, value: string): void {
+  if (value === '') return;
+  writer.u8((field << 3) | 2);
+  writer.string(value);
+}
+
+function number(writer: ByteWriter, field: number, value: number): void {
+  if (value === 0) return;
+  writer.u8(field << 3);
+  writer.varint(value);
+}
+
+function range(writer: ByteWriter, field: number, bytes: Uint8Array, start: number, end: number): void {
+  if (start === end) return;
+  writer.u8((field << 3) | 2);
+  writer.varint(end - start);
+  writer.bytes(bytes, start, end);
+}
