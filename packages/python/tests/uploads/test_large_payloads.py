@@ -16,7 +16,6 @@ from waiting import TIMEOUT_S, state_of, until
 from agenthub import HubError, LargePayloadError, TaskFailedError, Upload, task
 from agenthub._connection import transfers
 
-ROOT = Path(__file__).parents[4]
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(MIB + 7)
 
