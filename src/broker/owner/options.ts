@@ -23,7 +23,7 @@ import type { FanOutPacer } from './tasks/fan-out-pacer.ts';
 import type { DeliveryDefaults } from './tasks/transitions.ts';
 import type { ApplyTreeMessage } from './trees/tree-messages.ts';
 
-/** Options of an `Owner`. Each of its groups picks those that it needs. */
+/** Options of an `Owner`. */
 export interface OwnerOptions {
   readonly shard: number;
   readonly log: Log;
@@ -73,3 +73,9 @@ export interface OwnerOptions {
   /** Called when this owner has stopped because it was fenced or has failed. */
   readonly lost: (error: HubError) => void;
 }
+
+/** The options of a group of an owner's parts: those that it names, the shard, and the environment. */
+export type GroupOptions<Name extends keyof OwnerOptions> = Pick<
+  OwnerOptions,
+  Name | 'shard' | 'clock' | 'random' | 'logger' | 'metrics'
+>;

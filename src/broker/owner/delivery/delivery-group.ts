@@ -3,7 +3,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import { OwnershipCheck } from '../log/ownership-check.ts';
 import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
 import type { TaskGroup } from '../tasks/task-group.ts';
@@ -22,9 +22,7 @@ export class DeliveryGroup implements Lifecycle {
   readonly poisonDetector: PoisonDetector;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      | 'shard'
+    options: GroupOptions<
       | 'cache'
       | 'scheduler'
       | 'poisonDetector'
@@ -33,9 +31,6 @@ export class DeliveryGroup implements Lifecycle {
       | 'recoveryGraceUntil'
       | 'deliveryBlocked'
       | 'traces'
-      | 'clock'
-      | 'logger'
-      | 'metrics'
     >,
     state: ShardState,
     { journal, readBarrier, outboxRelay }: LogGroup,
@@ -44,24 +39,12 @@ export class DeliveryGroup implements Lifecycle {
     { watchBuffer }: StreamGroup,
     { transitions }: TaskGroup,
   ) {
-    const { shard, cache, scheduler, poisonDetector, isAway, reachableSince, recoveryGraceUntil } = options;
-    const { deliveryBlocked, traces, clock, logger, metrics } = options;
     const poll = (mailbox: number): void => this.dispatcher.poll(mailbox);
-    this.poisonDetector = poisonDetector;
-    this.replyQueues = new ReplyQueues({ state, subscriptions, isAway });
-    this.prefetcher = new Prefetcher({
-      state,
-      ready,
-      contents,
-      packReader,
-      cache,
-      transitions,
-      clock,
-      logger,
-      poll,
-    });
+    this.poisonDetector = options.poisonDetector;
+    this.replyQueues = new ReplyQueues({ ...options, state, subscriptions });
+    this.prefetcher = new Prefetcher({ ...options, state, ready, contents, packReader, transitions, poll });
     this.dispatcher = new Dispatcher({
-      shard,
+      ...options,
       state,
       ready,
       subscriptions,
@@ -75,14 +58,7 @@ export class DeliveryGroup implements Lifecycle {
       replyQueues: this.replyQueues,
       prefetcher: this.prefetcher,
       affinity: new WorkerAffinity({ state, serialKeys, subscriptions }),
-      ownership: new OwnershipCheck({ clock, journal, reachableSince }),
-      poisonDetector,
-      scheduler,
-      recoveryGraceUntil,
-      deliveryBlocked,
-      traces,
-      clock,
-      metrics,
+      ownership: new OwnershipCheck({ ...options, journal }),
     });
   }
 

@@ -3,7 +3,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { idKey } from '../../../std/hash/id-hash.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import type { JournalOptions } from './journal.ts';
 import { Journal } from './journal.ts';
 import { OutboxRelay } from './outbox-relay.ts';
@@ -28,42 +28,18 @@ export class LogGroup implements Lifecycle {
   appliedBytes = 0;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      | 'shard'
-      | 'log'
-      | 'shardMap'
-      | 'textCache'
-      | 'groupCommit'
-      | 'forward'
-      | 'clock'
-      | 'random'
-      | 'logger'
-      | 'metrics'
-    >,
+    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward'>,
     state: ShardState,
     { leaseTag, fenced }: Pick<JournalOptions, 'leaseTag' | 'fenced'>,
   ) {
-    const { shard, log, shardMap, textCache, groupCommit, forward, clock, random, logger, metrics } = options;
-    this.idKey = idKey(log.generation);
-    this.replayer = new Replayer(state, textCache, this.idKey);
-    this.readBarrier = new ReadBarrier({ log, shard, applied: () => state.sequence });
+    this.idKey = idKey(options.log.generation);
+    this.replayer = new Replayer(state, options.textCache, this.idKey);
+    this.readBarrier = new ReadBarrier({ ...options, applied: () => state.sequence });
     const applied = (): number => state.ownerSequence;
-    const journal = new Journal({
-      shard,
-      log,
-      groupCommit,
-      leaseTag,
-      applied,
-      fenced,
-      clock,
-      random,
-      logger,
-      metrics,
-    });
+    const journal = new Journal({ ...options, leaseTag, applied, fenced });
     this.journal = journal;
-    this.outbox = new OutboxWriter({ shard, shardMap, state, journal, textCache });
-    this.outboxRelay = new OutboxRelay({ shard, state, journal, forward, clock, random });
+    this.outbox = new OutboxWriter({ ...options, state, journal });
+    this.outboxRelay = new OutboxRelay({ ...options, state, journal });
   }
 
   serve(): void {

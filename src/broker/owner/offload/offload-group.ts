@@ -1,7 +1,7 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import { Offloader } from './offloader.ts';
 import { PackReader } from './pack-reader.ts';
 import { PackStore } from './pack-store.ts';
@@ -13,17 +13,12 @@ export class OffloadGroup implements Lifecycle {
   readonly contents: TaskContents;
   readonly offloader: Offloader;
 
-  constructor(
-    options: Pick<OwnerOptions, 'shard' | 'log' | 'cache' | 'clock' | 'random' | 'logger' | 'metrics'>,
-    state: ShardState,
-    { journal, readBarrier }: LogGroup,
-  ) {
-    const { shard, log, cache, clock, random, logger, metrics } = options;
-    const packReader = new PackReader({ shard, log, cache, clock, metrics });
-    const packStore = new PackStore({ shard, log, state, journal, packReader, clock, logger, metrics });
+  constructor(options: GroupOptions<'log' | 'cache'>, state: ShardState, { journal, readBarrier }: LogGroup) {
+    const packReader = new PackReader(options);
+    const packStore = new PackStore({ ...options, state, journal, packReader });
     this.packReader = packReader;
     this.contents = new TaskContents(state, packReader);
-    this.offloader = new Offloader({ state, journal, readBarrier, cache, packStore, packReader, random });
+    this.offloader = new Offloader({ ...options, state, journal, readBarrier, packStore, packReader });
   }
 
   serve(): void {

@@ -6,7 +6,7 @@ import { Subscriptions } from '../../../core/shard/subscription.ts';
 import type { Consumer } from '../delivery/consumer.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import { keysOf } from '../tasks/task-fields.ts';
 import { TaskTimers } from '../tasks/task-timers.ts';
 import { AbortedLeases } from './aborted-leases.ts';
@@ -39,38 +39,27 @@ export class QueueGroup implements Lifecycle {
   readonly throttling: Throttling;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      | 'shard'
-      | 'balance'
-      | 'delivery'
-      | 'abortGraceMs'
-      | 'poisonDetector'
-      | 'isKeyMoving'
-      | 'throttles'
-      | 'reportUsage'
-      | 'clock'
+    options: GroupOptions<
+      'balance' | 'delivery' | 'abortGraceMs' | 'poisonDetector' | 'isKeyMoving' | 'throttles' | 'reportUsage'
     >,
     state: ShardState,
     { journal, uncommitted }: LogGroup,
     { mark, poll, freed, reclaimed, timersFired }: QueueCallbacks,
   ) {
-    const { shard, abortGraceMs, poisonDetector, isKeyMoving, throttles, reportUsage, clock } = options;
     const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
     const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
     const ready = (this.ready = new ReadyQueues(state, serialKeys, fairTurns));
-    const timers = (this.timers = new TaskTimers(state, clock, timersFired));
+    const timers = (this.timers = new TaskTimers(state, options.clock, timersFired));
     const subscriptions = (this.subscriptions = new Subscriptions(options.balance));
-    const abortedLeases = (this.abortedLeases = new AbortedLeases({ clock, abortGraceMs }));
+    const abortedLeases = (this.abortedLeases = new AbortedLeases(options));
     const leaseTable = (this.leaseTable = new LeaseTable({
-      shard,
+      ...options,
       state,
       ready,
       timers,
       subscriptions,
       uncommitted,
       journal,
-      poisonDetector,
       maxRunMs: options.delivery.maxRunMs,
       allowsReclaim: (slot) => this.keyScheduler.allowsReclaim(slot),
       reclaimed: (slot) => {
@@ -91,27 +80,17 @@ export class QueueGroup implements Lifecycle {
     }));
     this.audience = new Audience(state, subscriptions);
     this.keyScheduler = new KeyScheduler({
+      ...options,
       state,
       serialKeys,
       ready,
       leaseTable,
       uncommitted,
       abortedLeases,
-      clock,
-      isKeyMoving,
       mark,
       poll,
     });
-    this.throttling = new Throttling({
-      shard,
-      state,
-      leaseTable,
-      abortedLeases,
-      throttles,
-      reportUsage,
-      poll,
-      clock,
-    });
+    this.throttling = new Throttling({ ...options, state, leaseTable, abortedLeases, poll });
     this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
   }
 

@@ -2,7 +2,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import { Archiver } from './archiver.ts';
 import { EventWaiters } from './event-waiters.ts';
@@ -20,29 +20,18 @@ export class StreamGroup implements Lifecycle {
   readonly archiver: Archiver;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      'shard' | 'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'clock' | 'logger' | 'metrics'
-    >,
+    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history'>,
     state: ShardState,
     { journal }: LogGroup,
     { contents }: OffloadGroup,
     { leaseTable }: QueueGroup,
     { ledgerBytes }: Pick<EventWriterOptions, 'ledgerBytes'>,
   ) {
-    const { shard, log, streamLimits, deliveryBlocked, history, clock, logger, metrics } = options;
-    const quota = (this.quota = new StreamQuota({
-      shard,
-      log,
-      state,
-      journal,
-      streamLimits,
-      deliveryBlocked,
-    }));
-    this.events = new EventWriter({ state, journal, leaseTable, quota, metrics, ledgerBytes });
-    this.waiters = new EventWaiters(clock);
-    this.watchBuffer = new WatchBuffer({ state, clock, leaseTable });
-    this.archiver = new Archiver({ state, journal, quota, contents, history, clock, logger, metrics });
+    const quota = (this.quota = new StreamQuota({ ...options, state, journal }));
+    this.events = new EventWriter({ ...options, state, journal, leaseTable, quota, ledgerBytes });
+    this.waiters = new EventWaiters(options.clock);
+    this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });
+    this.archiver = new Archiver({ ...options, state, journal, quota, contents });
   }
 
   serve(): void {

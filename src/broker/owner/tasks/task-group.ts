@@ -3,7 +3,7 @@ import type { Clock } from '../../../std/clock.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
 import type { TreeGroup } from '../trees/tree-group.ts';
@@ -34,9 +34,7 @@ export class TaskGroup implements Lifecycle {
   private readonly clock: Clock;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      | 'shard'
+    options: GroupOptions<
       | 'shardMap'
       | 'delivery'
       | 'history'
@@ -47,10 +45,6 @@ export class TaskGroup implements Lifecycle {
       | 'pacer'
       | 'graceMs'
       | 'recoveryGraceUntil'
-      | 'clock'
-      | 'random'
-      | 'logger'
-      | 'metrics'
     >,
     state: ShardState,
     { idKey, journal, outbox, uncommitted }: LogGroup,
@@ -59,12 +53,10 @@ export class TaskGroup implements Lifecycle {
     { quota, events, waiters, watchBuffer }: StreamGroup,
     { writer: trees }: TreeGroup,
   ) {
-    const { shard, shardMap, delivery, history, level, deliveryBlocked, poisonDetector, isKeyMoving } =
-      options;
-    const { pacer, graceMs, recoveryGraceUntil, clock, random, logger, metrics } = options;
-    const failures = new FailureWriter({ state, journal, quota, history, level, deliveryBlocked });
-    const summaries = new SummaryBatcher({ history, journal, clock, metrics });
+    const failures = new FailureWriter({ ...options, state, journal, quota });
+    const summaries = new SummaryBatcher({ ...options, journal });
     const endedTasks = new EndedTasks({
+      ...options,
       state,
       journal,
       contents,
@@ -74,11 +66,9 @@ export class TaskGroup implements Lifecycle {
       waiters,
       summaries,
       trees,
-      history,
-      level,
     });
     const transitions = new Transitions({
-      shard,
+      ...options,
       state,
       journal,
       outbox,
@@ -88,11 +78,7 @@ export class TaskGroup implements Lifecycle {
       endedTasks,
       trees,
       leaseTable,
-      poisonDetector,
       watchBuffer,
-      delivery,
-      metrics,
-      random,
     });
     this.transitions = transitions;
     this.failures = failures;
@@ -106,7 +92,7 @@ export class TaskGroup implements Lifecycle {
       journal,
     });
     this.schedules = new Schedules({
-      shard,
+      ...options,
       idKey,
       state,
       journal,
@@ -114,27 +100,20 @@ export class TaskGroup implements Lifecycle {
       uncommitted,
       leaseTable,
       timers,
-      isKeyMoving,
-      logger,
     });
     this.broadcasts = new Broadcasts({
+      ...options,
       state,
-      clock,
       audience,
-      pacer,
       journal,
       transitions,
       uncommitted,
       timers,
-      graceMs,
-      recoveryGraceUntil,
     });
     this.migrator = new Migrator({
-      shard,
+      ...options,
       idKey,
       state,
-      shardMap,
-      clock,
       uncommitted,
       transitions,
       trees,
@@ -142,11 +121,10 @@ export class TaskGroup implements Lifecycle {
       journal,
       keyScheduler,
       serialKeys,
-      level,
     });
     this.endedTasks = endedTasks;
     this.timers = timers;
-    this.clock = clock;
+    this.clock = options.clock;
   }
 
   deliver(): void {

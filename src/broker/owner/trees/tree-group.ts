@@ -1,7 +1,7 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { OwnerOptions } from '../options.ts';
+import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
 import type { TreeMessagesOptions } from './tree-messages.ts';
@@ -14,32 +14,15 @@ export class TreeGroup implements Lifecycle {
   readonly messages: TreeMessages;
 
   constructor(
-    options: Pick<
-      OwnerOptions,
-      'shard' | 'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'level' | 'clock' | 'random'
-    >,
+    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'level'>,
     state: ShardState,
     { journal, outbox }: LogGroup,
     { leaseTable }: QueueGroup,
     { quota, events }: StreamGroup,
     { finish }: Pick<TreeMessagesOptions, 'finish'>,
   ) {
-    const { shard, log, shardMap, treeLimits, applyTreeMessage, level, clock, random } = options;
-    this.writer = new TreeWriter({
-      shard,
-      log,
-      state,
-      shardMap,
-      journal,
-      outbox,
-      leaseTable,
-      quota,
-      events,
-      treeLimits,
-      level,
-      clock,
-    });
-    this.messages = new TreeMessages({ state, outbox, finish, applyTreeMessage, clock, random });
+    this.writer = new TreeWriter({ ...options, state, journal, outbox, leaseTable, quota, events });
+    this.messages = new TreeMessages({ ...options, state, outbox, finish });
   }
 
   deliver(): void {
