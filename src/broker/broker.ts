@@ -592,9 +592,7 @@ export class Broker {
   /** The mailbox that holds the task with this id: `mailbox`, or one of its partitions. */
   mailboxOf(mailbox: string, id: string): string {
     if (this.shardMap.isPlain) return mailbox;
-    const hash = new Uint32Array(4);
-    taskHash(idKey(this.log.generation), mailbox, id, hash);
-    return this.shardMap.partitionOf(mailbox, hash[1]!);
+    return this.shardMap.partitionOf(mailbox, taskHash(idKey(this.log.generation), mailbox, id)[1]!);
   }
 
   /** The owner of a mailbox, if it is on this broker. */

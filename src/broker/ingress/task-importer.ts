@@ -121,8 +121,7 @@ export class TaskImporter {
     checkAddress(bareName(to), 'result.to');
     if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
       throw invalid('result.to', 'must be an agent or a capability in the namespace of its mailbox');
-    const hash = new Uint32Array(4);
-    taskHash(this.key, to, taskId, hash);
+    const hash = taskHash(this.key, to, taskId);
     const mailbox = this.shardMap.partitionOf(
       to,
       partitionWord(readTaskKeys(body, 0, body.length), hash[1]!),

@@ -353,7 +353,7 @@ export class Owner {
   /** Whether a task with this id hash is live, or was accepted recently. `undefined` if it may still be rejected. */
   isKnown(hash: Uint32Array): boolean | undefined {
     const { dedup, tasks } = this.state;
-    const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    const entry = dedup.findHash(hash);
     if (entry < 0) return false;
     const slot = dedup.slot(entry);
     if (slot === NONE) return dedup.outcome(entry) !== Outcome.rejected;

@@ -36,10 +36,6 @@ export class PendingSettlements {
     this.ownerOf = ownerOf;
   }
 
-  get size(): number {
-    return this.pending.size;
-  }
-
   /** Sends the settlement to the owner of its shard, as soon as there is one. */
   add(call: number, settlement: PendingSettlement): void {
     this.pending.set(call, settlement);

@@ -1,5 +1,6 @@
 import { isIn, namespaceOf } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
+import { taskKey } from '../../core/task-name.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
@@ -84,7 +85,7 @@ export class ProgressFanout {
     this.metrics.progress.add();
     // Copied, because the payload is a view of the frame that brought it.
     const kept = { ...progress, payload: Buffer.from(progress.payload ?? []) };
-    const key = keyOf(progress.to ?? '', progress.taskId ?? '');
+    const key = taskKey({ mailbox: progress.to ?? '', id: progress.taskId ?? '' });
     this.latest.set(key, kept);
     for (const waiter of this.waiters.get(key) ?? []) waiter();
     const { requester = '' } = progress;
@@ -165,22 +166,18 @@ export class ProgressFanout {
 
   /** The latest progress of a task, if it is cached. */
   of(mailbox: string, taskId: string): Progress | undefined {
-    return this.latest.get(keyOf(mailbox, taskId));
+    return this.latest.get(taskKey({ mailbox, id: taskId }));
   }
 
   /** Calls `waiter` after each report of a task that is served here, until the returned function is called. */
   watch(mailbox: string, taskId: string, waiter: () => void): () => void {
-    const key = keyOf(mailbox, taskId);
+    const key = taskKey({ mailbox, id: taskId });
     const waiters = this.waiters.get(key) ?? new Set();
     this.waiters.set(key, waiters.add(waiter));
     return () => {
       if (waiters.delete(waiter) && waiters.size === 0) this.waiters.delete(key);
     };
   }
-}
-
-function keyOf(mailbox: string, taskId: string): string {
-  return `${mailbox}\n${taskId}`;
 }
 
 function weightOf({ payload, message }: Progress): number {

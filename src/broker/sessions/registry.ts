@@ -220,12 +220,7 @@ export class SessionRegistry {
 
   /** Forgets a session that continues elsewhere. It has not ended. */
   forget(session: RegisteredSession): void {
-    const { session: id } = session;
-    if (this.live.get(id) !== session) return;
-    this.lost.get(id)?.cancel();
-    this.lost.delete(id);
-    this.live.delete(id);
-    this.locals.delete(id);
+    if (this.live.get(session.session) === session) this.remove(session.session);
   }
 
   /** Ends the session. `isLost` means that its leases count as attempts. */
@@ -233,11 +228,15 @@ export class SessionRegistry {
     const local = this.locals.get(id);
     if (local !== undefined) this.events?.of(how).add();
     this.ended.set(id, isLost ? (this.live.get(id)?.incarnation ?? -1) : CLOSED);
+    this.remove(id);
+    this.onEnded(id, isLost, local);
+  }
+
+  private remove(id: string): void {
     this.lost.get(id)?.cancel();
     this.lost.delete(id);
     this.live.delete(id);
     this.locals.delete(id);
-    this.onEnded(id, isLost, local);
   }
 
   /** Cancels all timers. */

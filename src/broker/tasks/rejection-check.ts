@@ -39,7 +39,7 @@ export class RejectionCheck {
 }
 
 function admissionOf({ state: { dedup, tasks } }: Owner, hash: Uint32Array): number {
-  const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  const entry = dedup.findHash(hash);
   if (entry < 0) return Admission.unknown;
   const slot = dedup.slot(entry);
   if (slot === NONE)

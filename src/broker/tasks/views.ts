@@ -111,7 +111,7 @@ export function baseOf(mailbox: string): string {
 
 /** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */
 function lookUp({ dedup }: StateView, hash: Uint32Array): { slot: number; outcome: number | undefined } {
-  const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  const entry = dedup.findHash(hash);
   if (entry < 0) return { slot: NONE, outcome: undefined };
   const slot = dedup.slot(entry);
   return { slot, outcome: slot === NONE ? dedup.outcome(entry) : undefined };

@@ -57,7 +57,6 @@ const NO_RULE = Infinity;
  * precedence over the best rule found so far.
  */
 export class PlacementTable {
-  readonly version: number;
   private readonly placements: readonly Placement[];
   private readonly fallback: Placement;
   private readonly agents = new GlobIndex();
@@ -68,7 +67,6 @@ export class PlacementTable {
   /** @throws HubError `invalid`, as {@link checkPlacementRules} does. */
   constructor(document: PlacementRules) {
     checkPlacementRules(document);
-    this.version = document.version;
     this.fallback = { pool: document.defaultPool, spread: 1 };
     this.placements = document.rules.map((rule) => ({
       pool: rule.pool,

@@ -68,6 +68,11 @@ export class Dedup {
     return this.table[2 * this.cell(a, b, c, d)]! - 1;
   }
 
+  /** Like {@link find}, for the four words in an array. */
+  findHash(hash: Uint32Array): number {
+    return this.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  }
+
   /**
    * Appends an unknown id to the ring, evicting the oldest id if the ring is full, and returns its entry, which
    * {@link move} then makes live. If the id is known, returns -1 and changes nothing.

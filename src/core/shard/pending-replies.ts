@@ -78,7 +78,7 @@ export class PendingReplies {
     return this.find(id, (one) => mailbox === undefined || one === mailbox);
   }
 
-  /** The latest task with that id in a mailbox for which `fits` returns true. */
+  /** The latest task with that id in a mailbox for which `matches` returns true. */
   find(id: string, matches: (mailbox: string) => boolean): PendingReply | undefined {
     let entry = this.tasks.get(id);
     while (entry && !matches(entry.reply.mailbox)) entry = entry.other;

@@ -284,7 +284,7 @@ export class ReadyQueues {
     tasks.prev[slot] = NONE;
   }
 
-  /** Fills the queues from the state. `later` is called for each task that may not be delivered yet. */
+  /** Fills the queues from the state. `onNotDue` is called for each task that may not be delivered yet. */
   rebuild(now: number, onNotDue: (slot: number) => void): void {
     const { tasks } = this.state;
     const orders: number[] = [];

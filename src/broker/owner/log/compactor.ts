@@ -354,7 +354,7 @@ export class Compactor {
         this.hasReachedOriginals = true;
         if (bytes > 0) return sequence;
       }
-      for (const slot of this.owner.state.slotsIn(batch)) bytes += this.sizeOf(slot);
+      for (const slot of this.owner.state.slotsIn(batch)) bytes += this.owner.state.bytesOf(slot);
       for (const pending of records.inBatch(batch)) bytes += pending.bytes.length;
     }
     return this.copyUntil;
@@ -386,7 +386,7 @@ export class Compactor {
     for (const batch of batches.inOrder()) {
       if (batches.sequence(batch) >= this.copyBelow || isFull()) break;
       for (const slot of this.owner.state.slotsIn(batch)) {
-        nextBytes = this.sizeOf(slot);
+        nextBytes = this.owner.state.bytesOf(slot);
         if (isFull()) break;
         copySlot(this.owner.state, slot, record);
         bytes += nextBytes;
@@ -402,10 +402,6 @@ export class Compactor {
     this.overhead += written - bytes;
     // Copies don't count as growth: a checkpoint would contain nothing new about them.
     this.checkpointedAt += written;
-  }
-
-  private sizeOf(slot: number): number {
-    return this.owner.state.bytesOf(slot);
   }
 }
 

@@ -479,9 +479,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
 
   /** The entry in `Dedup` for the task with this id in this mailbox, or -1. */
   private entryOf(id: string, mailbox: string): number {
-    const hash = new Uint32Array(4);
-    taskHash(this.key, mailbox, id, hash);
-    return this.state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    return this.state.dedup.findHash(taskHash(this.key, mailbox, id));
   }
 
   checkpoint(...part: CheckpointPart): void {

@@ -310,9 +310,8 @@ export class Migrator {
         const { id, to } = fieldsOf(state, slot);
         // The mailbox is a partition, unless the publisher addressed that name itself.
         if (part && to === part.base) mailbox = part.base;
-        const hash = new Uint32Array(4);
         // A run stays in the partition of its schedule, which has to see when the run ends.
-        taskHash(idKey, mailbox, scheduleOf(id), hash);
+        const hash = taskHash(idKey, mailbox, scheduleOf(id));
         mailbox = shardMap.partitionOf(mailbox, partitionWord(keysOf(state, slot), hash[1]!));
       }
     }

@@ -87,12 +87,12 @@ export class Schedules {
   }
 
   private run(slot: number, id: string, ttlMs: number, now: number): void {
-    const { shard, state, outbox } = this.options;
+    const { shard, idKey, state, outbox } = this.options;
     const { tasks, batches, mailboxes, types } = state;
     const record = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
     const mailbox = mailboxes.name(tasks.mailbox[slot]!);
-    const head = entryHead(Kind.task, tasks.priority[slot]!, this.hash(mailbox, id));
+    const head = entryHead(Kind.task, tasks.priority[slot]!, taskHash(idKey, mailbox, id));
     head.flags = entryFlags(record, offset) & INHERITED;
     head.maxAttempts = entryMaxAttempts(record, offset);
     if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
@@ -102,20 +102,14 @@ export class Schedules {
 
   /** Whether a task with this id is live in the schedule's mailbox, or still in the outbox. */
   private isLive(schedule: number, id: string): boolean {
-    const { state, leaseTable } = this.options;
-    const hash = this.hash(state.mailboxes.name(state.tasks.mailbox[schedule]!), id);
-    const entry = state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    const { idKey, state, leaseTable } = this.options;
+    const hash = taskHash(idKey, state.mailboxes.name(state.tasks.mailbox[schedule]!), id);
+    const entry = state.dedup.findHash(hash);
     if (entry < 0)
       return state.outbox.has((message) =>
         entryHash(message.entry, 0).every((word, at) => word === hash[at]),
       );
     const slot = state.dedup.slot(entry);
     return slot !== NONE && !leaseTable.hasEnded(slot);
-  }
-
-  private hash(mailbox: string, id: string): Uint32Array {
-    const hash = new Uint32Array(4);
-    taskHash(this.options.idKey, mailbox, id, hash);
-    return hash;
   }
 }

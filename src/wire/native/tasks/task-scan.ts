@@ -394,11 +394,17 @@ function whole(bytes: Uint8Array): [Uint8Array, number, number] {
 /** The maximum length of a task id, in bytes of UTF-8. */
 export const MAX_ID_BYTES = 256;
 
-/** The 128-bit hash of an id in that mailbox. Two tasks with the same hash are the same task. */
-export function taskHash(key: IdKey, mailbox: string, id: string, out: Uint32Array): void {
+/** The 128-bit hash of an id in that mailbox, written to `out`. Two tasks with the same hash are the same task. */
+export function taskHash(
+  key: IdKey,
+  mailbox: string,
+  id: string,
+  out: Uint32Array = new Uint32Array(4),
+): Uint32Array {
   const bytes = Buffer.from(id);
   hashId(bytes, 0, bytes.length, key, out);
   out[0] = out[0]! ^ fnv1aText(mailbox);
+  return out;
 }
 
 /** The first word of {@link taskHash} if the same id is sent to another mailbox. */

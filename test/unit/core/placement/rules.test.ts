@@ -243,6 +243,5 @@ describe('placement rules', () => {
       { pool: 'b', region: 'eu' },
     );
     expect(() => checkPlacementRules(rules)).not.toThrow();
-    expect(new PlacementTable({ ...rules, version: 9 }).version).toBe(9);
   });
 });
