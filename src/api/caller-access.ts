@@ -2,7 +2,7 @@ import type { Caller } from '../auth/access-control.ts';
 import { operationRefusal } from '../auth/operations.ts';
 import type { Permissions } from '../auth/policy/permissions.ts';
 import { BROADCAST, checkMailbox, deadMailbox, parseMailbox } from '../core/mailbox-name.ts';
-import { DEFAULT_NAMESPACE_NAME } from '../core/namespace.ts';
+import { nameOfNamespace } from '../core/namespace.ts';
 import { parsePartition } from '../core/placement/rules.ts';
 import { hasWildcard } from '../std/glob.ts';
 import { mayChangeTask } from './tasks/task-access.ts';
@@ -21,7 +21,7 @@ export class CallerAccess {
     const permissions = this.#caller.currentPermissions();
     return {
       principal: principal.name,
-      namespace: names.isDefault ? DEFAULT_NAMESPACE_NAME : names.namespace,
+      namespace: nameOfNamespace(names.namespace),
       readsAll: permissions.may({ verb: 'read', resource: BROADCAST }),
       choosesNamespace: this.#caller.mayChooseNamespace(),
       operations: OPERATIONS.filter((operation) => !operationRefusal(permissions, operation)),

@@ -4,7 +4,8 @@ import { GRANT_MS, SharedLimit } from '../core/shared-limit.ts';
 import type { Clock } from '../std/clock.ts';
 import type { Done } from '../std/done.ts';
 import { fnv1aText } from '../std/hash/fnv1a.ts';
-import { BoundedReader } from '../wire/codec/bounded-reader.ts';
+import type { BoundedReader } from '../wire/codec/bounded-reader.ts';
+import { peerReader } from '../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
 import type { Owner } from './owner/owner.ts';
 import type { Codec } from './rpc/method.ts';
@@ -125,7 +126,5 @@ const amounts: Codec<number> = {
 };
 
 function readerOf(bytes: Buffer): BoundedReader {
-  const reader = new BoundedReader('a message about a shared limit from another broker');
-  reader.open(bytes, 0, bytes.length);
-  return reader;
+  return peerReader('a message about a shared limit', bytes);
 }

@@ -44,6 +44,11 @@ export function namespaceNamed(name: string): string {
   return name === DEFAULT_NAMESPACE_NAME ? DEFAULT_NAMESPACE : name;
 }
 
+/** The name that users write for a namespace. */
+export function nameOfNamespace(namespace: string): string {
+  return namespace === DEFAULT_NAMESPACE ? DEFAULT_NAMESPACE_NAME : namespace;
+}
+
 /** Adds the namespace to the name of a mailbox or an agent. `name` must be unqualified. */
 export function qualified(namespace: string, name: string): string {
   if (namespace === DEFAULT_NAMESPACE) return name;

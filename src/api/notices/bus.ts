@@ -1,17 +1,18 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
+import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
-import { callAll } from '../../broker/rpc/call-all.ts';
 import type { Quotas } from '../quotas/quotas.ts';
+import { checkSize } from '../quotas/size.ts';
 import { requireReady } from '../sessions/readiness.ts';
 import type { StreamSink, Translate } from '../sessions/subscription.ts';
 import { Subscription } from '../sessions/subscription.ts';
 import type { Notice } from './audience.ts';
 import { mayHear, sendingAction } from './audience.ts';
-import { checkSize, envelope } from './envelope.ts';
+import { envelope } from './envelope.ts';
 import { Multimap } from './multimap.ts';
 
 const NO_FILTER: ReadonlySet<string> = new Set();
@@ -40,7 +41,7 @@ export class NoticeBus {
     const { quotas, taskBytes } = this.#options;
     const action = sendingAction(notice, caller.currentPermissions(), caller.names);
     if (action) caller.require(action, 'routing');
-    checkSize(notice.body, taskBytes);
+    checkSize('event', notice.body, taskBytes);
     const reservation = quotas.reserveBytes(caller, notice.body.length);
     try {
       if (reservation.refusal) throw reservation.refusal();

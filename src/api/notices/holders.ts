@@ -4,7 +4,8 @@ import { callAll } from '../../broker/rpc/call-all.ts';
 import type { Codec } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import { whenSettled } from '../../std/done.ts';
-import { checkSize, envelope } from './envelope.ts';
+import { checkSize } from '../quotas/size.ts';
+import { envelope } from './envelope.ts';
 import { Multimap } from './multimap.ts';
 
 /** How long a holder on another broker may take to store a report, in milliseconds. */
@@ -48,7 +49,7 @@ export class Holders {
   /** See `NoticeClient.report`. */
   async report(mailbox: string, body: Buffer, caller: Caller): Promise<Buffer | undefined> {
     requireWork(caller, mailbox, 'routing.from_agent_id');
-    checkSize(body, this.#taskBytes);
+    checkSize('event', body, this.#taskBytes);
     const report = { namespace: caller.names.namespace, mailbox, body };
     const local = this.#handleLocally(report);
     if (local) return local;

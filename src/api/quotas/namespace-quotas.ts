@@ -7,7 +7,7 @@ import type { Intake } from '../../broker/ingress/tracing.ts';
 import type { Stored } from '../../broker/queries/mailboxes/totals.ts';
 import { storedByNamespace } from '../../broker/queries/mailboxes/totals.ts';
 import type { NamespaceLoad } from '../../cluster/cluster.ts';
-import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME } from '../../core/namespace.ts';
+import { DEFAULT_NAMESPACE, nameOfNamespace } from '../../core/namespace.ts';
 import { RESERVED_SHARE } from '../../log/log.ts';
 import { Rate } from '../../obs/instruments.ts';
 import type { NamespaceMetrics } from '../../obs/metrics.ts';
@@ -36,13 +36,13 @@ const MAX_REPORTED = 1000;
 const MAX_CACHED = 10_000;
 const RETRY_MS = 1000;
 
-/** The resource usage of a namespace. */
-interface Usage {
+interface SessionUsage {
   sessions: number;
   agents: number;
-  queued: number;
-  queuedBytes: number;
 }
+
+/** The resource usage of a namespace. */
+type Usage = SessionUsage & Stored;
 
 /** The dependencies of {@link NamespaceQuotas}. */
 export interface NamespaceQuotasOptions {
@@ -72,7 +72,7 @@ export class NamespaceQuotas {
   private mailboxesCountedAt = -Infinity;
   /** How long the last count of the mailboxes stays valid, in milliseconds. */
   private mailboxCountValidMs = 0;
-  private sessionUsage: ReadonlyMap<string, Usage> = new Map();
+  private sessionUsage: ReadonlyMap<string, SessionUsage> = new Map();
   private sessionsCountedAt = -Infinity;
 
   constructor({
@@ -85,12 +85,7 @@ export class NamespaceQuotas {
     this.clock = clock;
     this.namespaces = namespaces;
     this.expected = expected;
-    this.defaultQuota = new NamespaceQuota({
-      quotas: this,
-      broker,
-      clock,
-      names: NamespaceMapper.of(DEFAULT_NAMESPACE),
-    });
+    this.defaultQuota = new NamespaceQuota(this, broker, clock, NamespaceMapper.of(DEFAULT_NAMESPACE));
   }
 
   /** Whether any namespace other than the default one has used this broker. */
@@ -105,8 +100,7 @@ export class NamespaceQuotas {
     let quota = this.quotas.get(namespace);
     if (quota) return quota;
     if (this.quotas.size >= MAX_CACHED) this.evictIdle();
-    const { broker, clock } = this;
-    quota = new NamespaceQuota({ quotas: this, broker, clock, names });
+    quota = new NamespaceQuota(this, this.broker, this.clock, names);
     this.quotas.set(namespace, quota);
     return quota;
   }
@@ -173,7 +167,7 @@ export class NamespaceQuotas {
   /** The usage of each namespace on this broker, by its user-facing name. Empty if only the default one is in use. */
   usageByNamespace(): readonly (readonly [namespace: string, amount: Usage])[] {
     if (!this.multiTenant && !this.expected()) return [];
-    return this.names().map((name) => [displayName(name), this.localUsage(name)]);
+    return this.names().map((name) => [nameOfNamespace(name), this.localUsage(name)]);
   }
 
   private names(): string[] {
@@ -194,13 +188,15 @@ export class NamespaceQuotas {
   }
 
   /** Counts sessions and agents by namespace, or returns a cached count. `force` accepts only a very recent one. */
-  countSessions(force = false): ReadonlyMap<string, Usage> {
+  countSessions(force = false): ReadonlyMap<string, SessionUsage> {
     const now = this.clock.now();
     const age = now - this.sessionsCountedAt;
     if (age >= 0 && age < (force ? MIN_RECOUNT_MS : COUNT_MS)) return this.sessionUsage;
-    const sessionUsage = new Map<string, Usage>();
+    const sessionUsage = new Map<string, SessionUsage>();
     for (const session of this.broker.sessions.values()) {
-      const usage = usageOf(sessionUsage, session.namespace ?? DEFAULT_NAMESPACE);
+      const namespace = session.namespace ?? DEFAULT_NAMESPACE;
+      let usage = sessionUsage.get(namespace);
+      if (!usage) sessionUsage.set(namespace, (usage = { sessions: 0, agents: 0 }));
       usage.sessions++;
       usage.agents += session.agents;
     }
@@ -214,14 +210,6 @@ export class NamespaceQuotas {
     const sessionUsage = this.countSessions();
     for (const name of this.quotas.keys()) if (!sessionUsage.has(name)) this.quotas.delete(name);
   }
-}
-
-/** The dependencies of a {@link NamespaceQuota}. */
-interface NamespaceQuotaOptions {
-  readonly quotas: NamespaceQuotas;
-  readonly broker: QuotaBroker;
-  readonly clock: Clock;
-  readonly names: NamespaceMapper;
 }
 
 /** Enforces the limits of one namespace on one broker. */
@@ -243,7 +231,7 @@ export class NamespaceQuota {
   private moreSessions = 0;
   private moreAgents = 0;
 
-  constructor({ quotas, broker, clock, names }: NamespaceQuotaOptions) {
+  constructor(quotas: NamespaceQuotas, broker: QuotaBroker, clock: Clock, names: NamespaceMapper) {
     this.names = names;
     this.quotas = quotas;
     this.broker = broker;
@@ -442,21 +430,8 @@ export class NamespaceQuota {
     this.metrics?.refused[what].add();
     return limitReached(
       `namespaces.${what}`,
-      `the namespace ${displayName(this.names.namespace)} ${detail}`,
+      `the namespace ${nameOfNamespace(this.names.namespace)} ${detail}`,
       retryAfterMs,
     );
   }
-}
-
-function displayName(namespace: string): string {
-  return namespace === DEFAULT_NAMESPACE ? DEFAULT_NAMESPACE_NAME : namespace;
-}
-
-function usageOf(usages: Map<string, Usage>, namespace: string): Usage {
-  let usage = usages.get(namespace);
-  if (!usage) {
-    usage = { sessions: 0, agents: 0, queued: 0, queuedBytes: 0 };
-    usages.set(namespace, usage);
-  }
-  return usage;
 }

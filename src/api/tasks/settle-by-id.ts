@@ -1,16 +1,17 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { Codec, Scoped } from '../../broker/rpc/method.ts';
-import { nothing, scoped } from '../../broker/rpc/method.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { nothing, raw, scoped } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { Reporter } from '../../broker/tasks/reports.ts';
 import { ReportStatus, TaskReports } from '../../broker/tasks/reports.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import { qualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
-import { HubError, limitReached } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
 import { nativeProgress, nativeResult, readResult } from '../../wire/eventbus/reports.ts';
+import { checkSize } from '../quotas/size.ts';
 import type { Subscriptions } from '../sessions/subscriptions.ts';
 
 /** The timeout for broadcasting the result of an unknown task to the other brokers, in milliseconds. */
@@ -39,7 +40,7 @@ export class SettleById {
     this.options = options;
     this.reports = new TaskReports(broker, clock);
     this.broadcastRpc = broker.router.defineBrokerRpc(
-      { name: 'ResultForAll', request: scoped(bytesCodec), response: nothing },
+      { name: 'ResultForAll', request: scoped<Buffer>(raw), response: nothing },
       ({ namespace, request }, done) => {
         const report = readResult(request);
         const result = nativeResult(report, { to: '', type: '', requester: '', now: clock.now() });
@@ -51,7 +52,7 @@ export class SettleById {
 
   /** Ends a task with a result. Resolves with false if the task has already ended differently, or has events. */
   async result(report: ResultReport, caller: Caller): Promise<boolean> {
-    this.checkSize(report.bytes, 'result');
+    checkSize('result', report.bytes, this.options.taskBytes);
     const reportStatus = await submit(report, caller, (reporter) => this.reports.result(report, reporter));
     const { namespace } = caller.names;
     if (reportStatus === ReportStatus.unknown)
@@ -62,22 +63,13 @@ export class SettleById {
   /** Passes progress to the requester of its task. */
   async progress(report: ProgressReport, caller: Caller): Promise<void> {
     const { broker, clock } = this.options;
-    this.checkSize(report.bytes, 'progress');
+    checkSize('progress', report.bytes, this.options.taskBytes);
     const reportStatus = await submit(report, caller, (reporter) => this.reports.progress(report, reporter));
     if (reportStatus !== ReportStatus.unknown) return;
     const { namespace } = caller.names;
     // Carries the namespace, even if there is no executor.
     const to = qualified(namespace, report.message.executorAgentId);
     broker.progress.publishToAll(namespace, nativeProgress(report, { to, requester: '', now: clock.now() }));
-  }
-
-  private checkSize(serialized: Buffer, name: string): void {
-    const { taskBytes } = this.options;
-    if (serialized.length <= taskBytes) return;
-    throw limitReached(
-      'limits.taskBytes',
-      `the ${name} has ${serialized.length} bytes; at most ${taskBytes} are accepted`,
-    );
   }
 }
 
@@ -115,5 +107,3 @@ function isAgentId(name: string): boolean {
     return false;
   }
 }
-
-const bytesCodec: Codec<Buffer> = { write: (value) => value, read: (written) => written };

@@ -1,5 +1,6 @@
 import { PermanentError, RetryLater } from '../../client/failures.ts';
 import type { TaskContext } from '../../client/job.ts';
+import { nameOfNamespace } from '../../core/namespace.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
@@ -9,7 +10,6 @@ import type { Notification, Notifier, WebhookFormats } from './format.ts';
 import type { Sender, SendFailure } from './sender.ts';
 import type { Slots, Waiter } from './slots.ts';
 import type { Subscription } from './subscription.ts';
-import { namespaceNameOf } from './subscription.ts';
 import type { TargetReader } from './target-reader.ts';
 import { noLongerStored } from './target-reader.ts';
 
@@ -157,7 +157,7 @@ export class Follower implements Waiter {
     const { webhook, target } = this.#subscription;
     const format = await this.#services.formats[webhook.format]();
     const task = await this.#target.confirm(this.#cursor.acceptedAtMs!, firstPage);
-    return format({ task, namespace: namespaceNameOf(target), knownEvents: target.knownEvents });
+    return format({ task, namespace: nameOfNamespace(target.namespace), knownEvents: target.knownEvents });
   }
 
   /** Sends the notifications of one event, except for those that an earlier delivery has sent. */

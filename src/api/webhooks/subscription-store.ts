@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
 import { deadMailbox } from '../../core/mailbox-name.ts';
+import { nameOfNamespace } from '../../core/namespace.ts';
 import { PurgeMailboxRequestSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   CancelTaskRequestSchema,
@@ -12,9 +13,9 @@ import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Client } from '../client.ts';
 import type { Seal } from './seal.ts';
-import type { Subscription, Target } from './subscription.ts';
-import { namespaceNameOf, SUBSCRIPTIONS_MAILBOX } from './subscription.ts';
 import type { SubscriptionQuota } from './subscription-quota.ts';
+import type { Subscription, Target } from './subscription.ts';
+import { SUBSCRIPTIONS_MAILBOX } from './subscription.ts';
 
 /** Keeps subscriptions as tasks, which gives them durability, leases, delays and dead letters. */
 export class SubscriptionStore {
@@ -40,7 +41,7 @@ export class SubscriptionStore {
       type: typeOf(target),
       requester: isListed ? listKeyOf(target) : '',
       // The backlog of one namespace must not delay the webhooks of the others.
-      fairnessKey: namespaceNameOf(target),
+      fairnessKey: nameOfNamespace(target.namespace),
       noReply: true,
       // Only the loss of a broker counts here. The follower counts failed requests itself.
       maxAttempts: 255,
@@ -95,7 +96,7 @@ export type ListedSubscription = Subscription & { readonly isDead: boolean };
 type TargetName = Pick<Target, 'namespace' | 'mailbox' | 'taskId'>;
 
 function typeOf(target: TargetName): string {
-  return `webhook:${namespaceNameOf(target)}`;
+  return `webhook:${nameOfNamespace(target.namespace)}`;
 }
 
 /** Stored as the requester, by which tasks can be listed. */

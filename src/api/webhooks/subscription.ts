@@ -1,4 +1,3 @@
-import { DEFAULT_NAMESPACE_NAME } from '../../core/namespace.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
 import type { TaskName, Webhook } from './webhook-client.ts';
@@ -29,11 +28,6 @@ export interface Target extends TaskName {
   readonly knownEvents: number;
   /** Whether the task had ended by then. Such a webhook is only listed, and never sends anything. */
   readonly hadEnded?: boolean;
-}
-
-/** The namespace of a target, as users name it. */
-export function namespaceNameOf({ namespace }: Pick<Target, 'namespace'>): string {
-  return namespace || DEFAULT_NAMESPACE_NAME;
 }
 
 /**

@@ -73,6 +73,12 @@ export const text: Codec<string> = {
   read: (bytes) => bytes.toString(),
 };
 
+/** Bytes, unchanged. */
+export const raw = {
+  write: (value: Uint8Array): Uint8Array => value,
+  read: (bytes: Buffer): Buffer => bytes,
+};
+
 /** An empty request or response. */
 export const nothing: Codec<undefined> = { write: () => Buffer.alloc(0), read: () => undefined };
 

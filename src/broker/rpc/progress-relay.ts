@@ -1,10 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { Clock } from '../../std/clock.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import type { Progress } from '../owner/delivery/consumer.ts';
 import type { Codec } from './method.ts';
 import { nothing, text } from './method.ts';
@@ -163,8 +163,7 @@ function encodeProgress({ origin, audience, progress }: RelayedProgress): Buffer
 }
 
 function decodeProgress(entry: Buffer): RelayedProgress {
-  const reader = new BoundedReader('progress from another broker');
-  reader.open(entry, 0, entry.length);
+  const reader = peerReader('progress', entry);
   const audience = AUDIENCES[reader.u8()] ?? 'listeners';
   const origin = reader.longText();
   return { audience, origin, progress: decode(ProgressSchema, entry.subarray(reader.at)) };
@@ -181,8 +180,7 @@ const batch: Codec<readonly Buffer[]> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new BoundedReader('progress from another broker');
-    reader.open(bytes, 0, bytes.length);
+    const reader = peerReader('progress', bytes);
     const entries: Buffer[] = [];
     while (!reader.done) {
       const length = reader.u32();

@@ -1,7 +1,7 @@
 import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
 import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
 import { orderOf } from '../../core/shard/task-table.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
@@ -64,8 +64,7 @@ const storedEntries: Codec<StoredEntries> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new BoundedReader('a duplicate check from another broker');
-    reader.open(bytes, 0, bytes.length);
+    const reader = peerReader('a duplicate check', bytes);
     const sequence = reader.f64();
     const tag = reader.u32();
     const indexes: number[] = [];

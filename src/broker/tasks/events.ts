@@ -1,31 +1,31 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { State } from '../../core/shard/task-table.ts';
+import type { TaskName } from '../../core/task-name.ts';
 import type { History } from '../../history/history.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/streams/event-page.ts';
+import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Progress } from '../owner/delivery/consumer.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
+import type { RecordReader } from './records.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
-import type { TaskName } from '../../core/task-name.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
-import type { RecordParts } from '../../wire/native/streams/task-record.ts';
-import type { RecordReader } from './records.ts';
 
 /** How long a progress report waits for a later report or an event, in milliseconds. This limits a reader's pages. */
 const PROGRESS_DELAY_MS = 100;
@@ -268,8 +268,7 @@ const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
       return writer.written();
     },
     read(bytes) {
-      const reader = new BoundedReader('task events from another broker');
-      reader.open(bytes, 0, bytes.length);
+      const reader = peerReader('task events', bytes);
       const [firstNumber, count, isLast] = [reader.u32(), reader.u32(), reader.u8() === 1];
       const [isKnown, requester] = [reader.u8() === 1, reader.longText()];
       const page = new EventPage(firstNumber, count, isLast, bytes.subarray(reader.at));

@@ -1,15 +1,15 @@
+import type { TaskName } from '../../core/task-name.ts';
 import type { History } from '../../history/history.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
-import type { RpcMethod } from '../rpc/method.ts';
-import { nothing } from '../rpc/method.ts';
-import type { Router } from '../rpc/router.ts';
-import type { TaskName } from '../../core/task-name.ts';
-import type { MailboxLocator, TaskCall } from './task-rpc.ts';
-import { Presence, TaskRpc } from './task-rpc.ts';
 import { HubError } from '../../std/errors.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
+import type { RpcMethod } from '../rpc/method.ts';
+import { nothing, raw } from '../rpc/method.ts';
+import type { Router } from '../rpc/router.ts';
+import type { MailboxLocator, TaskCall } from './task-rpc.ts';
+import { Presence, TaskRpc } from './task-rpc.ts';
 
 /** How many records are read from the store at a time. Each may have megabytes, and there may be thousands of readers. */
 const MAX_READS = 32;
@@ -17,7 +17,7 @@ const MAX_READS = 32;
 const GET_RECORD: RpcMethod<undefined, Uint8Array> = {
   name: 'GetRecord',
   request: nothing,
-  response: { write: (record) => record, read: (bytes) => bytes },
+  response: raw,
 };
 
 /** Finds the records of retained tasks: in their shard until the history has stored them, and then in the history. */

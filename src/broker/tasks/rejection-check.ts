@@ -3,7 +3,7 @@ import { Admission } from '../../core/shard/admission.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, NONE } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
@@ -56,8 +56,7 @@ const storedTasks: Codec<StoredTasks> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new BoundedReader('a rejection check from another broker');
-    reader.open(bytes, 0, bytes.length);
+    const reader = peerReader('a rejection check', bytes);
     const sequence = reader.f64();
     const hashes: Uint32Array[] = [];
     while (!reader.done) hashes.push(Uint32Array.from({ length: 4 }, () => reader.u32()));

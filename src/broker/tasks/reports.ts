@@ -3,7 +3,7 @@ import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue, promised } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
 import {
@@ -231,8 +231,7 @@ function reportCodec<T extends Report>(read: (request: Buffer) => T): Codec<Addr
       return writer.take();
     },
     read(written) {
-      const reader = new BoundedReader('a report from another broker');
-      reader.open(written, 0, written.length);
+      const reader = peerReader('a report', written);
       const mailbox = reader.longText();
       return { mailbox, report: read(written.subarray(reader.at)) };
     },

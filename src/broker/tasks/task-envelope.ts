@@ -1,6 +1,6 @@
 import type { Message } from '@bufbuild/protobuf';
 import type { TaskName } from '../../core/task-name.ts';
-import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Codec } from '../rpc/method.ts';
@@ -54,8 +54,7 @@ export function binaryEnvelope<Argument, Value>(): TaskEnvelope<Argument, Value>
         return writer.written();
       },
       read(bytes) {
-        const reader = new BoundedReader('a request from another broker');
-        reader.open(bytes, 0, bytes.length);
+        const reader = peerReader('a request', bytes);
         const names = { mailbox: reader.longText(), id: reader.longText(), partition: reader.longText() };
         const hasRules = reader.u8() === 1;
         return { ...names, namespace: '', hasRules, argument: codec.read(bytes.subarray(reader.at)) };

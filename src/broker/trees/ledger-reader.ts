@@ -1,20 +1,20 @@
+import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import type { TreeLedger } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TreeLedgerSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { encodeLedger } from '../../wire/records/tree-ledger.ts';
-import type { TaskName } from '../../core/task-name.ts';
 import type { RpcMethod } from '../rpc/method.ts';
-import { nothing } from '../rpc/method.ts';
+import { nothing, raw } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
-import type { MailboxLocator } from '../tasks/task-rpc.ts';
 import type { RecordReader } from '../tasks/records.ts';
+import type { MailboxLocator } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 
 const GET_LEDGER: RpcMethod<undefined, Uint8Array> = {
   name: 'GetLedger',
   request: nothing,
-  response: { write: (ledger) => ledger, read: (bytes) => bytes },
+  response: raw,
 };
 
 /** Finds the ledger of a task: in its shard, or in its record once it has ended. */

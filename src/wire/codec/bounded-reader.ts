@@ -68,3 +68,10 @@ export class BoundedReader {
     return new HubError('corrupt', `${this.what} ${problem}; run the same version of AgentHub everywhere`);
   }
 }
+
+/** A reader of a whole message. `what` describes the message in errors, which add "from another broker". */
+export function peerReader(what: string, bytes: Uint8Array): BoundedReader {
+  const reader = new BoundedReader(`${what} from another broker`);
+  reader.open(bytes, 0, bytes.length);
+  return reader;
+}

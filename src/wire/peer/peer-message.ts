@@ -1,7 +1,8 @@
 import type { HubError } from '../../std/errors.ts';
+import type { BoundedReader } from '../codec/bounded-reader.ts';
+import { peerReader } from '../codec/bounded-reader.ts';
 import { ByteWriter } from '../codec/bytes.ts';
 import { readError, writeError } from './error-record.ts';
-import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /**
  * The version of RPC messages between brokers, which are little-endian. A request is `u8 version | u32 start | u32 call
@@ -86,8 +87,7 @@ function begin(writer: ByteWriter, start: number, call: number): void {
 }
 
 function open(message: Uint8Array, what: string): BoundedReader {
-  const reader = new BoundedReader(`${what} from another broker`);
-  reader.open(message, 0, message.length);
+  const reader = peerReader(what, message);
   if (reader.u8() !== VERSION) throw reader.corrupt('has an unknown version');
   return reader;
 }

@@ -1,5 +1,5 @@
+import { peerReader } from '../codec/bounded-reader.ts';
 import { ByteWriter } from '../codec/bytes.ts';
-import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /** The body of an RPC request or response between brokers, with the shards that it concerns. */
 export interface ShardMessage {
@@ -22,8 +22,7 @@ export function writeShardMessage(shards: readonly number[], body: Uint8Array): 
  * @throws HubError `corrupt` if the bytes are truncated.
  */
 export function readShardMessage(bytes: Buffer): ShardMessage {
-  const reader = new BoundedReader('an RPC message from another broker');
-  reader.open(bytes, 0, bytes.length);
+  const reader = peerReader('an RPC message', bytes);
   const shards: number[] = [];
   for (let left = reader.u16(); left > 0; left--) shards.push(reader.u16());
   return { shards, body: bytes.subarray(reader.at) };

@@ -1,6 +1,6 @@
-import type { Codec } from '../../rpc/method.ts';
-import { BoundedReader } from '../../../wire/codec/bounded-reader.ts';
+import { peerReader } from '../../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import type { Codec } from '../../rpc/method.ts';
 
 /** The dead letters of one mailbox that have the same reason and the same kind of error. */
 export interface DeadLetterGroup {
@@ -56,8 +56,7 @@ export const groupListCodec: Codec<GroupList> = {
     return writer.written();
   },
   read(bytes) {
-    const reader = new BoundedReader('dead letter groups from another broker');
-    reader.open(bytes, 0, bytes.length);
+    const reader = peerReader('dead letter groups', bytes);
     const counts = { total: reader.f64(), omittedGroups: reader.f64() };
     const groups: DeadLetterGroup[] = [];
     for (let left = reader.u32(); left > 0; left--) {

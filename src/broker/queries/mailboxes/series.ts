@@ -3,8 +3,8 @@ import { demandOf } from '../../../core/demand.ts';
 import {
   bareName,
   DEFAULT_NAMESPACE,
-  DEFAULT_NAMESPACE_NAME,
   isNamespace,
+  nameOfNamespace,
   namespaceOf,
 } from '../../../core/namespace.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
@@ -36,7 +36,7 @@ export function* mailboxSeries(
     found.set(name, total);
   });
   const all = Array.from(found, ([name, { loads, queued }]) => ({
-    namespace: namespaceOf(name) || DEFAULT_NAMESPACE_NAME,
+    namespace: nameOfNamespace(namespaceOf(name)),
     mailbox: bareName(name),
     demand: demandOf(loads),
     queued,
