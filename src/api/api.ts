@@ -185,7 +185,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       counts,
       known: new KnownMailboxes(broker, counts, clock),
     },
-    notices: noticeServices({ broker, clock, random, logger, quotas, taskBytes: settings.taskBytes }),
+    notices: noticeServices({ broker, clock, subscriptions, quotas, taskBytes: settings.taskBytes }),
     overview: new ClusterOverview(options),
     admin: {
       broker,

@@ -3,13 +3,12 @@ import type { Broker } from '../../broker/broker.ts';
 import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
-import type { Clock, Random } from '../../std/clock.ts';
-import type { Logger } from '../../std/logger.ts';
+import type { Clock } from '../../std/clock.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import { checkSize } from '../quotas/size.ts';
 import { requireReady } from '../sessions/readiness.ts';
 import type { StreamSink, Translate } from '../sessions/subscription.ts';
-import { Subscription } from '../sessions/subscription.ts';
+import type { Subscriptions } from '../sessions/subscriptions.ts';
 import type { Notice } from './audience.ts';
 import { mayHear, sendingAction } from './audience.ts';
 import { envelope } from './envelope.ts';
@@ -62,29 +61,18 @@ export class NoticeBus {
 
   /** See `NoticeClient.listen`. */
   listen({ name, agent, accepts, missed, copies }: ListenRequest, caller: Caller, sink: StreamSink): void {
-    const { broker, clock, random, logger, quotas } = this.#options;
+    const { broker, subscriptions } = this.#options;
     const { names } = caller;
     const field = 'agent_id';
     requireReady(broker);
     const resource = names.qualify(copies?.mailbox ?? agent, field);
-    const action = { verb: 'read', resource } as const;
-    caller.require(action, field);
-    quotas.addSession(caller, false);
-    if (copies) quotas.addAgent(caller);
-    const id = random.token(8);
-    const subscription = new Subscription({
-      id,
+    const subscription = subscriptions.register({
       client: name,
-      namespaceQuota: quotas.namespaceOf(caller),
-      grant: { caller, action, field },
+      grant: { caller, action: { verb: 'read', resource }, field },
       hostsAgent: copies !== undefined,
       sink,
-      broker,
-      clock,
-      logger,
       closed: () => {
         for (const remove of removals) remove();
-        broker.sessions.end(id);
       },
     });
     const listener = (notice: Notice): void => {
@@ -94,7 +82,6 @@ export class NoticeBus {
       missed?.(notice);
     };
     const removals = [agent, ''].map((to) => this.#listeners.add(names.namespace, to, listener));
-    broker.sessions.connect(subscription);
     if (!copies) return;
     subscription.attach(
       resource,
@@ -106,11 +93,10 @@ export class NoticeBus {
 
 /** The dependencies of a {@link NoticeBus}. */
 export interface NoticeBusOptions {
-  readonly broker: Broker;
+  readonly broker: Pick<Broker, 'router' | 'cluster' | 'metrics' | 'phase'>;
+  readonly subscriptions: Subscriptions;
   readonly quotas: Quotas;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   /** The maximum size of a body, in bytes. */
   readonly taskBytes: number;
 }

@@ -9,7 +9,7 @@ import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import { requireReady } from './readiness.ts';
-import type { StreamSink, Translate } from './subscription.ts';
+import type { StreamSink, SubscriptionOptions, Translate } from './subscription.ts';
 import { Subscription } from './subscription.ts';
 
 const NO_FILTER: ReadonlySet<string> = new Set();
@@ -28,8 +28,11 @@ export class Subscriptions {
     requireReady(this.options.broker);
     checkAgent(request);
     const agent = caller.names.qualify(request.agent, request.agentField);
+    const hostsAgent = request.kind === 'tasks';
+    const action = { verb: hostsAgent ? 'read' : 'be', resource: agent } as const;
+    const grant = { caller, action, field: request.agentField };
     const subscribe = (closed: () => void): Subscription =>
-      this.register(request, agent, caller, sink, closed);
+      this.register({ client: `${request.protocol} ${request.kind}`, grant, hostsAgent, sink, closed });
     switch (request.kind) {
       case 'tasks': {
         const filter = { agent, types: request.types, taskIds: NO_FILTER };
@@ -69,27 +72,18 @@ export class Subscriptions {
     if (!subscription.offer(message)) this.options.broker.metrics.copiesDropped.add();
   }
 
-  private register(
-    { kind, protocol, agentField: field }: SubscriptionRequest,
-    agent: string,
-    caller: Caller,
-    sink: StreamSink,
-    closed: () => void,
-  ): Subscription {
+  /** Checks the grant and the quotas, and connects a subscription that receives nothing yet. Throws like {@link open}. */
+  register({ closed, ...options }: NewSubscription): Subscription {
     const { broker, clock, random, logger, quotas } = this.options;
-    const hostsAgent = kind === 'tasks';
-    const action = { verb: hostsAgent ? 'read' : 'be', resource: agent } as const;
+    const { caller, action, field } = options.grant;
     caller.require(action, field);
     quotas.addSession(caller, false);
-    if (hostsAgent) quotas.addAgent(caller);
+    if (options.hostsAgent) quotas.addAgent(caller);
     const id = random.token(8);
     const subscription = new Subscription({
+      ...options,
       id,
-      client: `${protocol} ${kind}`,
       namespaceQuota: quotas.namespaceOf(caller),
-      grant: { caller, action, field },
-      hostsAgent,
-      sink,
       broker,
       clock,
       logger,
@@ -111,6 +105,8 @@ export interface SubscriptionsOptions {
   readonly random: Random;
   readonly logger: Logger;
 }
+
+type NewSubscription = Pick<SubscriptionOptions, 'client' | 'grant' | 'hostsAgent' | 'sink' | 'closed'>;
 
 /** What a subscription receives, and how each message is translated for its protocol. An empty filter matches all. */
 export type SubscriptionRequest = TasksRequest | ResultsRequest | ProgressRequest;
