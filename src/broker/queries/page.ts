@@ -1,7 +1,13 @@
+import { TopList } from '../../std/collections/top-list.ts';
 import { HubError } from '../../std/errors.ts';
 
 const DEFAULT_PAGE_SIZE = 100;
 const MAX_PAGE_SIZE = 1000;
+
+interface Candidate<T> {
+  readonly key: string;
+  readonly make: () => T;
+}
 
 /**
  * The page size to use for a request.
@@ -21,13 +27,13 @@ export function pageSize(requested: number): number {
 export class Page<T> {
   private readonly size: number;
   private readonly after: string;
-  private items: { readonly key: string; readonly make: () => T }[] = [];
-  /** Keys after this one belong to a later page. */
-  private last: string | undefined;
+  /** One item more than the page, which shows whether another page follows. */
+  private readonly first: TopList<Candidate<T>>;
 
   /** @throws HubError `invalid` if the size is too large or the token is malformed. */
   constructor(request: { readonly pageSize: number; readonly pageToken: string }) {
     this.size = pageSize(request.pageSize);
+    this.first = new TopList<Candidate<T>>(this.size + 1, byKey);
     this.after = Buffer.from(request.pageToken, 'base64url').toString();
     if (tokenOf(this.after) !== request.pageToken) {
       throw new HubError('invalid', 'page_token is invalid', { field: 'page_token' });
@@ -36,33 +42,25 @@ export class Page<T> {
 
   /** Whether an item with this key can be on the page. Lets callers skip most items of a long list. */
   fits(key: string): boolean {
-    return key > this.after && (this.last === undefined || key <= this.last);
+    return key > this.after && !this.endsBefore(key);
   }
 
   /** Whether all keys that start with `prefix` belong to a later page. Saves building them. */
   endsBefore(prefix: string): boolean {
-    return this.last !== undefined && prefix > this.last;
+    const { bound } = this.first;
+    return bound !== undefined && prefix > bound.key;
   }
 
   /** Adds an item. `make` is only called at the end, for the items on the page. */
   offer(key: string, make: () => T): void {
-    if (!this.fits(key)) return;
-    this.items.push({ key, make });
-    if (this.items.length > 4 * (this.size + 1)) this.trim();
+    if (this.fits(key)) this.first.offer({ key, make });
   }
 
   finish(): { readonly items: T[]; readonly nextPageToken: string } {
-    this.trim();
-    const page = this.items.slice(0, this.size);
-    const more = this.items.length > this.size;
+    const items = this.first.finish();
+    const page = items.slice(0, this.size);
+    const more = items.length > this.size;
     return { items: page.map(({ make }) => make()), nextPageToken: more ? tokenOf(page.at(-1)!.key) : '' };
-  }
-
-  private trim(): void {
-    this.items.sort((a, b) => (a.key < b.key ? -1 : 1));
-    if (this.items.length <= this.size) return;
-    this.items.length = this.size + 1;
-    this.last = this.items.at(-1)!.key;
   }
 }
 
@@ -76,11 +74,15 @@ export function mergedPage<T>(
   request: { readonly pageSize: number },
 ): { readonly items: T[]; readonly nextPageToken: string } {
   const keyed = pages.flatMap(({ items }) => items.map((item) => ({ key: keyOf(item), item })));
-  keyed.sort((a, b) => (a.key < b.key ? -1 : 1));
+  keyed.sort(byKey);
   const page = keyed.slice(0, pageSize(request.pageSize));
   const last = page.at(-1);
   const more = keyed.length > page.length || pages.some(({ nextPageToken }) => nextPageToken !== '');
   return { items: page.map(({ item }) => item), nextPageToken: last && more ? tokenOf(last.key) : '' };
+}
+
+function byKey(a: { readonly key: string }, b: typeof a): number {
+  return a.key < b.key ? -1 : 1;
 }
 
 function tokenOf(key: string): string {

@@ -1,42 +1,60 @@
 import { create } from '@bufbuild/protobuf';
+import type { Member } from '../../../cluster/cluster.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type {
+  BrokerView,
+  DescribeClusterRequest,
   DescribeClusterResponse,
   LocateResponse,
   MailboxPart,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
+  BrokerViewSchema,
+  DescribeClusterRequestSchema,
   DescribeClusterResponseSchema,
   LocateResponseSchema,
   MailboxPartSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Broker } from '../../broker.ts';
 import { durabilityOf } from '../../ingress/durability.ts';
+import { callAll } from '../../rpc/call-all.ts';
+import { message } from '../../rpc/method.ts';
+import type { BrokerRpc } from '../../rpc/router.ts';
 import { shardUnavailable } from '../../rpc/unavailable.ts';
-import { MemberViews } from './members.ts';
 import type { BrokerStatus } from './status.ts';
 
 type InfoBroker = Pick<Broker, 'id' | 'router' | 'cluster' | 'log' | 'shards' | 'shardMap'>;
 
+/** The timeout for each broker, in milliseconds. A broker that misses it is described from its last heartbeat. */
+const TIMEOUT_MS = 1000;
+
 /** Describes the brokers of the cluster, and which broker owns a mailbox. */
 export class ClusterInfo {
   private readonly broker: InfoBroker;
-  private readonly members: MemberViews;
+  private readonly rpc: BrokerRpc<DescribeClusterRequest, BrokerView>;
   private readonly logKind: string;
 
   constructor(broker: InfoBroker, status: BrokerStatus, logKind: string) {
     this.broker = broker;
-    this.members = new MemberViews(broker, () => status.view());
+    this.rpc = broker.router.defineBrokerRpc(
+      {
+        name: 'DescribeBroker',
+        request: message(DescribeClusterRequestSchema),
+        response: message(BrokerViewSchema),
+      },
+      (_request, done) => done(undefined, create(BrokerViewSchema, status.view())),
+    );
     this.logKind = logKind;
   }
 
   /** Describes the cluster. Without `withLoad`, no other broker is asked. */
   async describe(withLoad: boolean): Promise<DescribeClusterResponse> {
-    const { broker, members } = this;
+    const { broker } = this;
     return create(DescribeClusterResponseSchema, {
       log: this.logKind,
       durability: durabilityOf(broker.log.durability),
       shards: broker.shards.count,
-      brokers: withLoad ? await members.views() : members.addresses(),
+      brokers: withLoad ? await this.views() : this.addresses(),
       broker: broker.id,
     });
   }
@@ -53,6 +71,46 @@ export class ClusterInfo {
       address,
       parts: parts.length > 1 ? parts : [],
     });
+  }
+
+  /** All brokers, sorted by id. */
+  private async views(): Promise<BrokerView[]> {
+    const request = create(DescribeClusterRequestSchema);
+    const responses = await callAll(this.rpc, request, TIMEOUT_MS);
+    const reported = new Map(responses.map(({ broker, response }) => [broker, response]));
+    return this.broker.cluster.members().map((member) => this.viewOf(member, reported.get(member.id)));
+  }
+
+  /** Addresses and versions only, without load metrics, which would include other namespaces. */
+  private addresses(): BrokerView[] {
+    return this.broker.cluster
+      .members()
+      .map(({ id, address, version, level, draining }) =>
+        create(BrokerViewSchema, { id, address, version, level, draining }),
+      );
+  }
+
+  private viewOf(member: Member, reported: BrokerView | undefined): BrokerView {
+    const { cluster, shards } = this.broker;
+    const { id, address, version, level, joinedAt, draining, pool } = member;
+    const report = cluster.loadReport(id);
+    let served = 0;
+    for (let shard = 0; shard < shards.count; shard++) if (cluster.claim(shard)?.broker === id) served++;
+    const known = {
+      id,
+      version,
+      level,
+      shards: served,
+      sessions: report?.sessions ?? 0,
+      agents: report?.agents ?? 0,
+      tasksPerSecond: report?.tasksPerSecond ?? 0,
+      load: report?.loadScore ?? 0,
+      draining,
+      cutOff: true,
+      stalledShards: 0,
+      startedAtMs: milliseconds(joinedAt),
+    };
+    return create(BrokerViewSchema, { ...(reported ?? known), address, pool });
   }
 
   private locatePartition(mailbox: string): MailboxPart {
