@@ -1,20 +1,22 @@
-import type { Config } from '../config/schema.ts';
+import { AccessControl } from '../auth/access-control.ts';
 import { Audit } from '../auth/audit.ts';
 import { checkListenAddress, Authenticator } from '../auth/authenticator.ts';
-import { AccessControl } from '../auth/access-control.ts';
 import type { IssuerOptions } from '../auth/jwt.ts';
 import { JwtIssuer } from '../auth/jwt.ts';
+import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
+import { Namespaces } from '../auth/policy/namespaces.ts';
+import type { Role } from '../auth/policy/principal.ts';
+import type { Tokens } from '../auth/tokens.ts';
+import { listedTokens, readTokens, usesNamespaces } from '../auth/tokens.ts';
+import type { Config } from '../config/schema.ts';
 import { WatchedFile } from '../config/watched-file.ts';
 import type { ReloadParts } from './file-reloads.ts';
 import { countingReloads } from './file-reloads.ts';
-import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
-import type { Tokens } from '../auth/tokens.ts';
-import { listedTokens, readTokens, usesNamespaces } from '../auth/tokens.ts';
-import { Namespaces } from '../auth/policy/namespaces.ts';
-import type { Role } from '../auth/policy/principal.ts';
 
 /** Where Kubernetes mounts the credentials for its API server. */
 const SERVICE_ACCOUNT_DIR = '/var/run/secrets/kubernetes.io/serviceaccount';
+
+type AuthFile = 'tokensFile' | 'adminTokensFile' | 'policyFile' | 'namespacesFile';
 
 /** Authentication and authorization as configured. */
 export interface AuthSetup {
@@ -40,123 +42,89 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
   let reauthorize = (): void => {};
   const { auth, jwt, serviceAccounts, insecure } = config;
   const audit = new Audit(logger, metrics, clock, auth.policyFile);
-  const closing: (() => void)[] = [];
-  const close = (): void => {
-    for (const one of closing) one();
-  };
-  const watchFile = <T>(
-    path: string,
-    what: string,
-    read: (text: string) => T,
-    key: string,
-    changed = (): void => {},
-  ) => {
-    const actor = { who: 'broker', peer: '' };
+  // The files are closed at once if the setup fails.
+  using open = new DisposableStack();
+  const watchFile = <T>(name: AuthFile, read: (text: string, path: string, what: string) => T) => {
+    const path = auth[name];
+    if (path === undefined) return undefined;
+    const what = `auth.${name}: the file ${path}`;
     const file = new WatchedFile({
       path,
       what,
-      read,
+      read: (text) => read(text, path, what),
       ...countingReloads(parts, (error) => {
-        audit.record(actor, 'reload', key, error);
-        if (!error) changed();
+        audit.record({ who: 'broker', peer: '' }, 'reload', `auth.${name}`, error);
+        if (!error) reauthorize();
       }),
     });
-    closing.push(() => file.close());
+    open.defer(() => file.close());
     return file;
   };
   const tokensOf = (list: 'tokens' | 'adminTokens', role: Role): (() => readonly Tokens[]) => {
     const listed = listedTokens(auth[list], role);
-    const path = auth[`${list}File`];
-    if (path === undefined) return () => [listed];
-    const what = `auth.${list}File: the file ${path}`;
-    const read = (text: string): Tokens => readTokens(text, role, what);
-    const file = watchFile(path, what, read, `auth.${list}File`, () => reauthorize());
-    return () => [listed, file.value];
+    const file = watchFile(`${list}File`, (text, _path, what) => readTokens(text, role, what));
+    return () => (file ? [listed, file.value] : [listed]);
   };
   const issuerOf = (options: IssuerOptions): JwtIssuer => {
     const issuer = new JwtIssuer(options, countingReloads(parts));
-    closing.push(() => issuer.close());
+    open.defer(() => issuer.close());
     return issuer;
   };
-  try {
-    const tokens = tokensOf('tokens', 'agent');
-    const adminTokens = tokensOf('adminTokens', 'admin');
-    const issuers: JwtIssuer[] = [];
-    if (jwt.issuer !== undefined) {
-      const { issuer, jwks, namespaceClaim: namespaces = false } = jwt;
-      issuers.push(issuerOf({ ...jwt, source: 'jwt', section: 'jwt', issuer, jwks: jwks!, namespaces }));
-    }
-    if (serviceAccounts.issuer !== undefined) {
-      issuers.push(
-        issuerOf({
-          ...serviceAccounts,
-          source: 'serviceaccount',
-          section: 'serviceAccounts',
-          issuer: serviceAccounts.issuer,
-          jwks: serviceAccounts.jwks ?? 'https://kubernetes.default.svc/openid/v1/jwks',
-          ...(serviceAccounts.jwks === undefined
-            ? { caFile: `${SERVICE_ACCOUNT_DIR}/ca.crt`, tokenFile: `${SERVICE_ACCOUNT_DIR}/token` }
-            : { caFile: serviceAccounts.caFile }),
-          nameClaim: 'sub',
-          groupsClaim: 'groups',
-          namespaces: serviceAccounts.namespaced,
-        }),
-      );
-    }
-    const known = [...tokens(), ...adminTokens()].some(({ size }) => size > 0);
-    const open = !known && issuers.length === 0 && auth.certificates === 'none' && !insecure;
-    checkListenAddress(config.grpc.host, 'grpc.host', open);
-    checkListenAddress(config.http.host, 'http.host', open);
-    if (config.http.privatePort !== undefined)
-      checkListenAddress(config.http.privateHost, 'http.privateHost', open);
-    const { policyFile: path } = auth;
-    const policy =
-      path === undefined
-        ? undefined
-        : watchFile(
-            path,
-            `auth.policyFile: the file ${path}`,
-            (text) => readPolicy(text, path),
-            'auth.policyFile',
-            () => reauthorize(),
-          );
-    const { namespacesFile } = auth;
-    const namespaceSettings =
-      namespacesFile === undefined
-        ? undefined
-        : watchFile(
-            namespacesFile,
-            `auth.namespacesFile: the file ${namespacesFile}`,
-            (text) => readNamespaces(text, namespacesFile),
-            'auth.namespacesFile',
-            () => reauthorize(),
-          );
-    const namespaces = (): Namespaces => namespaceSettings?.value ?? Namespaces.none;
-    const hasNamespaceClaims = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
-    const authenticator = new Authenticator({
-      tokens,
-      adminTokens,
-      issuers,
-      certificates: auth.certificates,
-      insecure,
-      clock,
-    });
-    return {
-      access: new AccessControl({
-        authenticator,
-        audit,
-        policy: () => policy?.value,
-        namespaces,
-        showNamespaces: () => hasNamespaceClaims || [...tokens(), ...adminTokens()].some(usesNamespaces),
-      }),
-      namespaces,
-      watch: (listener) => {
-        reauthorize = listener;
-      },
-      close,
-    };
-  } catch (error) {
-    close();
-    throw error;
+  const tokens = tokensOf('tokens', 'agent');
+  const adminTokens = tokensOf('adminTokens', 'admin');
+  const issuers: JwtIssuer[] = [];
+  if (jwt.issuer !== undefined) {
+    const { issuer, jwks, namespaceClaim: namespaces = false } = jwt;
+    issuers.push(issuerOf({ ...jwt, source: 'jwt', section: 'jwt', issuer, jwks: jwks!, namespaces }));
   }
+  if (serviceAccounts.issuer !== undefined) {
+    issuers.push(
+      issuerOf({
+        ...serviceAccounts,
+        source: 'serviceaccount',
+        section: 'serviceAccounts',
+        issuer: serviceAccounts.issuer,
+        jwks: serviceAccounts.jwks ?? 'https://kubernetes.default.svc/openid/v1/jwks',
+        ...(serviceAccounts.jwks === undefined
+          ? { caFile: `${SERVICE_ACCOUNT_DIR}/ca.crt`, tokenFile: `${SERVICE_ACCOUNT_DIR}/token` }
+          : { caFile: serviceAccounts.caFile }),
+        nameClaim: 'sub',
+        groupsClaim: 'groups',
+        namespaces: serviceAccounts.namespaced,
+      }),
+    );
+  }
+  const known = [...tokens(), ...adminTokens()].some(({ size }) => size > 0);
+  const isOpen = !known && issuers.length === 0 && auth.certificates === 'none' && !insecure;
+  checkListenAddress(config.grpc.host, 'grpc.host', isOpen);
+  checkListenAddress(config.http.host, 'http.host', isOpen);
+  if (config.http.privatePort !== undefined)
+    checkListenAddress(config.http.privateHost, 'http.privateHost', isOpen);
+  const policy = watchFile('policyFile', readPolicy);
+  const namespaceSettings = watchFile('namespacesFile', readNamespaces);
+  const namespaces = (): Namespaces => namespaceSettings?.value ?? Namespaces.none;
+  const hasNamespaceClaims = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
+  const authenticator = new Authenticator({
+    tokens,
+    adminTokens,
+    issuers,
+    certificates: auth.certificates,
+    insecure,
+    clock,
+  });
+  const closing = open.move();
+  return {
+    access: new AccessControl({
+      authenticator,
+      audit,
+      policy: () => policy?.value,
+      namespaces,
+      showNamespaces: () => hasNamespaceClaims || [...tokens(), ...adminTokens()].some(usesNamespaces),
+    }),
+    namespaces,
+    watch: (listener) => {
+      reauthorize = listener;
+    },
+    close: () => closing.dispose(),
+  };
 }
