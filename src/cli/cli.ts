@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { ConnectOptions, Hub, TlsOptions } from '../client/index.ts';
 import { brokerTargets } from '../config/broker-targets.ts';
@@ -7,7 +6,7 @@ import { loadConfig } from '../config/load.ts';
 import type { Config } from '../config/schema.ts';
 import { noBrokerMessage } from '../core/placement/pools.ts';
 import type { Clock } from '../std/clock.ts';
-import { HubError, messageOf } from '../std/errors.ts';
+import { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
 import { pemIn, textIn } from '../std/text.ts';
@@ -18,6 +17,7 @@ import { Caller } from './caller.ts';
 import { createLogger } from '../server/logger.ts';
 import { Output, warn } from './output/output.ts';
 import type { Terminal } from './terminal.ts';
+import { readDecoded } from '../config/read-text.ts';
 
 /** Options that all commands accept. */
 export interface GlobalFlags {
@@ -200,12 +200,5 @@ function tokenIn(bytes: Uint8Array): string {
 }
 
 function read(path: string, what: string, field: string, decode: (bytes: Uint8Array) => string): string {
-  try {
-    return decode(readFileSync(path));
-  } catch (error) {
-    throw new HubError('invalid', `${what} in ${path} can't be read: ${messageOf(error)}`, {
-      field,
-      cause: error,
-    });
-  }
+  return readDecoded(path, `${what} in ${path}`, field, decode);
 }

@@ -62,11 +62,15 @@ export function pastTimeParser(clock: Clock): (input: string) => number {
   };
 }
 
+/** The error for a flag that is used wrongly. `problem` continues a sentence that begins with the flag. */
+export function invalidFlag(flag: string, problem: string): HubError {
+  return new HubError('invalid', `${flag} ${problem}`, { field: flag });
+}
+
 /** Splits a value of `--header`. */
 export function headerOf(text: string): [string, string] {
   const at = text.indexOf('=');
-  if (at < 1)
-    throw new HubError('invalid', `--header must be name=value, not ${text}`, { field: '--header' });
+  if (at < 1) throw invalidFlag('--header', `must be name=value, not ${text}`);
   return [text.slice(0, at), text.slice(at + 1)];
 }
 
@@ -93,11 +97,6 @@ export function collectValues(input: string, before: readonly string[] = []): re
 export function checkChoice(ids: readonly string[], all: boolean): void {
   if (ids.length > 0 === all)
     throw new HubError('invalid', 'specify either task ids or --all', { field: '--all' });
-}
-
-/** Formats examples for a command's help: what to type, and what it does. */
-export function examples(...lines: readonly (readonly [type: string, does: string])[]): string {
-  return `\nExamples:\n${lines.map(([type, description]) => `  $ ${type}\n      ${description}`).join('\n')}`;
 }
 
 /** Adds a flag for each configuration key of the broker, grouped by section. Hidden flags are not in the help. */

@@ -1,5 +1,7 @@
-import { Command, Help, Option } from 'commander';
+import type { Command as BaseCommand } from 'commander';
+import { Help, Option } from 'commander';
 import type { Cli } from './cli.ts';
+import { Command } from './command.ts';
 import { addAgents } from './commands/agents.ts';
 import { addAuth } from './commands/auth/auth.ts';
 import { addBackup } from './commands/backup.ts';
@@ -24,7 +26,6 @@ import { addThrottle } from './commands/throttle/throttle.ts';
 import { addTop } from './commands/top.ts';
 import { addWork } from './commands/work.ts';
 import { EXIT_CODES } from './failure.ts';
-import { examples, withChoices } from './options.ts';
 
 /** Builds the tree of all commands. */
 export function createProgram(cli: Cli): Command {
@@ -47,9 +48,7 @@ export function createProgram(cli: Cli): Command {
       getOutHelpWidth: () => width(stdout.columns),
       getErrHelpWidth: () => width(stderr.columns),
     })
-    .addOption(
-      withChoices(new Option('-o, --output <format>', 'output format'), ['table', 'json']).default('table'),
-    )
+    .choiceOption('-o, --output <format>', 'output format', ['table', 'json'], 'table')
     // The conventional spelling in other programs.
     .addOption(new Option('--json').implies({ output: 'json' }).hideHelp())
     .option(
@@ -66,13 +65,10 @@ export function createProgram(cli: Cli): Command {
     .option('--server-name <name>', "use TLS, and expect this name in the broker's certificate")
     .option('--config <path>', 'configuration file (default: AGENTHUB_CONFIG)')
     .option('--debug', 'log details, and print stack traces')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub serve', 'run a broker in this terminal'],
-        ['agenthub work echo --exec cat', 'answer each task for the agent `echo` with its own payload'],
-        ["agenthub task publish echo 'hello' --wait", 'send it a task, and wait for the result'],
-      ),
+    .examples(
+      ['agenthub serve', 'run a broker in this terminal'],
+      ['agenthub work echo --exec cat', 'answer each task for the agent `echo` with its own payload'],
+      ["agenthub task publish echo 'hello' --wait", 'send it a task, and wait for the result'],
     )
     .addHelpText('after', `\n${EXIT_CODES}`);
 
@@ -110,13 +106,13 @@ export function createProgram(cli: Cli): Command {
 /** Verbs that are easily confused. Commands accept both, and the help shows one. */
 const SYNONYMS: Readonly<Record<string, string>> = { ls: 'list', list: 'ls', get: 'show', show: 'get' };
 
-function addSynonyms(command: Command): void {
+function addSynonyms(command: BaseCommand): void {
   const synonym = SYNONYMS[command.name()];
   if (synonym !== undefined) command.alias(synonym);
   command.commands.forEach(addSynonyms);
 }
 
-function withoutAlias(command: Command, text: string): string {
+function withoutAlias(command: BaseCommand, text: string): string {
   return text.replace(`|${command.alias()}`, '');
 }
 

@@ -70,7 +70,7 @@ import { withValidation } from './workers/typed-handler.ts';
 import type { TaskEvent } from './events/watcher.ts';
 import { WaitWarnings } from './publishing/wait-warnings.ts';
 import { Watcher } from './events/watcher.ts';
-import { withTimeout } from './async/timeout.ts';
+import { withTimeout } from '../std/timeout.ts';
 import type { Handler, Worker, WorkOptions } from './workers/worker.ts';
 import { sizesOf, TaskWorker, WORK_OPTION_NAMES } from './workers/worker.ts';
 

@@ -43,6 +43,15 @@ export function itemsOf(input: unknown): readonly string[] | undefined {
   return items.map((item) => String(item).trim()).filter((item) => item !== '');
 }
 
+/** Parses each of the {@link itemsOf} a list. Undefined if an item is not accepted. */
+export function parseEach<T>(
+  input: unknown,
+  parse: (item: string) => T | undefined,
+): readonly T[] | undefined {
+  const items = itemsOf(input)?.map((item) => parse(item));
+  return items?.every((item) => item !== undefined) ? items : undefined;
+}
+
 /** A scalar as text, without surrounding white space. Empty for lists and maps. */
 export function scalarText(input: unknown): string {
   return isScalar(input) ? String(input).trim() : '';
@@ -245,10 +254,7 @@ export const token: Kind<string> = {
 export const tokens: Kind<readonly string[]> = {
   ...token,
   accepts: 'tokens, each of 16 to 1024 letters, digits and -._~+/=',
-  parse: (input) => {
-    const list = itemsOf(input);
-    return list?.every((item) => TOKEN.test(item)) ? list : undefined;
-  },
+  parse: (input) => parseEach(input, (item) => token.parse(item)),
   format: (list) => (list.length === 0 ? '' : `(${list.length} hidden)`),
 };
 

@@ -1,5 +1,5 @@
 import type { Kind } from './kinds.ts';
-import { itemsOf } from './kinds.ts';
+import { parseEach } from './kinds.ts';
 
 /** Origins of web pages, in the form in which browsers send them. */
 export const origins: Kind<readonly string[]> = {
@@ -26,12 +26,4 @@ function originOf(text: string): string | undefined {
   // `url.origin` is "null" for the schemes of browser extensions and desktop applications.
   const origin = `${url.protocol}//${url.host}`;
   return url.href.replace(/\/$/, '') === origin ? origin : undefined;
-}
-
-function parseEach(
-  input: unknown,
-  parse: (item: string) => string | undefined,
-): readonly string[] | undefined {
-  const items = itemsOf(input)?.map(parse);
-  return items?.every((item) => item !== undefined) ? items : undefined;
 }

@@ -9,12 +9,19 @@ import { textIn } from '../std/text.ts';
  * @throws HubError `invalid` with the reason, if it can't be read.
  */
 export function readText(path: string, what: string): string {
+  return readDecoded(path, what, path, textIn);
+}
+
+/** Like {@link readText}, with another decoder. An error names `field`, also if `decode` has thrown the error. */
+export function readDecoded<T>(
+  path: string,
+  what: string,
+  field: string,
+  decode: (bytes: Uint8Array) => T,
+): T {
   try {
-    return textIn(readFileSync(path));
-  } catch (error) {
-    throw new HubError('invalid', `${what} can't be read: ${messageOf(error)}`, {
-      field: path,
-      cause: error,
-    });
+    return decode(readFileSync(path));
+  } catch (cause) {
+    throw new HubError('invalid', `${what} can't be read: ${messageOf(cause)}`, { field, cause });
   }
 }

@@ -1,4 +1,4 @@
-import { itemsOf } from './kinds.ts';
+import { parseEach } from './kinds.ts';
 import type { Kind } from './kinds.ts';
 import { formatDuration, parseDuration } from './units.ts';
 
@@ -62,10 +62,6 @@ export const throttles: Kind<readonly ThrottleSetting[]> = {
   secret: false,
   accepts: 'throttles: a mailbox or a glob, `=`, and a concurrency limit or a rate limit',
   hint: 'such as type:gpt-*=5 or type:crawl=60/1m; 0 pauses',
-  parse: (input) => {
-    const written = itemsOf(input);
-    const list = written?.flatMap((item) => parseThrottle(item) ?? []);
-    return list?.length === written?.length ? list : undefined;
-  },
+  parse: (input) => parseEach(input, parseThrottle),
   format: (list) => list.map((throttle) => `${throttle.mailboxes}=${formatLimit(throttle)}`).join(', '),
 };

@@ -76,65 +76,56 @@ export class Metrics {
   readonly copiesDropped = new Counter();
   readonly workerRestarts = new Counter();
   /** By error code. */
-  readonly refused = preallocated(Object.keys(ERRORS), () => new Counter());
+  readonly refused = counters(Object.keys(ERRORS));
   /** By configuration key. */
-  readonly limits = new Labelled(MAX_LABEL_VALUES, () => new Counter());
+  readonly limits = counters();
   /** Connections closed because of a client error, by reason. */
-  readonly connectionsBroken = preallocated(['protocol', 'tls'], () => new Counter());
+  readonly connectionsBroken = counters(['protocol', 'tls']);
   /** Certificate changes, by result. */
-  readonly tlsReloads = preallocated(['reloaded', 'refused'], () => new Counter());
+  readonly tlsReloads = counters(['reloaded', 'refused']);
   /** Changes of other watched files, by result. */
-  readonly fileReloads = preallocated(['reloaded', 'refused'], () => new Counter());
+  readonly fileReloads = counters(['reloaded', 'refused']);
   /** By reason. */
-  readonly dead = preallocated(
-    ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'],
-    () => new Counter(),
-  );
+  readonly dead = counters(['attempts', 'rejected', 'deadline', 'retention', 'unreadable']);
   /** Results and dead letters removed by retention, by configuration key. */
-  readonly discarded = preallocated(
-    [
-      ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
-      'limits.shardStreamBytes',
-    ],
-    () => new Counter(),
-  );
+  readonly discarded = counters([
+    ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
+    'limits.shardStreamBytes',
+  ]);
   /** Audited actions, by kind. */
-  readonly audited = new Labelled(MAX_LABEL_VALUES, () => new Counter());
+  readonly audited = counters();
   /** Callers that were not authenticated or not permitted, by error code. */
-  readonly denied = preallocated(['unauthenticated', 'permission'], () => new Counter());
+  readonly denied = counters(['unauthenticated', 'permission']);
   /** Tasks in one record. */
   readonly appendTasks = new Histogram(BATCH_BOUNDS);
   readonly appendSeconds = new Histogram(LATENCY_BOUNDS);
   readonly decisionSeconds = new Histogram(LATENCY_BOUNDS);
   readonly appendBytes = new Counter();
   /** By error code. */
-  readonly appendFailures = preallocated(Object.keys(ERRORS), () => new Counter());
+  readonly appendFailures = counters(Object.keys(ERRORS));
   readonly replaySeconds = new Histogram(LATENCY_BOUNDS);
   readonly replayBytes = new Counter();
-  readonly packBytes = preallocated(['written', 'read'], () => new Counter());
-  readonly packErrors = preallocated(['write', 'read', 'damaged'], () => new Counter());
+  readonly packBytes = counters(['written', 'read']);
+  readonly packErrors = counters(['write', 'read', 'damaged']);
   /** `taken`, `released`, `lost`. */
-  readonly ownership = preallocated(['taken', 'released', 'lost'], () => new Counter());
+  readonly ownership = counters(['taken', 'released', 'lost']);
   /** `release`, `take`. */
   readonly handover = preallocated(['release', 'take'], () => new Histogram(LATENCY_BOUNDS));
   /** `opened`, `resumed`, `lost`, `expired`, `closed`. */
-  readonly sessionEvents = preallocated(
-    ['opened', 'resumed', 'lost', 'expired', 'closed'],
-    () => new Counter(),
-  );
+  readonly sessionEvents = counters(['opened', 'resumed', 'lost', 'expired', 'closed']);
   readonly stalls = new Counter();
   /** Stored events of tasks, by kind. */
-  readonly streamEvents = preallocated(['output', 'attempt', 'question', 'input'], () => new Counter());
+  readonly streamEvents = counters(['output', 'attempt', 'question', 'input']);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */
-  readonly historyRecords = preallocated(['stored', 'failed'], () => new Counter());
+  readonly historyRecords = counters(['stored', 'failed']);
   /** Ended tasks for the search index: `added`, `skipped`. */
-  readonly historySummaries = preallocated(['added', 'skipped'], () => new Counter());
+  readonly historySummaries = counters(['added', 'skipped']);
   readonly searchSeconds = new Histogram(LATENCY_BOUNDS);
   /** Responses of the HTTP API, by status code. */
-  readonly httpResponses = new Labelled(MAX_LABEL_VALUES, () => new Counter());
+  readonly httpResponses = counters();
   /** Attempts to send a webhook, by result. */
-  readonly webhookRequests = preallocated(['delivered', 'failed', 'refused', 'gone'], () => new Counter());
+  readonly webhookRequests = counters(['delivered', 'failed', 'refused', 'gone']);
 
   /** Who sends tasks to whom. Not exported to Prometheus. */
   readonly flows = new FlowSampler();
@@ -176,6 +167,11 @@ export class Metrics {
     const messagesPerSecond = tasksPerSecond + resultsPerSecond + progressPerSecond;
     return { tasksPerSecond, resultsPerSecond, progressPerSecond, messagesPerSecond };
   }
+}
+
+/** A counter for each value of a label. The `known` values are {@link preallocated}. */
+function counters(known: readonly string[] = []): Labelled<Counter> {
+  return preallocated(known, () => new Counter());
 }
 
 /** Creates the instruments at the start, so that Prometheus sees the first event as an increase. */

@@ -24,6 +24,7 @@ import type { Logger } from '../std/logger.ts';
 import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
 import type { Sampling, TracingSettings } from './otel-environment.ts';
 import type { Span, Spans, SpanStart } from './spans.ts';
+import { withTimeout } from '../std/timeout.ts';
 
 /** Options of {@link OtlpSpans}. */
 export interface OtlpOptions extends TracingSettings {
@@ -103,14 +104,8 @@ export class OtlpSpans implements Spans {
 
   /** Flushes the remaining spans, with a timeout. Never rejects. */
   close(): Promise<void> {
-    return new Promise((resolve) => {
-      const timeout = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
-      const done = (): void => {
-        timeout.cancel();
-        resolve();
-      };
-      this.provider.shutdown().then(done, done);
-    });
+    const flushed = this.provider.shutdown().catch(() => {});
+    return withTimeout(this.clock, CLOSE_TIMEOUT_MS, flushed);
   }
 }
 

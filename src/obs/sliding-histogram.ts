@@ -27,32 +27,31 @@ interface Sample {
   readonly peak: number;
 }
 
+/** A histogram, or the sum of several. */
+type Source = Pick<Histogram, 'bounds' | 'cumulative' | 'takePeak'>;
+
 /** The values of a histogram in about the last minute, as the difference between two snapshots. */
 class SlidingHistogram {
-  private readonly bounds: Float64Array;
-  private readonly cumulative: () => Float64Array;
-  private readonly takePeak: () => number;
+  private readonly source: Source;
   private samples: Sample[] = [];
   /** The largest value since the last sample. */
   private peak = 0;
 
-  constructor(bounds: Float64Array, cumulative: () => Float64Array, takePeak: () => number) {
-    this.bounds = bounds;
-    this.cumulative = cumulative;
-    this.takePeak = takePeak;
+  constructor(source: Source) {
+    this.source = source;
   }
 
   snapshot(now: number): void {
     // If the clock was set back, these samples would not expire until it had caught up.
     if ((this.samples.at(-1)?.at ?? now) > now) this.samples = [];
-    this.samples.push({ at: now, counts: this.cumulative(), peak: this.latestPeak() });
+    this.samples.push({ at: now, counts: this.source.cumulative(), peak: this.latestPeak() });
     this.peak = 0;
     while (this.samples.length > 1 && this.samples[1]!.at <= now - WINDOW_MS) this.samples.shift();
   }
 
   read(): Latency {
     const before = this.samples[0]?.counts;
-    const counts = this.cumulative().map((count, index) => count - (before?.[index] ?? 0));
+    const counts = this.source.cumulative().map((count, index) => count - (before?.[index] ?? 0));
     const count = counts.at(-1) ?? 0;
     const max = Math.max(this.latestPeak(), ...this.samples.slice(1).map(({ peak }) => peak));
     return {
@@ -65,7 +64,7 @@ class SlidingHistogram {
   }
 
   private latestPeak(): number {
-    this.peak = Math.max(this.peak, this.takePeak());
+    this.peak = Math.max(this.peak, this.source.takePeak());
     return this.peak;
   }
 
@@ -78,22 +77,19 @@ class SlidingHistogram {
     if (total === 0) return 0;
     const rank = fraction * total;
     const bucket = counts.findIndex((count) => count >= rank);
-    const upper = Math.min(this.bounds[bucket] ?? Infinity, max);
-    const lower = bucket === 0 ? 0 : this.bounds[bucket - 1]!;
+    const upper = Math.min(this.source.bounds[bucket] ?? Infinity, max);
+    const lower = bucket === 0 ? 0 : this.source.bounds[bucket - 1]!;
     const below = bucket === 0 ? 0 : counts[bucket - 1]!;
     return (lower + ((upper - lower) * (rank - below)) / (counts[bucket]! - below)) * 1000;
   }
 }
 
+type Measure = 'routing' | 'processing' | 'endToEnd' | 'append';
+
 /** Latencies of about the last minute. Call {@link snapshot} every few seconds. */
 export class RecentLatencies {
   private readonly clock: Clock;
-  private readonly recent: {
-    readonly routing: SlidingHistogram;
-    readonly processing: SlidingHistogram;
-    readonly endToEnd: SlidingHistogram;
-    readonly append: SlidingHistogram;
-  };
+  private readonly recent: Readonly<Record<Measure, SlidingHistogram>>;
 
   constructor(clock: Clock, metrics: Metrics) {
     const { routing, endToEnd, appendSeconds, taskTypes } = metrics;
@@ -106,18 +102,12 @@ export class RecentLatencies {
     };
     const longest = (): number =>
       Math.max(0, ...[...taskTypes.entries()].map(([, { duration }]) => duration.takePeak()));
-    const recent = (histogram: Histogram): SlidingHistogram =>
-      new SlidingHistogram(
-        histogram.bounds,
-        () => histogram.cumulative(),
-        () => histogram.takePeak(),
-      );
     this.clock = clock;
     this.recent = {
-      routing: recent(routing),
-      processing: new SlidingHistogram(routing.bounds, durations, longest),
-      endToEnd: recent(endToEnd),
-      append: recent(appendSeconds),
+      routing: new SlidingHistogram(routing),
+      processing: new SlidingHistogram({ bounds: routing.bounds, cumulative: durations, takePeak: longest }),
+      endToEnd: new SlidingHistogram(endToEnd),
+      append: new SlidingHistogram(appendSeconds),
     };
   }
 
@@ -127,7 +117,7 @@ export class RecentLatencies {
     for (const recent of Object.values(this.recent)) recent.snapshot(now);
   }
 
-  read(): { routing: Latency; processing: Latency; endToEnd: Latency; append: Latency } {
+  read(): Record<Measure, Latency> {
     const { routing, processing, endToEnd, append } = this.recent;
     return {
       routing: routing.read(),

@@ -1,11 +1,8 @@
-import { randomUUID } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
-import { open, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { PayloadPart } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Frame } from './format.ts';
 import { itemIn } from './format.ts';
+import { openUnnamedFile } from '../unnamed-file.ts';
 
 /** Lets a restore send one large payload several times without holding it in memory. */
 export class PartBuffer implements AsyncDisposable {
@@ -28,7 +25,7 @@ export class PartBuffer implements AsyncDisposable {
     if (this.#backup) return void this.#extents.push({ position, length });
     const last = this.#extents.at(-1);
     this.#extents.push({ position: last ? last.position + last.length : 0, length });
-    this.#spool ??= await openUnnamed();
+    this.#spool ??= await openUnnamedFile();
     await this.#spool.appendFile(body);
   }
 
@@ -43,12 +40,4 @@ export class PartBuffer implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#spool?.close();
   }
-}
-
-/** Opens a temporary file that disappears with the process. */
-async function openUnnamed(): Promise<FileHandle> {
-  const path = join(tmpdir(), `agenthub-restore-${randomUUID()}`);
-  const file = await open(path, 'ax+', 0o600);
-  await rm(path);
-  return file;
 }

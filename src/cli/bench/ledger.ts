@@ -1,3 +1,5 @@
+import { grown } from '../../std/collections/typed-array.ts';
+
 /** Totals of a {@link Ledger}. All except `accepted` and `ended` should be 0. */
 export interface LedgerTotals {
   readonly accepted: number;
@@ -118,11 +120,7 @@ export class Ledger {
   /** Sets a mark, and returns the previous marks. */
   private mark(publisher: number, task: number, mark: number): number {
     let page = this.pages[publisher]!;
-    if (task >= page.length) {
-      const larger = new Uint8Array(Math.max(task + 1, page.length * 2));
-      larger.set(page);
-      page = this.pages[publisher] = larger;
-    }
+    if (task >= page.length) page = this.pages[publisher] = grown(page, Math.max(task + 1, page.length * 2));
     const before = page[task]!;
     page[task] = before | mark;
     const settledMask = this.end | REFUSED | UNDECIDED;

@@ -2,6 +2,7 @@ import type { BatchWorker, Delivery, Hub } from '../../client/index.ts';
 import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { retryable } from '../../std/errors.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
@@ -182,7 +183,7 @@ export class Load {
       const error = outcomes[index]?.error;
       if (error === undefined) {
         this.ledger.accept(publisher, number);
-        timings.acknowledged(acked, readStamp(input.payload, 0).dueMs);
+        timings.record('ack', acked, readStamp(input.payload, 0).dueMs);
       } else if (error.code === 'exhausted') this.ledger.refuse(publisher, number);
       else this.ledger.markUndecided(publisher, number);
       if (error !== undefined && !retryable(error)) this.fatalError ??= error;
@@ -197,16 +198,10 @@ export class Load {
   }
 
   /** Resolves when no tasks are in flight, or after `settleMs`. */
-  private awaitInFlight(): Promise<void> {
+  private async awaitInFlight(): Promise<void> {
     const { plan, clock } = this.parts;
     const giveUpAt = clock.now() + plan.settleMs;
-    return new Promise((resolve) => {
-      const poll = (): void => {
-        if (this.ledger.inFlight === 0 || clock.now() > giveUpAt) resolve();
-        else clock.after(20, poll);
-      };
-      poll();
-    });
+    while (this.ledger.inFlight > 0 && clock.now() <= giveUpAt) await sleep(clock, 20);
   }
 
   // ── Agents ───────────────────────────────────────────────────────────────────────────────────
@@ -219,7 +214,7 @@ export class Load {
       const at = this.find(TASK_PAYLOAD, frame, start, end);
       const { publisher, number, dueMs } = readStamp(frame, at);
       this.ledger.deliver(publisher, number, agent);
-      timings.delivered(now, dueMs);
+      timings.record('delivered', now, dueMs);
       if (!plan.results) {
         timeline.record(now, dueMs);
         continue;
@@ -239,7 +234,7 @@ export class Load {
     for (const { frame, start, end } of deliveries) {
       const { publisher, number, dueMs } = readStamp(frame, this.find(RESULT_PAYLOAD, frame, start, end));
       this.ledger.complete(publisher, number);
-      timings.completed(now, dueMs);
+      timings.record('completed', now, dueMs);
       timeline.record(now, dueMs);
     }
     worker.settleAll(deliveries);

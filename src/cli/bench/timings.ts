@@ -12,14 +12,15 @@ export interface Percentiles {
   readonly max: number;
 }
 
+/** What a latency ends with: the acknowledgement of a task, its delivery, or its result. */
+export type Stage = 'ack' | 'delivered' | 'completed';
+
 const HOUR_US = 3_600_000_000;
 
 /** Records latencies of tasks that are due after {@link begin}. */
 export class Timings {
   private readonly clock: Clock;
-  private readonly ack = histogram();
-  private readonly delivery = histogram();
-  private readonly completion = histogram();
+  private readonly histograms = { ack: histogram(), delivered: histogram(), completed: histogram() };
   private startMs = 0;
   private endMs = 0;
 
@@ -42,38 +43,21 @@ export class Timings {
     return this.startMs === 0 ? 0 : ((this.endMs || this.clock.now()) - this.startMs) / 1000;
   }
 
-  /** Records the acknowledgement of a task. */
-  acknowledged(now: number, dueMs: number): void {
-    this.record(this.ack, now, dueMs);
-  }
-
-  /** Records the delivery of a task. */
-  delivered(now: number, dueMs: number): void {
-    this.record(this.delivery, now, dueMs);
-  }
-
-  /** Records the result of a task. */
-  completed(now: number, dueMs: number): void {
-    this.record(this.completion, now, dueMs);
-  }
-
   /** Percentiles of all latencies. */
-  percentiles(): {
-    readonly ack: Percentiles;
-    readonly delivered: Percentiles;
-    readonly completed: Percentiles;
-  } {
+  percentiles(): Readonly<Record<Stage, Percentiles>> {
+    const { ack, delivered, completed } = this.histograms;
     return {
-      ack: percentilesOf(this.ack),
-      delivered: percentilesOf(this.delivery),
-      completed: percentilesOf(this.completion),
+      ack: percentilesOf(ack),
+      delivered: percentilesOf(delivered),
+      completed: percentilesOf(completed),
     };
   }
 
-  private record(into: Histogram, now: number, dueMs: number): void {
+  /** Records that a task has reached a stage. */
+  record(stage: Stage, now: number, dueMs: number): void {
     // Ignore tasks of the warm-up, which distort the percentiles.
     if (this.startMs === 0 || dueMs < this.startMs) return;
-    into.recordValue(Math.min(HOUR_US, Math.max(1, Math.round((now - dueMs) * 1000))));
+    this.histograms[stage].recordValue(Math.min(HOUR_US, Math.max(1, Math.round((now - dueMs) * 1000))));
   }
 }
 

@@ -1,14 +1,13 @@
-import type { Command } from 'commander';
 import { Option } from 'commander';
 import { shortDuration } from '../../std/duration.ts';
-import { HubError } from '../../std/errors.ts';
 import type { AgentView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
 import { appendCards, deleteCard, listCards } from '../output/cards.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { time } from '../output/format.ts';
-import { examples, integerParser } from '../options.ts';
+import { integerParser, invalidFlag } from '../options.ts';
 import { numberColumn } from '../output/output.ts';
 import { limited, paged } from '../paged.ts';
 
@@ -32,23 +31,18 @@ export function addAgents(program: Command, cli: Cli): void {
     .addOption(
       new Option('--delete-card <mailbox>', 'delete the card of a mailbox, but no task').conflicts('cards'),
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub agents', 'the first 100'],
-        ['agenthub agents plan -o json', 'agents whose names start with `plan`, as JSON'],
-        ['agenthub agents --cards type: -o json', 'the cards of capabilities, with their schemas'],
-        ['agenthub agents --delete-card type:ocr', 'remove a retired capability from the registry'],
-      ),
+    .examples(
+      ['agenthub agents', 'the first 100'],
+      ['agenthub agents plan -o json', 'agents whose names start with `plan`, as JSON'],
+      ['agenthub agents --cards type: -o json', 'the cards of capabilities, with their schemas'],
+      ['agenthub agents --delete-card type:ocr', 'remove a retired capability from the registry'],
     )
     .action((prefix: string | undefined, flags: Flags) => run(cli, command, prefix, flags));
 }
 
 async function run(cli: Cli, command: Command, prefix: string | undefined, flags: Flags): Promise<void> {
   if (flags.deleteCard !== undefined && prefix !== undefined)
-    throw new HubError('invalid', "--delete-card takes one mailbox, and can't be used with a prefix", {
-      field: '--delete-card',
-    });
+    throw invalidFlag('--delete-card', "takes one mailbox, and can't be used with a prefix");
   using broker = cli.caller(command);
   if (flags.deleteCard !== undefined) await deleteCard(cli, command, broker, flags.deleteCard);
   else if (flags.cards) await listCards(cli, command, broker, prefix ?? '');

@@ -1,5 +1,4 @@
 import type { Writable } from 'node:stream';
-import type { Command } from 'commander';
 import { HubError } from '../../std/errors.ts';
 import type { BackupItem } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -9,9 +8,10 @@ import { encodeBackup } from '../backup/format.ts';
 import { Retries } from '../backup/retries.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { BadOutcome } from '../failure.ts';
 import { count } from '../output/format.ts';
-import { examples, integerParser } from '../options.ts';
+import { integerParser } from '../options.ts';
 import { Output, warn } from '../output/output.ts';
 
 interface Flags {
@@ -30,13 +30,10 @@ export function addBackup(program: Command, cli: Cli): void {
     .argument('[file]', 'file to write, or - for standard output')
     .option('--dir <folder>', 'write agenthub-<UTC time>.backup in this folder')
     .option('--keep <n>', 'then delete all but the newest n backups in --dir', integerParser(1))
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub backup hub.backup', 'write one file'],
-        ['agenthub backup - | gzip > hub.backup.gz', 'write to a pipe'],
-        ['agenthub backup --dir /backups --keep 7', 'keep the last seven'],
-      ),
+    .examples(
+      ['agenthub backup hub.backup', 'write one file'],
+      ['agenthub backup - | gzip > hub.backup.gz', 'write to a pipe'],
+      ['agenthub backup --dir /backups --keep 7', 'keep the last seven'],
     );
   command.action((file: string | undefined, flags: Flags) =>
     run(cli, command, file, flags).catch((error: unknown) => {

@@ -1,12 +1,12 @@
 import { closeSync, openSync } from 'node:fs';
-import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { BenchPlan } from '../bench/plan.ts';
 import { SCENARIOS } from '../bench/plan.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { STAMP_BYTES } from '../bench/stamp.ts';
 import type { Cli } from '../cli.ts';
-import { parseSizeArg, durationOption, examples, integerParser, withChoices } from '../options.ts';
+import type { Command } from '../command.ts';
+import { durationOption, integerParser, invalidFlag, parseSizeArg } from '../options.ts';
 
 interface Flags {
   readonly scenario: string;
@@ -37,11 +37,11 @@ export function addBench(program: Command, cli: Cli): void {
     .description(
       'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated or out of order (exit code 3). With --rate, latencies count from when a task was due, even if it was sent later. All publishers and agents run in this process, on one core; if that core is saturated, the benchmark is the bottleneck.',
     )
-    .addOption(
-      withChoices(
-        new Option('--scenario <name>', 'preset that the other options override'),
-        Object.keys(SCENARIOS),
-      ).default('steady'),
+    .choiceOption(
+      '--scenario <name>',
+      'preset that the other options override',
+      Object.keys(SCENARIOS),
+      'steady',
     )
     .option('--publishers <number>', 'publishers', integerParser(1, 100_000))
     .option('--agents <number>', 'workers', integerParser(1, 1_000_000))
@@ -72,25 +72,20 @@ export function addBench(program: Command, cli: Cli): void {
     .addOption(durationOption('--kill-connection-every', 'interval at which a connection is broken'))
     .option('--plot <file>', 'write a chart over time to this file (SVG)')
     .option('--no-results', 'request no results')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub bench', '1,000 tasks a second for 10 s'],
-        ['agenthub bench --scenario seed', 'the load test of the Go AgentHub: 10 publishers, 1,000/s, 60 s'],
-        ['agenthub bench --scenario saturation -o json', 'the highest throughput, as JSON'],
-        ['agenthub bench --kill-connection-every 1s --plot bench.svg', 'broken connections, and a chart'],
-        ['agenthub bench --rate 50000 --batch 100 --agents 1000 --mailboxes 1000', 'a custom load'],
-      ),
+    .examples(
+      ['agenthub bench', '1,000 tasks a second for 10 s'],
+      ['agenthub bench --scenario seed', 'the load test of the Go AgentHub: 10 publishers, 1,000/s, 60 s'],
+      ['agenthub bench --scenario saturation -o json', 'the highest throughput, as JSON'],
+      ['agenthub bench --kill-connection-every 1s --plot bench.svg', 'broken connections, and a chart'],
+      ['agenthub bench --rate 50000 --batch 100 --agents 1000 --mailboxes 1000', 'a custom load'],
     )
     .action(async (flags: Flags) => {
       const plan = planOf(flags);
-      if (plan.durationMs === 0)
-        throw new HubError('invalid', '--duration must be longer than 0', { field: '--duration' });
+      if (plan.durationMs === 0) throw invalidFlag('--duration', 'must be longer than 0');
       if (plan.fanOut > plan.mailboxes)
-        throw new HubError(
-          'invalid',
-          `--fan-out ${plan.fanOut} needs as many mailboxes, but there are ${plan.mailboxes}: set --mailboxes and --agents`,
-          { field: '--fan-out' },
+        throw invalidFlag(
+          '--fan-out',
+          `${plan.fanOut} needs as many mailboxes, but there are ${plan.mailboxes}: set --mailboxes and --agents`,
         );
       if (flags.plot !== undefined) checkWritable(flags.plot);
       // Loaded on demand, because no other command needs it.

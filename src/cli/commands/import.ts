@@ -1,4 +1,3 @@
-import type { Command } from 'commander';
 import { loadConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { BrokerProcess } from '../../server/server.ts';
@@ -10,11 +9,12 @@ import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { interruptedError, Retries } from '../backup/retries.ts';
 import type { Cli } from '../cli.ts';
 import { globalFlags } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { aborted } from '../terminal.ts';
 import { BadOutcome } from '../failure.ts';
 import { count } from '../output/format.ts';
 import { createLogger } from '../../server/logger.ts';
-import { addConfigFlags, examples } from '../options.ts';
+import { addConfigFlags } from '../options.ts';
 import { note } from '../output/output.ts';
 import { Progress } from '../output/progress.ts';
 
@@ -42,18 +42,15 @@ export function addImport(program: Command, cli: Cli): void {
     .description(
       'Move unfinished tasks, waiting results and dead letters of a stopped broker to the broker given by --broker. Tasks keep their large payloads, events, saved state and open question; the history of ended tasks is not moved. The other options locate the log of the stopped broker, as for its `agenthub serve`. If the import is interrupted, run it again to resume.',
     )
-    .addHelpText(
-      'after',
-      examples(
-        [
-          'agenthub import --data-dir /var/lib/agenthub --broker broker-1:50051',
-          'from a single broker to a cluster',
-        ],
-        [
-          'agenthub import --data-log jetstream --nats-stream-prefix old --broker broker-1:50051',
-          'from a stopped cluster; its NATS must be running',
-        ],
-      ),
+    .examples(
+      [
+        'agenthub import --data-dir /var/lib/agenthub --broker broker-1:50051',
+        'from a single broker to a cluster',
+      ],
+      [
+        'agenthub import --data-log jetstream --nats-stream-prefix old --broker broker-1:50051',
+        'from a stopped cluster; its NATS must be running',
+      ],
     )
     .action((flags: Record<string, unknown>) => run(cli, command, flags));
   addConfigFlags(command, true);

@@ -1,7 +1,7 @@
-import type { Command } from 'commander';
 import { createLogger } from '../../server/logger.ts';
 import type { Cli } from '../cli.ts';
-import { addConfigFlags, examples } from '../options.ts';
+import type { Command } from '../command.ts';
+import { addConfigFlags } from '../options.ts';
 import { aborted } from '../terminal.ts';
 
 /** `agenthub indexer` */
@@ -12,15 +12,12 @@ export function addIndexer(program: Command, cli: Cli): void {
     .description(
       "Run the indexer, which keeps the search index of a cluster's ended tasks and answers the brokers' searches. A cluster needs one, and so does `serve --workers`; a single broker needs none. It takes the configuration and the flags of `serve`, and uses `nats.*`, `history.*`, `data.dir` for the index, and `http.host` and `http.port` for /healthz and /readyz. An empty folder is rebuilt from NATS.",
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub indexer --nats-servers nats-1:4222', 'for the cluster on that NATS'],
-        [
-          'agenthub indexer --config /etc/agenthub.yaml --http-port 8090',
-          'beside a broker, with its configuration file',
-        ],
-      ),
+    .examples(
+      ['agenthub indexer --nats-servers nats-1:4222', 'for the cluster on that NATS'],
+      [
+        'agenthub indexer --config /etc/agenthub.yaml --http-port 8090',
+        'beside a broker, with its configuration file',
+      ],
     )
     .action((flags: Record<string, unknown>) => runIndexer(cli, command, flags));
   addConfigFlags(command, true);

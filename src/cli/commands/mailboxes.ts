@@ -1,12 +1,12 @@
-import type { Command } from 'commander';
 import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
 import { shortDuration } from '../../std/duration.ts';
 import type { MailboxView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { bytes, count } from '../output/format.ts';
-import { examples, integerParser } from '../options.ts';
+import { integerParser } from '../options.ts';
 import type { Column } from '../output/output.ts';
 import { numberColumn } from '../output/output.ts';
 import { limited, paged } from '../paged.ts';
@@ -51,13 +51,10 @@ export function addMailboxes(program: Command, cli: Cli): void {
       integerParser(1),
       100,
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub mailboxes', 'the fullest 100'],
-        ['agenthub mailboxes type:', 'the capabilities'],
-        ['agenthub mailboxes dead: --limit 10000 -o json', 'mailboxes with dead letters, as JSON'],
-      ),
+    .examples(
+      ['agenthub mailboxes', 'the fullest 100'],
+      ['agenthub mailboxes type:', 'the capabilities'],
+      ['agenthub mailboxes dead: --limit 10000 -o json', 'mailboxes with dead letters, as JSON'],
     )
     .action(async (prefix: string | undefined, { limit }: { limit: number }) => {
       using broker = cli.caller(command);

@@ -1,8 +1,8 @@
-import type { Command } from 'commander';
 import type { Hub } from '../../client/index.ts';
 import { messageOf, retryable } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
-import { durationOption, examples } from '../options.ts';
+import type { Command } from '../command.ts';
+import { durationOption } from '../options.ts';
 import { warn } from '../output/output.ts';
 
 interface Flags {
@@ -26,10 +26,7 @@ export function addMcp(program: Command, cli: Cli): void {
         '45s',
       ),
     )
-    .addHelpText(
-      'after',
-      examples(['agenthub mcp --broker localhost:50051', 'what an application has to run']),
-    )
+    .examples(['agenthub mcp --broker localhost:50051', 'what an application has to run'])
     .action((flags: Flags) => serve(cli, command, flags));
 }
 

@@ -1,9 +1,8 @@
-import type { Command } from 'commander';
 import { suggestMailbox } from '../../client/connection/mailbox-hints.ts';
 import { hasWildcard } from '../../std/glob.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
-import { examples } from '../options.ts';
+import type { Command } from '../command.ts';
 import { warn } from '../output/output.ts';
 
 /** `agenthub pause` */
@@ -14,7 +13,7 @@ export function addPause(program: Command, cli: Cli): void {
       'Stop delivering the tasks of a mailbox, until agenthub resume. It still accepts tasks, and running ones finish',
     )
     .argument('<mailbox>', 'an agent, or type:<capability>')
-    .addHelpText('after', examples(['agenthub pause type:summarize', 'on all brokers, also after a restart']))
+    .examples(['agenthub pause type:summarize', 'on all brokers, also after a restart'])
     .action(async (mailbox: string) => {
       using broker = cli.caller(command);
       const { changed } = await broker.call(Admin.method.pauseMailbox, { mailbox });

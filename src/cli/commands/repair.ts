@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { count } from '../output/format.ts';
-import { examples } from '../options.ts';
 
 /** `agenthub repair` */
 export function addRepair(program: Command, cli: Cli): void {
@@ -13,13 +12,10 @@ export function addRepair(program: Command, cli: Cli): void {
     )
     .argument('<folder>', 'the damaged folder')
     .argument('<new-folder>', 'the destination folder')
-    .addHelpText(
-      'after',
-      examples([
-        'agenthub repair /var/lib/agenthub /var/lib/agenthub/repaired',
-        'then start a broker on the new one',
-      ]),
-    )
+    .examples([
+      'agenthub repair /var/lib/agenthub /var/lib/agenthub/repaired',
+      'then start a broker on the new one',
+    ])
     .action(async (folder: string, to: string) => {
       const { repair } = await import('../../log/file/repair.ts');
       const repaired = await repair(folder, to);

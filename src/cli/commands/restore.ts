@@ -1,6 +1,5 @@
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
-import type { Command } from 'commander';
 import { HubError } from '../../std/errors.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { checkArguments } from '../backup/arguments.ts';
@@ -11,9 +10,9 @@ import { Restore } from '../backup/restore.ts';
 import { interruptedError, Retries } from '../backup/retries.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { BadOutcome } from '../failure.ts';
 import { count } from '../output/format.ts';
-import { examples } from '../options.ts';
 
 const READ_BYTES = 1024 * 1024;
 
@@ -27,12 +26,9 @@ export function addRestore(program: Command, cli: Cli): void {
     )
     .argument('[file]', 'file to read, or - for standard input')
     .option('--dir <folder>', 'restore the newest backup in this folder')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub restore hub.backup', 'read one file'],
-        ['gunzip < hub.backup.gz | agenthub restore -', 'read from a pipe'],
-      ),
+    .examples(
+      ['agenthub restore hub.backup', 'read one file'],
+      ['gunzip < hub.backup.gz | agenthub restore -', 'read from a pipe'],
     );
   command.action(async (file: string | undefined, { dir }: { readonly dir?: string }) => {
     checkArguments(file, dir, cli.terminal.stdin);

@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
-import { examples } from '../options.ts';
+import type { Command } from '../command.ts';
 
 /** `agenthub resume` */
 export function addResume(program: Command, cli: Cli): void {
@@ -9,7 +8,7 @@ export function addResume(program: Command, cli: Cli): void {
     .command('resume')
     .description('Deliver the tasks of a paused mailbox again. Its throttles still apply')
     .argument('<mailbox>', 'an agent, or type:<capability>')
-    .addHelpText('after', examples(['agenthub resume type:summarize', 'undo agenthub pause']))
+    .examples(['agenthub resume type:summarize', 'undo agenthub pause'])
     .action(async (mailbox: string) => {
       using broker = cli.caller(command);
       const { changed } = await broker.call(Admin.method.resumeMailbox, { mailbox });

@@ -1,12 +1,13 @@
-import type { Command } from 'commander';
 import type { Config } from '../../config/schema.ts';
 import { redactUrl } from '../../std/redact-url.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
+import type { RunningProcesses } from '../../server/processes/start.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { aborted } from '../terminal.ts';
 import { createLogger } from '../../server/logger.ts';
-import { addConfigFlags, examples } from '../options.ts';
+import { addConfigFlags } from '../options.ts';
 
 /** `agenthub serve` */
 export function addServe(program: Command, cli: Cli): void {
@@ -16,14 +17,11 @@ export function addServe(program: Command, cli: Cli): void {
     .description(
       'Run a broker. These flags override environment variables, which override the configuration file; `agenthub config show` prints the result. SIGTERM or Ctrl-C stops the broker gracefully; a second signal stops it immediately.',
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub serve', 'durable in ./agenthub-data, for clients on this machine'],
-        ['agenthub serve --data-log memory --port 0', 'in memory, on a free port'],
-        ['agenthub serve --data-log jetstream --workers auto', 'a broker for each core, behind one port'],
-        ['agenthub serve --config /etc/agenthub.yaml', 'with a configuration file'],
-      ),
+    .examples(
+      ['agenthub serve', 'durable in ./agenthub-data, for clients on this machine'],
+      ['agenthub serve --data-log memory --port 0', 'in memory, on a free port'],
+      ['agenthub serve --data-log jetstream --workers auto', 'a broker for each core, behind one port'],
+      ['agenthub serve --config /etc/agenthub.yaml', 'with a configuration file'],
     )
     .action((flags: Record<string, unknown>) => serve(cli, command, flags));
   addConfigFlags(command);
@@ -47,15 +45,9 @@ async function serve(cli: Cli, command: Command, flags: Record<string, unknown>)
 }
 
 /** A running broker, or several behind one port. */
-interface Serving {
-  readonly id: string;
-  readonly grpcPort: number;
-  readonly httpPort: number;
-  readonly privateHttpPort?: number;
-  readonly durability: string;
+interface Serving extends RunningProcesses {
   /** Resolves with an error if the broker fails fatally. */
   readonly failed: Promise<HubError>;
-  stop(): Promise<void>;
 }
 
 /** Loads the broker on demand, because no other command needs it. */

@@ -1,8 +1,7 @@
-import type { Command } from 'commander';
 import type { TaskEvent } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { clipped, time } from '../output/format.ts';
-import { examples } from '../options.ts';
 import { note } from '../output/output.ts';
 import { aborted } from '../terminal.ts';
 import { payloadView, payloadText } from '../output/views.ts';
@@ -24,12 +23,9 @@ export function addTail(program: Command, cli: Cli): void {
     )
     .argument('<mailbox...>', 'agents, or type:<capability>')
     .option('--type <type...>', 'only tasks of these types')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub tail planner type:summarize', 'events of the planner and the summarizers'],
-        ['agenthub tail planner -o json', 'a line of JSON for each event, with whole payloads'],
-      ),
+    .examples(
+      ['agenthub tail planner type:summarize', 'events of the planner and the summarizers'],
+      ['agenthub tail planner -o json', 'a line of JSON for each event, with whole payloads'],
     )
     .action(async (mailboxes: readonly string[], { type: types }: Flags) => {
       const output = cli.output(command);

@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { durabilityName } from '../../client/messages.ts';
 import { sleep } from '../../std/clock.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { printable } from '../../std/terminal.ts';
 import type { Latency, ListShardsResponse, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -9,10 +8,11 @@ import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { aborted } from '../terminal.ts';
 import { report } from '../failure.ts';
 import { bytes, count, milliseconds, percent, rate } from '../output/format.ts';
-import { durationOption, examples } from '../options.ts';
+import { durationOption, invalidFlag } from '../options.ts';
 import type { Column, Output } from '../output/output.ts';
 import { numberColumn } from '../output/output.ts';
 import { messageView } from '../output/views.ts';
@@ -60,13 +60,10 @@ export function addTop(program: Command, cli: Cli): void {
     .option('--once', 'print once, and exit')
     .option('--here', 'only the queried broker')
     .addOption(durationOption('--interval', 'time between updates', '1s'))
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub top', 'a live view, until Ctrl-C'],
-        ['agenthub top --once', 'a snapshot, for a ticket'],
-        ['agenthub top --interval 10s -o json', 'a line of JSON every 10 s'],
-      ),
+    .examples(
+      ['agenthub top', 'a live view, until Ctrl-C'],
+      ['agenthub top --once', 'a snapshot, for a ticket'],
+      ['agenthub top --interval 10s -o json', 'a line of JSON every 10 s'],
     )
     .action((flags: Flags) => top(cli, command, flags));
 }
@@ -77,9 +74,7 @@ async function top(
   { once = false, here = false, interval }: Flags,
 ): Promise<void> {
   if (interval === 0) {
-    throw new HubError('invalid', '--interval must be longer than 0', {
-      field: '--interval',
-    });
+    throw invalidFlag('--interval', 'must be longer than 0');
   }
   const output = cli.output(command);
   using interruption = cli.terminal.untilInterrupted();

@@ -1,5 +1,4 @@
 import { availableParallelism } from 'node:os';
-import type { Command } from 'commander';
 import { Option } from 'commander';
 import { shortDuration } from '../../std/duration.ts';
 import { HubError } from '../../std/errors.ts';
@@ -7,9 +6,10 @@ import { checkStreamsLevel } from '../../client/connection/feature-level.ts';
 import type { ReceivedTask, TaskContext, Worker, WorkOptions } from '../../client/index.ts';
 import { a2aTargetOf, createSidecar } from '../work/a2a-sidecar.ts';
 import type { Cli } from '../cli.ts';
+import type { Command } from '../command.ts';
 import { count } from '../output/format.ts';
 import { IdleTimer } from '../work/idle-timer.ts';
-import { durationOption, examples, integerParser, parseDurationArg } from '../options.ts';
+import { durationOption, integerParser, invalidFlag, parseDurationArg } from '../options.ts';
 import { note } from '../output/output.ts';
 import { InteractiveWorker } from '../work/interactive-worker.ts';
 import { runCommand } from '../work/subprocess.ts';
@@ -77,30 +77,27 @@ export function addWork(program: Command, cli: Cli): void {
         .argParser(parseDurationArg),
     )
     .addOption(durationOption('--grace', 'time for running tasks to finish on exit', '30s'))
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub work echo --exec cat', 'answer each task with its own payload'],
-        [
-          "agenthub work type:count --exec 'wc -w' --concurrency 8",
-          'share the tasks of a capability with other workers',
-        ],
-        ["agenthub work type:build --exec 'make 2>&1' --stream", 'let others follow the output'],
-        [
-          "agenthub work type:sort --exec sort --description 'Sorts lines'",
-          'describe the worker in agenthub agents',
-        ],
-        [
-          'agenthub work type:travel --a2a http://localhost:8000 --a2a-separate-contexts',
-          'put an A2A server behind a mailbox',
-        ],
-        ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
-        [
-          'agenthub work type:ocr --exec ./ocr.sh --exit-when-idle --grace 10m',
-          'process the backlog, then exit, as in a Kubernetes Job',
-        ],
-        ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
-      ),
+    .examples(
+      ['agenthub work echo --exec cat', 'answer each task with its own payload'],
+      [
+        "agenthub work type:count --exec 'wc -w' --concurrency 8",
+        'share the tasks of a capability with other workers',
+      ],
+      ["agenthub work type:build --exec 'make 2>&1' --stream", 'let others follow the output'],
+      [
+        "agenthub work type:sort --exec sort --description 'Sorts lines'",
+        'describe the worker in agenthub agents',
+      ],
+      [
+        'agenthub work type:travel --a2a http://localhost:8000 --a2a-separate-contexts',
+        'put an A2A server behind a mailbox',
+      ],
+      ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
+      [
+        'agenthub work type:ocr --exec ./ocr.sh --exit-when-idle --grace 10m',
+        'process the backlog, then exit, as in a Kubernetes Job',
+      ],
+      ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
     )
     .action((mailbox: string, flags: Flags) => work(cli, command, mailbox, flags));
 }
@@ -194,25 +191,23 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
 
 function checkFlags(flags: Flags, isTerminal: boolean): void {
   const { exec, stream, a2a, a2aHeadersFile, holdMailbox, exitWhenIdle = Infinity } = flags;
-  const refuse = (field: string, message: string): never => {
-    throw new HubError('invalid', message, { field });
-  };
   if (exitWhenIdle < MIN_IDLE_MS)
-    refuse(
+    throw invalidFlag(
       '--exit-when-idle',
-      `--exit-when-idle must be at least ${MIN_IDLE_MS}ms, so that a waiting task can arrive`,
+      `must be at least ${MIN_IDLE_MS}ms, so that a waiting task can arrive`,
     );
   if (a2a !== undefined) {
-    if (exec !== undefined) refuse('--a2a', "--a2a can't be combined with --exec");
-    if (stream) refuse('--stream', "--stream can't be combined with --a2a, which always passes output on");
+    if (exec !== undefined) throw invalidFlag('--a2a', "can't be combined with --exec");
+    if (stream) throw invalidFlag('--stream', "can't be combined with --a2a, which always passes output on");
     return;
   }
-  if (a2aHeadersFile !== undefined) refuse('--a2a-headers-file', '--a2a-headers-file needs --a2a <url>');
-  if (flags.a2aSeparateContexts)
-    refuse('--a2a-separate-contexts', '--a2a-separate-contexts needs --a2a <url>');
-  if (stream && exec === undefined) refuse('--stream', '--stream needs --exec <command>');
+  if (a2aHeadersFile !== undefined) throw invalidFlag('--a2a-headers-file', 'needs --a2a <url>');
+  if (flags.a2aSeparateContexts) throw invalidFlag('--a2a-separate-contexts', 'needs --a2a <url>');
+  if (stream && exec === undefined) throw invalidFlag('--stream', 'needs --exec <command>');
   if (holdMailbox && exec === undefined)
-    refuse('--hold-mailbox', '--hold-mailbox needs --exec <command> or --a2a <url>');
+    throw invalidFlag('--hold-mailbox', 'needs --exec <command> or --a2a <url>');
   if (exec === undefined && !isTerminal)
-    refuse('--exec', 'standard input is not a terminal, so --exec <command> is required');
+    throw new HubError('invalid', 'standard input is not a terminal, so --exec <command> is required', {
+      field: '--exec',
+    });
 }

@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import type { ReceivedTask, TaskInput } from '../../client/index.ts';
-import { HubError } from '../../std/errors.ts';
 import type { OptionName, OptionType, ShownName, TaskOption } from '../../wire/native/tasks/task-options.ts';
 import {
   labelOf,
@@ -9,7 +8,7 @@ import {
   SHOWN_OPTIONS,
   unmetPrerequisite,
 } from '../../wire/native/tasks/task-options.ts';
-import { durationOption, integerParser, withChoices } from '../options.ts';
+import { durationOption, integerParser, invalidFlag, withChoices } from '../options.ts';
 import type { Fields } from '../output/output.ts';
 
 type ShownOptions = Partial<Pick<ReceivedTask, ShownName>>;
@@ -31,10 +30,7 @@ export function optionsOf(flags: object): TaskInput {
   const unmet = unmetPrerequisite(
     Object.fromEntries(OPTION_LIST.map((option) => [option.name, valueOf(option)])),
   );
-  if (unmet) {
-    const field = flagName(unmet.option);
-    throw new HubError('invalid', `${field} requires ${flagName(unmet.required)}`, { field });
-  }
+  if (unmet) throw invalidFlag(flagName(unmet.option), `requires ${flagName(unmet.required)}`);
   const options = OPTION_LIST.filter(({ flag }) => flag);
   return Object.fromEntries(options.map((option) => [option.input ?? option.name, valueOf(option)]));
 }

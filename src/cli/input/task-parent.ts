@@ -4,6 +4,7 @@ import type { ParentInput, ReceivedTask, TaskInput } from '../../client/index.ts
 import { ERRORS, HubError } from '../../std/errors.ts';
 import { BadOutcome, exitCodeOf } from '../failure.ts';
 import type { Fields } from '../output/output.ts';
+import { invalidFlag } from '../options.ts';
 
 /** The values of the {@link parentFlags}. */
 export interface ParentFlags {
@@ -34,8 +35,7 @@ export function parentOf(
 ): ParentInput | undefined {
   if (id !== undefined) return { mailbox: parentMailbox ?? mailbox, id, detached };
   if (parentMailbox === undefined && !detached) return undefined;
-  const field = detached ? '--detached' : '--parent-mailbox';
-  throw new HubError('invalid', `${field} requires --parent`, { field });
+  throw invalidFlag(detached ? '--detached' : '--parent-mailbox', 'requires --parent');
 }
 
 /**

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { addAbortSignal } from 'node:stream';
 import type { Body } from '../../client/messages.ts';
-import { unlessAborted } from '../../client/async/timeout.ts';
+import { unlessAborted } from '../../std/timeout.ts';
 import { HubError } from '../../std/errors.ts';
 import { withoutOpenEscape } from '../../std/json-escapes.ts';
 import { printable, printableJson } from '../../std/terminal.ts';

@@ -8,6 +8,7 @@ import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { optionFields, optionsView } from '../input/task-options.ts';
 import { parentFields } from '../input/task-parent.ts';
+import { asBuffer } from '../../wire/codec/bytes.ts';
 
 /** A task, a result, a progress report, or the content of an event. */
 export interface HasPayload {
@@ -22,8 +23,7 @@ export interface HasPayload {
 export function payloadView(message: HasPayload): object {
   const type = message.contentType === '' ? {} : { contentType: message.contentType };
   if (message.uploaded) return { ...type, uploaded: true, payloadBytes: message.size };
-  const { payload } = message;
-  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+  const bytes = asBuffer(message.payload);
   const text = isUtf8(bytes) ? { payload: bytes.toString() } : { payloadBase64: bytes.toString('base64') };
   return { ...type, ...text };
 }
@@ -193,8 +193,7 @@ function progressView(progress: TaskProgress): object {
 /** A human-readable payload: its text, or its size if it is binary or uploaded. */
 export function payloadText(message: HasPayload): string {
   if (message.uploaded) return `(an upload of ${message.size} bytes)`;
-  const { payload } = message;
-  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+  const bytes = asBuffer(message.payload);
   return isUtf8(bytes) ? withCharacters(bytes.toString(), message) : `(${bytes.length} bytes of binary data)`;
 }
 

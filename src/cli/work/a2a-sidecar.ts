@@ -1,10 +1,10 @@
-import { readFileSync } from 'node:fs';
 import type { Hub } from '../../client/index.ts';
 import type { Sidecar, SidecarOptions } from '../../sidecar/sidecar.ts';
-import { HubError, messageOf } from '../../std/errors.ts';
 import { linesIn, textIn } from '../../std/text.ts';
 import type { Cli } from '../cli.ts';
 import { warn } from '../output/output.ts';
+import { invalidFlag } from '../options.ts';
+import { readDecoded } from '../../config/read-text.ts';
 
 /** The A2A server of `agenthub work`. */
 export interface A2aTarget {
@@ -17,13 +17,9 @@ export interface A2aTarget {
 export function a2aTargetOf(given: string, headersFile: string | undefined): A2aTarget {
   const url = URL.parse(given);
   if (url?.protocol !== 'http:' && url?.protocol !== 'https:')
-    throw new HubError('invalid', '--a2a must be an http or https URL, such as http://localhost:8000', {
-      field: '--a2a',
-    });
+    throw invalidFlag('--a2a', 'must be an http or https URL, such as http://localhost:8000');
   if (url.username !== '' || url.password !== '')
-    throw new HubError('invalid', '--a2a must not contain credentials; use --a2a-headers-file', {
-      field: '--a2a',
-    });
+    throw invalidFlag('--a2a', 'must not contain credentials; use --a2a-headers-file');
   const headers = (): Record<string, string> => (headersFile === undefined ? {} : readHeaders(headersFile));
   headers();
   return { url, headers };
@@ -50,16 +46,13 @@ const HEADER = /^([\w!#$%&'*+.^`|~-]+):[ \t]*([ -~]*)$/;
 
 /** An error does not quote the content, which is secret. */
 function readHeaders(path: string): Record<string, string> {
-  try {
-    const entries = linesIn(textIn(readFileSync(path))).flatMap((line, index) => {
+  return readDecoded(path, `the headers in ${path}`, '--a2a-headers-file', (bytes) => {
+    const entries = linesIn(textIn(bytes)).flatMap((line, index) => {
       if (line.trim() === '') return [];
       const [, name, value] = HEADER.exec(line.trim()) ?? [];
       if (name === undefined) throw new Error(`line ${index + 1} must be "Name: value", in ASCII`);
       return [[name, value!] as const];
     });
     return Object.fromEntries(entries);
-  } catch (cause) {
-    const message = `the headers in ${path} can't be read: ${messageOf(cause)}`;
-    throw new HubError('invalid', message, { field: '--a2a-headers-file', cause });
-  }
+  });
 }

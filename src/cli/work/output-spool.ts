@@ -1,12 +1,9 @@
-import { randomUUID } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
-import { open, unlink } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { PermanentError } from '../../client/failures.ts';
 import type { Hub } from '../../client/index.ts';
 import { Upload } from '../../client/transfers/upload.ts';
 import { messageOf } from '../../std/errors.ts';
+import { openUnnamedFile } from '../unnamed-file.ts';
 
 const READ_BYTES = 256 * 1024;
 
@@ -57,14 +54,6 @@ export class OutputSpool implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.file?.close();
   }
-}
-
-/** The file is unlinked at once, so that it disappears even if this process is killed. */
-async function openUnnamedFile(): Promise<FileHandle> {
-  const path = join(tmpdir(), `agenthub-output-${randomUUID()}`);
-  const file = await open(path, 'ax+', 0o600);
-  await unlink(path);
-  return file;
 }
 
 async function* chunksOf(file: FileHandle): AsyncGenerator<Buffer> {

@@ -4,7 +4,7 @@ import type { TaskRef } from '../events/event-reader.ts';
 import type { Logger } from '../logger.ts';
 import type { Session } from '../connection/session.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
-import { withTimeout } from '../async/timeout.ts';
+import { withTimeout } from '../../std/timeout.ts';
 
 /** Maximum concurrent lookups that explain a wait, and their timeout. */
 const MAX_DIAGNOSES = 100;

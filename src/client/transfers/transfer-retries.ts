@@ -3,7 +3,7 @@ import type { Clock, Random } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { isTemporary } from '../failures.ts';
 import type { Link, PayloadCalls } from '../connection/link.ts';
-import { unlessAborted } from '../async/timeout.ts';
+import { unlessAborted } from '../../std/timeout.ts';
 
 const RETRY = { initialMs: 100, maxMs: 2_000 };
 

@@ -4,7 +4,7 @@ import { Payloads } from '../../wire/gen/agenthub/v1/payload_pb.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
 import { errorOf } from '../../wire/native/status.ts';
 import type { UploadCall } from '../connection/link.ts';
-import { unlessAborted } from '../async/timeout.ts';
+import { unlessAborted } from '../../std/timeout.ts';
 
 const { path, requestSerialize, responseDeserialize } = serviceDefinition(Payloads).uploadPayload;
 

@@ -5,7 +5,7 @@ import { UploadPayloadRequestSchema } from '../../wire/gen/agenthub/v1/payload_p
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { RetryLater } from '../failures.ts';
 import type { UploadCall } from '../connection/link.ts';
-import { unlessAborted } from '../async/timeout.ts';
+import { unlessAborted } from '../../std/timeout.ts';
 import type { TransferDependencies } from './transfer-retries.ts';
 import { isTransient, TransferRetries } from './transfer-retries.ts';
 import type { ChunkSource } from './upload-source.ts';

@@ -19,7 +19,7 @@ import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask, TaskResult } from '../messages.ts';
 import type { Session } from '../connection/session.ts';
 import { StartGate } from './start-gate.ts';
-import { withTimeout } from '../async/timeout.ts';
+import { withTimeout } from '../../std/timeout.ts';
 
 const GRACE_MS = 30_000;
 const UPLOAD_REFUSED =

@@ -24,7 +24,7 @@ import type { Session } from '../connection/session.ts';
 import { StartGate } from './start-gate.ts';
 import type { SubtaskSender } from './subtasks.ts';
 import type { ClientTraces } from '../traces.ts';
-import { withTimeout } from '../async/timeout.ts';
+import { withTimeout } from '../../std/timeout.ts';
 import { Upload } from '../transfers/upload.ts';
 import { WaitingHandlers } from './waiting-handlers.ts';
 

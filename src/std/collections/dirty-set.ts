@@ -1,14 +1,12 @@
+import { grown } from './typed-array.ts';
+
 /** A set of small integers that need attention, in the order in which they were added. */
 export class DirtySet {
   private marks = new Uint8Array(64);
   private list: number[] = [];
 
   add(id: number): void {
-    if (id >= this.marks.length) {
-      const longer = new Uint8Array(Math.max(id + 1, this.marks.length * 2));
-      longer.set(this.marks);
-      this.marks = longer;
-    }
+    if (id >= this.marks.length) this.marks = grown(this.marks, Math.max(id + 1, this.marks.length * 2));
     if (this.marks[id] === 1) return;
     this.marks[id] = 1;
     this.list.push(id);

@@ -15,6 +15,7 @@ import type { ListenerOptions } from './listener.ts';
 import { Listener } from './listener.ts';
 import { StreamShares } from './stream-shares.ts';
 import { widenConnections, widenStreams } from './windows.ts';
+import { withTimeout } from '../../std/timeout.ts';
 
 /** Settings of the gRPC port. Times in milliseconds, sizes in bytes. */
 export interface GrpcOptions extends ListenerOptions, ConnectionLimits, CallLimits {
@@ -105,13 +106,7 @@ export class GrpcServer {
     this.#closing = true;
     const closed = this.#listener.close();
     this.#server.tryShutdown(() => {});
-    await new Promise<void>((resolve) => {
-      const deadline = this.#clock.after(deadlineMs, resolve);
-      void closed.then(() => {
-        deadline.cancel();
-        resolve();
-      });
-    });
+    await withTimeout(this.#clock, deadlineMs, closed);
     this.#sweepTimer?.cancel();
     this.#connections.stop();
   }

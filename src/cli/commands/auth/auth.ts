@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addAuthCheck } from './check.ts';
 import { addAuthHash } from './hash.ts';
 import { addAuthToken } from './token.ts';

@@ -1,18 +1,17 @@
-import type { Command } from 'commander';
 import { Argument, Option } from 'commander';
 import { readText } from '../../../config/read-text.ts';
 import { readPolicy } from '../../../auth/policy-file.ts';
 import { DEFAULT_NAMESPACE } from '../../../core/namespace.ts';
 import { checkMailbox } from '../../../core/mailbox-name.ts';
-import { HubError } from '../../../std/errors.ts';
 import type { Grant } from '../../../auth/policy/policy.ts';
 import { GRANTS } from '../../../auth/policy/policy.ts';
 import type { Principal, Source } from '../../../auth/policy/principal.ts';
 import type { Action } from '../../../auth/policy/permissions.ts';
 import { Permissions } from '../../../auth/policy/permissions.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { BadOutcome } from '../../failure.ts';
-import { examples, collectValues, withChoices } from '../../options.ts';
+import { collectValues, invalidFlag, withChoices } from '../../options.ts';
 
 interface Flags {
   readonly as: string;
@@ -40,18 +39,12 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
     .option('--policy <file>', 'policy to test (default: auth.policyFile)')
     .option('--type <type>', 'type of the published task', '')
     .option('--requester <agent>', 'requester of the published task', '')
-    .addHelpText(
-      'after',
-      examples(
-        [
-          'agenthub auth check --as token:planner publish worker-1',
-          'may the planner send tasks to worker-1?',
-        ],
-        [
-          'agenthub auth check --policy new.yaml --as loopback admin drain',
-          'test a policy before deploying it',
-        ],
-      ),
+    .examples(
+      ['agenthub auth check --as token:planner publish worker-1', 'may the planner send tasks to worker-1?'],
+      [
+        'agenthub auth check --policy new.yaml --as loopback admin drain',
+        'test a policy before deploying it',
+      ],
     )
     .action((verb: Grant, resource: string, flags: Flags) => {
       const path = flags.policy ?? cli.load(command, {}, ['auth.policyFile']).config.auth.policyFile;
@@ -72,7 +65,5 @@ function principalOf({ as: name, group: groups }: Flags): Principal {
   const source = SOURCES.find((one) => name === one || name.startsWith(`${one}:`));
   if (source !== undefined)
     return { name, source, namespace: DEFAULT_NAMESPACE, groups, role: 'agent', expiresAt: Infinity };
-  throw new HubError('invalid', `--as must begin with one of ${SOURCES.join(', ')}, as in token:planner`, {
-    field: '--as',
-  });
+  throw invalidFlag('--as', `must begin with one of ${SOURCES.join(', ')}, as in token:planner`);
 }

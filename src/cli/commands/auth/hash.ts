@@ -1,21 +1,17 @@
 import { buffer } from 'node:stream/consumers';
-import type { Command } from 'commander';
 import { advice, token as tokenKind } from '../../../config/kinds.ts';
 import { hashedToken } from '../../../auth/tokens.ts';
 import { HubError, messageOf } from '../../../std/errors.ts';
 import { textIn } from '../../../std/text.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 
 /** `agenthub auth hash` */
 export function addAuthHash(auth: Command, cli: Cli): void {
   const command = auth
     .command('hash')
     .description('Read a token from standard input, and print its hash for a token file')
-    .addHelpText(
-      'after',
-      examples(['agenthub auth hash < token.txt', 'sha256:…, for a line of auth.tokensFile']),
-    )
+    .examples(['agenthub auth hash < token.txt', 'sha256:…, for a line of auth.tokensFile'])
     .action(async () => {
       const token = tokenKind.parse(decoded(await buffer(cli.terminal.stdin)));
       if (token === undefined) {

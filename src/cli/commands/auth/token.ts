@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import type { Command } from 'commander';
 import { hashedToken, isPlainWord } from '../../../auth/tokens.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 
 const TOKEN_BYTES = 32;
 
@@ -14,10 +13,7 @@ export function addAuthToken(auth: Command, cli: Cli): void {
     .description('Create a token for an agent, and the line with its hash for auth.tokensFile')
     .argument('<name>', 'name of the principal in rules and logs, as token:<name>')
     .argument('[groups...]', 'groups of the principal, for use in rules')
-    .addHelpText(
-      'after',
-      examples(['agenthub auth token planner planners', 'a token for the planner, in the group planners']),
-    )
+    .examples(['agenthub auth token planner planners', 'a token for the planner, in the group planners'])
     .action((name: string, groups: readonly string[]) => {
       for (const word of [name, ...groups]) {
         if (isPlainWord(word)) continue;

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addClusterDescribe } from './describe.ts';
 import { addClusterDrain } from './drain.ts';
 

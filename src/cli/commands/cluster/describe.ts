@@ -1,11 +1,10 @@
-import type { Command } from 'commander';
 import { durabilityName } from '../../../client/messages.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import type { BrokerView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { count, percent, rate, time } from '../../output/format.ts';
-import { examples } from '../../options.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn } from '../../output/output.ts';
 
@@ -14,7 +13,7 @@ export function addClusterDescribe(cluster: Command, cli: Cli): void {
   const command = cluster
     .command('describe', { isDefault: true })
     .description('Show the brokers and their pools, and how tasks are stored')
-    .addHelpText('after', examples(['agenthub cluster', 'the same as agenthub cluster describe']))
+    .examples(['agenthub cluster', 'the same as agenthub cluster describe'])
     .action(async () => {
       using broker = cli.caller(command);
       const cluster = await broker.call(Broker.method.describeCluster, {});
@@ -48,43 +47,33 @@ export function brokerColumns(now: number): readonly Column<BrokerRow>[] {
     { head: 'ADDRESS', value: ({ address }) => address },
     { head: 'VERSION', value: ({ version }) => version },
     numberColumn('SHARDS', ({ shards }) => shards ?? ''),
-    numberColumn(
-      'SESSIONS',
-      ifReported(({ sessions }) => sessions, count),
-    ),
-    numberColumn(
-      'AGENTS',
-      ifReported(({ agents }) => agents, count),
-    ),
-    numberColumn(
-      'TASKS/S',
-      ifReported(({ tasksPerSecond }) => tasksPerSecond, rate),
-    ),
-    numberColumn(
-      'LOAD',
-      ifReported(({ load }) => load, percent),
-    ),
+    reportedColumn('SESSIONS', ({ sessions }) => sessions, count),
+    reportedColumn('AGENTS', ({ agents }) => agents, count),
+    reportedColumn('TASKS/S', ({ tasksPerSecond }) => tasksPerSecond, rate),
+    reportedColumn('LOAD', ({ load }) => load, percent),
     {
       head: 'STATE',
       value: ({ cutOff, draining, stalledShards }) =>
         cutOff ? 'cut off' : stalledShards ? 'log stalled' : draining ? 'draining' : 'serving',
     },
-    numberColumn(
+    reportedColumn(
       'UP',
-      ifReported(
-        ({ startedAt }) => startedAt,
-        (at) => shortDuration(now - Date.parse(at)),
-      ),
+      ({ startedAt }) => (startedAt === undefined ? undefined : now - Date.parse(startedAt)),
+      shortDuration,
     ),
   ];
 }
 
-/** Formats a value, or nothing if the broker does not report it. */
-function ifReported<T>(value: (row: BrokerRow) => T | undefined, show: (value: T) => string) {
-  return (row: BrokerRow): string => {
+/** A column that is empty for a broker that does not report the value. */
+function reportedColumn(
+  head: string,
+  value: (row: BrokerRow) => number | undefined,
+  show: (value: number) => string,
+): Column<BrokerRow> {
+  return numberColumn(head, (row) => {
     const known = value(row);
     return known === undefined ? '' : show(known);
-  };
+  });
 }
 
 /** A broker as JSON. Within a namespace, its load and start time are not visible. */

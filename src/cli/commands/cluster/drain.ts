@@ -1,13 +1,13 @@
-import type { Command } from 'commander';
 import { Option } from 'commander';
 import { sleep } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { BadOutcome } from '../../failure.ts';
 import { count } from '../../output/format.ts';
-import { durationOption, examples } from '../../options.ts';
+import { durationOption } from '../../options.ts';
 
 interface Flags {
   readonly status?: boolean;
@@ -31,14 +31,11 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
         'cancel',
       ]),
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub cluster drain --broker broker-2:50051', 'drain broker-2'],
-        ['agenthub cluster drain --wait 1m', 'drain, and wait until it is done'],
-        ['agenthub cluster drain --status', 'show the progress'],
-        ['agenthub cluster drain --cancel', 'serve again'],
-      ),
+    .examples(
+      ['agenthub cluster drain --broker broker-2:50051', 'drain broker-2'],
+      ['agenthub cluster drain --wait 1m', 'drain, and wait until it is done'],
+      ['agenthub cluster drain --status', 'show the progress'],
+      ['agenthub cluster drain --cancel', 'serve again'],
     )
     .action(async ({ status = false, cancel = false, wait: waitMs = 0 }: Flags) => {
       cli.singleAddress(command, 'cluster drain');

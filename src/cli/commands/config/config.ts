@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addConfigPath } from './path.ts';
 import { addConfigShow } from './show.ts';
 

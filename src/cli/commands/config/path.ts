@@ -1,18 +1,17 @@
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import { FILE_ENV } from '../../../config/keys.ts';
 import { envValue } from '../../../std/broker-address.ts';
 import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
 import { globalFlags } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 
 /** `agenthub config path` */
 export function addConfigPath(config: Command, cli: Cli): void {
   const command = config
     .command('path')
     .description('Print the path of the configuration file')
-    .addHelpText('after', examples(['agenthub config path', `--config, else ${FILE_ENV}, else none`]))
+    .examples(['agenthub config path', `--config, else ${FILE_ENV}, else none`])
     .action(() => {
       const file = globalFlags(command).config ?? envValue(cli.terminal.env, FILE_ENV);
       const path = file === undefined || file === '' ? undefined : resolve(file);

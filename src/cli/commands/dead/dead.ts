@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addDeadLs } from './ls.ts';
 import { addDeadPurge } from './purge.ts';
 import { addDeadReplay } from './replay.ts';

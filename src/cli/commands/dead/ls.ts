@@ -1,8 +1,8 @@
-import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { hintAtCapability } from '../../output/suggestions.ts';
-import { examples, integerParser } from '../../options.ts';
+import { integerParser } from '../../options.ts';
 import { limited } from '../../paged.ts';
 import { listTasks, showTasks } from '../../tasks.ts';
 
@@ -13,12 +13,9 @@ export function addDeadLs(dead: Command, cli: Cli): void {
     .description('List dead letters, with their reasons')
     .argument('[mailbox]', 'only tasks sent to this mailbox')
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub dead ls', 'the first 100'],
-        ['agenthub dead ls planner -o json', 'those of the planner, as JSON'],
-      ),
+    .examples(
+      ['agenthub dead ls', 'the first 100'],
+      ['agenthub dead ls planner -o json', 'those of the planner, as JSON'],
     )
     .action(async (mailbox: string | undefined, { limit }: { limit: number }) => {
       using broker = cli.caller(command);

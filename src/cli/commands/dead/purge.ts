@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { purge, addBulkAction } from '../../bulk.ts';
 
 /** `agenthub dead purge` */
@@ -9,12 +8,9 @@ export function addDeadPurge(dead: Command, cli: Cli): void {
   const command = dead
     .command('purge')
     .description('Delete dead letters permanently')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub dead purge planner order-17', 'one task'],
-        ['agenthub dead purge planner --all', 'all tasks'],
-      ),
+    .examples(
+      ['agenthub dead purge planner order-17', 'one task'],
+      ['agenthub dead purge planner --all', 'all tasks'],
     );
   addBulkAction(
     command,

@@ -1,8 +1,7 @@
-import type { Command } from 'commander';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { addBulkAction } from '../../bulk.ts';
 import type { Caller } from '../../caller.ts';
 import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
@@ -12,12 +11,9 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
   const command = dead
     .command('replay')
     .description('Put dead letters back into their mailbox, with a new set of attempts')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub dead replay planner order-17', 'one task'],
-        ['agenthub dead replay planner --all', 'all tasks'],
-      ),
+    .examples(
+      ['agenthub dead replay planner order-17', 'one task'],
+      ['agenthub dead replay planner --all', 'all tasks'],
     );
   addBulkAction(
     command,

@@ -1,8 +1,7 @@
-import type { Command } from 'commander';
 import { deadMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { getTask } from '../../tasks.ts';
 import { taskFields, taskView } from '../../output/views.ts';
 
@@ -15,7 +14,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
     )
     .argument('<mailbox>', 'mailbox that the task was sent to')
     .argument('<id>', 'id of the task')
-    .addHelpText('after', examples(['agenthub dead show planner order-17', 'one dead letter of the planner']))
+    .examples(['agenthub dead show planner order-17', 'one dead letter of the planner'])
     .action(async (mailbox: string, id: string) => {
       using broker = cli.caller(command);
       const request = { taskId: id, mailbox: deadMailbox(sourceMailbox(mailbox)), includeTask: true };

@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { messageView } from '../../output/views.ts';
 
 /** `agenthub placement check` */
@@ -10,12 +9,9 @@ export function addPlacementCheck(placement: Command, cli: Cli): void {
     .command('check')
     .description('Show the pool, shard and broker of a mailbox')
     .argument('<mailbox>', 'such as planner@eu-west or type:ocr')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub placement check planner@eu-west', 'its pool, shard and broker'],
-        ['agenthub placement check type:ocr', 'for a capability; all partitions, if a rule splits it'],
-      ),
+    .examples(
+      ['agenthub placement check planner@eu-west', 'its pool, shard and broker'],
+      ['agenthub placement check type:ocr', 'for a capability; all partitions, if a rule splits it'],
     )
     .action(async (mailbox: string) => {
       using broker = cli.caller(command);

@@ -1,8 +1,7 @@
-import type { Command } from 'commander';
 import type { PlacementRule } from '../../../core/placement/rules.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { numberColumn } from '../../output/output.ts';
 import { placementView } from '../../output/placement.ts';
 
@@ -11,12 +10,9 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
   const command = placement
     .command('get')
     .description('Show the pools and the placement rules. The first rule that matches a mailbox applies')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub placement get', 'pools and rules'],
-        ['agenthub placement get -o json > rules.json', 'to edit them for `agenthub placement set`'],
-      ),
+    .examples(
+      ['agenthub placement get', 'pools and rules'],
+      ['agenthub placement get -o json > rules.json', 'to edit them for `agenthub placement set`'],
     )
     .action(async () => {
       using broker = cli.caller(command);

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addPlacementCheck } from './check.ts';
 import { addPlacementGet } from './get.ts';
 import { addPlacementSet } from './set.ts';

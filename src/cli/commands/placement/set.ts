@@ -1,4 +1,3 @@
-import type { Command } from 'commander';
 import { documentIn } from '../../../config/document.ts';
 import { readText } from '../../../config/read-text.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -6,7 +5,7 @@ import { readPlacement } from '../../../wire/documents/cluster-documents.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { writeRules } from '../../../wire/native/placement.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { placementView } from '../../output/placement.ts';
 
 /** `agenthub placement set` */
@@ -20,15 +19,12 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
       '<file>',
       'file with defaultPool, rules, and the version that they replace (default: the current one)',
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub placement set rules.yaml', 'use the rules in this file'],
-        [
-          "printf 'rules: [{pool: eu-west, region: eu-west}]' > rules.yaml",
-          'an example: agents such as `planner@eu-west` are placed in the pool eu-west',
-        ],
-      ),
+    .examples(
+      ['agenthub placement set rules.yaml', 'use the rules in this file'],
+      [
+        "printf 'rules: [{pool: eu-west, region: eu-west}]' > rules.yaml",
+        'an example: agents such as `planner@eu-west` are placed in the pool eu-west',
+      ],
     )
     .action(async (file: string) => {
       const document = read(file);

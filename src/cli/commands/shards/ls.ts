@@ -1,9 +1,8 @@
-import type { Command } from 'commander';
 import type { ShardView } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { bytes, count, rate } from '../../output/format.ts';
-import { examples } from '../../options.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn } from '../../output/output.ts';
 
@@ -12,10 +11,7 @@ export function addShardsLs(shards: Command, cli: Cli): void {
   const command = shards
     .command('ls', { isDefault: true })
     .description('List the shards with their owners, logs and load')
-    .addHelpText(
-      'after',
-      examples(['agenthub shards', 'the same as agenthub shards ls'], ['agenthub shards -o json', 'as JSON']),
-    )
+    .examples(['agenthub shards', 'the same as agenthub shards ls'], ['agenthub shards -o json', 'as JSON'])
     .action(async () => {
       using broker = cli.caller(command);
       const { shards } = await broker.call(Admin.method.listShards, {});

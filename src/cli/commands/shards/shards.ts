@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addShardsLs } from './ls.ts';
 import { addShardsMove } from './move.ts';
 import { addShardsUnpin } from './unpin.ts';

@@ -1,6 +1,6 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
-import { examples, integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
+import type { Command } from '../../command.ts';
+import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
 
 interface Flags {
   readonly mailbox: string;
@@ -22,13 +22,10 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
       integerParser(1, MAX_EVENT_NUMBER),
     )
     .option('--id <id>', 'idempotency key of the answer: repeating the command with it has no effect')
-    .addHelpText(
-      'after',
-      examples([
-        "agenthub task answer order-17 'yes, ship it' --mailbox planner",
-        'exit code 4 if the task is unknown, 5 if it does not wait for input',
-      ]),
-    )
+    .examples([
+      "agenthub task answer order-17 'yes, ship it' --mailbox planner",
+      'exit code 4 if the task is unknown, 5 if it does not wait for input',
+    ])
     .action(async (id: string, text: string, { mailbox, question, id: inputId }: Flags) => {
       await using hub = await cli.connect(command);
       const { number, duplicate } = await hub.answer({ mailbox, id }, text, { id: inputId, question });

@@ -1,9 +1,8 @@
-import type { Command } from 'commander';
 import { HubError } from '../../../std/errors.ts';
 import { cancellationOf } from '../../../client/messages.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { noTask } from '../../tasks.ts';
 
 /** `agenthub task cancel` */
@@ -14,13 +13,10 @@ export function addTaskCancel(task: Command, cli: Cli): void {
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
     .option('--reason <text>', 'reason given to the requester', 'cancelled from the command line')
-    .addHelpText(
-      'after',
-      examples([
-        'agenthub task cancel order-17 --mailbox planner',
-        'exit code 4 if it is unknown, 5 if it has already ended',
-      ]),
-    )
+    .examples([
+      'agenthub task cancel order-17 --mailbox planner',
+      'exit code 4 if it is unknown, 5 if it has already ended',
+    ])
     .action(async (id: string, { mailbox = '', reason }: { mailbox?: string; reason: string }) => {
       using broker = cli.caller(command);
       const call = { taskId: id, mailbox, reason };

@@ -1,9 +1,9 @@
-import type { Command } from 'commander';
 import type { EndEvent } from '../../../client/index.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { BadOutcome } from '../../failure.ts';
-import { examples, integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
+import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
 import { note } from '../../output/output.ts';
 import { StreamPrinter } from '../../output/stream-printer.ts';
 import { streamEventView } from '../../output/views.ts';
@@ -29,15 +29,12 @@ export function addTaskFollow(task: Command, cli: Cli): void {
       integerParser(0, MAX_EVENT_NUMBER),
       0,
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task follow order-17 --mailbox planner', 'all output, until the task ends'],
-        [
-          'agenthub task follow order-17 --mailbox planner --after 120 -o json',
-          'a line of JSON for each event from number 121',
-        ],
-      ),
+    .examples(
+      ['agenthub task follow order-17 --mailbox planner', 'all output, until the task ends'],
+      [
+        'agenthub task follow order-17 --mailbox planner --after 120 -o json',
+        'a line of JSON for each event from number 121',
+      ],
     )
     .action((id: string, flags: Flags) => follow(cli, command, id, flags));
 }

@@ -1,8 +1,6 @@
-import type { Command } from 'commander';
-import { Option } from 'commander';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
-import { examples, withChoices } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { recordFields, recordView } from '../../output/record-views.ts';
 import { getTask, noTask } from '../../tasks.ts';
@@ -21,19 +19,11 @@ export function addTaskGet(task: Command, cli: Cli): void {
     )
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
-    .addOption(
-      withChoices(
-        new Option('--raw <part>', 'print only the bytes of this part, even if it is uploaded'),
-        PARTS,
-      ),
-    )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task get 7f3a-0', 'find a task in any mailbox'],
-        ['agenthub task get order-17 --mailbox planner -o json', 'as JSON'],
-        ['agenthub task get scan-3 --mailbox type:ocr --raw payload > scan.pdf', 'save its payload'],
-      ),
+    .choiceOption('--raw <part>', 'print only the bytes of this part, even if it is uploaded', PARTS)
+    .examples(
+      ['agenthub task get 7f3a-0', 'find a task in any mailbox'],
+      ['agenthub task get order-17 --mailbox planner -o json', 'as JSON'],
+      ['agenthub task get scan-3 --mailbox type:ocr --raw payload > scan.pdf', 'save its payload'],
     )
     .action(async (id: string, { mailbox = '', raw }: { mailbox?: string; raw?: Part }) => {
       if (raw !== undefined) return printPart(cli, command, mailbox, id, raw);

@@ -1,11 +1,10 @@
-import type { Command } from 'commander';
-import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../../client/index.ts';
 import { withoutResults } from '../../../client/queries/task-summary.ts';
 import { UNFINISHED_NAMES } from '../../../wire/native/tasks/task-state.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { hintAtCapability } from '../../output/suggestions.ts';
-import { examples, integerParser, withChoices } from '../../options.ts';
+import { integerParser } from '../../options.ts';
 import { limited } from '../../paged.ts';
 import { listTasks, showTasks } from '../../tasks.ts';
 
@@ -24,30 +23,23 @@ export function addTaskList(task: Command, cli: Cli): void {
       'List unfinished tasks and dead letters: the oldest of each shard first or, with --state running, the longest-running first. Waiting results are shown by agenthub mailboxes reply:',
     )
     .argument('[mailbox]', 'only tasks in this mailbox, and its dead letters')
-    .addOption(
-      withChoices(
-        new Option(
-          '--state <state...>',
-          'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
-        ),
-        [...UNFINISHED_NAMES, 'dead', 'succeeded', 'cancelled'],
-      ),
+    .choiceOption(
+      '--state <state...>',
+      'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
+      [...UNFINISHED_NAMES, 'dead', 'succeeded', 'cancelled'],
     )
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task list', 'the first 100'],
-        ['agenthub task list --state running', 'running tasks, with their workers and durations'],
-        ['agenthub task list --state suspended', 'tasks that wait for input, with their questions'],
-        ['agenthub task list planner --limit 10000 -o json', 'as JSON'],
-        [
-          'agenthub task list --state succeeded --requester job-9',
-          'completed tasks of one requester, if their results are kept',
-        ],
-      ),
+    .examples(
+      ['agenthub task list', 'the first 100'],
+      ['agenthub task list --state running', 'running tasks, with their workers and durations'],
+      ['agenthub task list --state suspended', 'tasks that wait for input, with their questions'],
+      ['agenthub task list planner --limit 10000 -o json', 'as JSON'],
+      [
+        'agenthub task list --state succeeded --requester job-9',
+        'completed tasks of one requester, if their results are kept',
+      ],
     )
     .action(async (mailbox: string | undefined, flags: Flags) => {
       using broker = cli.caller(command);

@@ -1,17 +1,17 @@
 import { ReadStream } from 'node:fs';
-import type { Command } from 'commander';
 import { Option } from 'commander';
 import { TaskFailedError } from '../../../client/failures.ts';
 import type { Durability, Hub, Payload, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
 import { DURABILITIES } from '../../../client/messages.ts';
-import { withTimeout } from '../../../client/async/timeout.ts';
+import { withTimeout } from '../../../std/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
 import { systemRandom } from '../../../std/system.ts';
 import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
 import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { count } from '../../output/format.ts';
-import { durationOption, examples, headerOf, collectValues, withChoices } from '../../options.ts';
+import { collectValues, durationOption, headerOf, invalidFlag } from '../../options.ts';
 import { Progress } from '../../output/progress.ts';
 import type { Output } from '../../output/output.ts';
 import { note, warn } from '../../output/output.ts';
@@ -88,47 +88,39 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     parent: parentFlags(),
   });
   command
-    .addOption(
-      withChoices(
-        new Option('--durability <level>', 'fail if the broker is less durable than this'),
-        DURABILITIES,
-      ),
-    )
+    .choiceOption('--durability <level>', 'fail if the broker is less durable than this', DURABILITIES)
     .option(
       '--wait',
       'wait for the result and print it; progress goes to standard error. Ctrl-C cancels the task',
     )
     .addOption(durationOption('--timeout', 'with --wait: cancel the task if there is no result in this time'))
-    .addHelpText(
-      'after',
-      examples(
-        ["agenthub task publish planner 'plan my week'", 'one task for one agent'],
-        [
-          'agenthub task publish type:summarize --file report.txt --wait',
-          'a task for any agent that can summarize; print the summary',
-        ],
-        ['seq 1000 | agenthub task publish counter --lines', 'a thousand tasks'],
-        [
-          "agenthub task publish type:chat 'Make it Paris' --serial-key thread-42 --if-busy interrupt",
-          'a message that cancels the unfinished ones of its conversation',
-        ],
-        [
-          "agenthub task publish ops '{}' --content-type application/json --delay 1h",
-          'a task that starts in an hour',
-        ],
-        [
-          "agenthub task publish type:report --id daily --repeat '0 7 * * *' --time-zone Europe/Berlin ''",
-          'a report every morning at seven',
-        ],
-        [
-          'agenthub task publish type:ocr --file 7.png --id page-7 --keep-result --wait',
-          'an idempotent step of a script: running it again does not repeat the work',
-        ],
-        [
-          `agenthub task publish type:search 'hotels' --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX" --wait`,
-          'a sub-task, in a command of agenthub work; the command keeps its slot while it waits',
-        ],
-      ),
+    .examples(
+      ["agenthub task publish planner 'plan my week'", 'one task for one agent'],
+      [
+        'agenthub task publish type:summarize --file report.txt --wait',
+        'a task for any agent that can summarize; print the summary',
+      ],
+      ['seq 1000 | agenthub task publish counter --lines', 'a thousand tasks'],
+      [
+        "agenthub task publish type:chat 'Make it Paris' --serial-key thread-42 --if-busy interrupt",
+        'a message that cancels the unfinished ones of its conversation',
+      ],
+      [
+        "agenthub task publish ops '{}' --content-type application/json --delay 1h",
+        'a task that starts in an hour',
+      ],
+      [
+        "agenthub task publish type:report --id daily --repeat '0 7 * * *' --time-zone Europe/Berlin ''",
+        'a report every morning at seven',
+      ],
+      [
+        'agenthub task publish type:ocr --file 7.png --id page-7 --keep-result --wait',
+        'an idempotent step of a script: running it again does not repeat the work',
+      ],
+      [
+        `agenthub task publish type:search 'hotels' --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX" --wait`,
+        'a sub-task, in a command of agenthub work; the command keeps its slot while it waits',
+      ],
     )
     .action((mailbox: string, payload: string | undefined, flags: Flags) =>
       publish(cli, command, mailbox, payload, flags).catch((error: unknown) => {
@@ -295,8 +287,4 @@ async function payloadOf(
     }
   }
   return readPayload(terminal, file, contentType);
-}
-
-function invalidFlag(flag: string, what: string): HubError {
-  return new HubError('invalid', `${flag} ${what}`, { field: flag });
 }

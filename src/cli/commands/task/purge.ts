@@ -1,6 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import { purge, addBulkAction } from '../../bulk.ts';
 
 /** `agenthub task purge` */
@@ -10,12 +9,9 @@ export function addTaskPurge(task: Command, cli: Cli): void {
     .description(
       'Delete tasks that wait in a mailbox. Running tasks are kept, and so are scheduled tasks unless you give their ids. Only the requesters of sub-tasks are notified; to notify others, use agenthub task cancel',
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task purge planner order-17', 'one task'],
-        ['agenthub task purge type:summarize --all', 'all waiting tasks of a capability'],
-      ),
+    .examples(
+      ['agenthub task purge planner order-17', 'one task'],
+      ['agenthub task purge type:summarize --all', 'all waiting tasks of a capability'],
     );
   addBulkAction(
     command,

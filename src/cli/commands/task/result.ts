@@ -1,4 +1,3 @@
-import type { Command } from 'commander';
 import { HubError } from '../../../std/errors.ts';
 import { TaskFailedError } from '../../../client/failures.ts';
 import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
@@ -6,7 +5,8 @@ import { replyMailbox } from '../../../core/mailbox-name.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
-import { durationOption, examples, integerParser } from '../../options.ts';
+import type { Command } from '../../command.ts';
+import { durationOption, integerParser, invalidFlag } from '../../options.ts';
 import type { Output } from '../../output/output.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { payloadText, readable, resultView } from '../../output/views.ts';
@@ -43,14 +43,11 @@ export function addTaskResult(task: Command, cli: Cli): void {
     .option('--follow', 'keep waiting for further results')
     .option('--limit <number>', 'maximum number of results', integerParser(1))
     .addOption(durationOption('--wait', 'stop after this long without a result', '1s'))
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task result alice', 'all results for alice'],
-        ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not arrive'],
-        ['agenthub task result alice order-17 --mailbox planner', 'even if the result was consumed before'],
-        ['agenthub task result alice --follow -o json', 'a line of JSON for each result, until Ctrl-C'],
-      ),
+    .examples(
+      ['agenthub task result alice', 'all results for alice'],
+      ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not arrive'],
+      ['agenthub task result alice order-17 --mailbox planner', 'even if the result was consumed before'],
+      ['agenthub task result alice --follow -o json', 'a line of JSON for each result, until Ctrl-C'],
     )
     .action((requester: string, id: string | undefined, flags: Flags) =>
       consumeResults(cli, command, requester, id, flags),
@@ -64,10 +61,8 @@ async function consumeResults(
   id: string | undefined,
   { mailbox, follow = false, raw = false, wait, limit = id === undefined ? Infinity : 1 }: Flags,
 ): Promise<void> {
-  if (mailbox !== undefined && id === undefined)
-    throw new HubError('invalid', '--mailbox needs the id of a task', { field: '--mailbox' });
-  if (raw && id === undefined)
-    throw new HubError('invalid', '--raw needs the id of a task', { field: '--raw' });
+  if (mailbox !== undefined && id === undefined) throw invalidFlag('--mailbox', 'needs the id of a task');
+  if (raw && id === undefined) throw invalidFlag('--raw', 'needs the id of a task');
   const output = cli.output(command);
   using interruption = cli.terminal.untilInterrupted();
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();

@@ -1,18 +1,9 @@
-import type { Command } from 'commander';
-import { Option } from 'commander';
 import type { SearchFilters, TaskRecord } from '../../../client/index.ts';
 import { shortDuration } from '../../../std/duration.ts';
-import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { clipped, time } from '../../output/format.ts';
-import {
-  collectValues,
-  examples,
-  headerOf,
-  integerParser,
-  pastTimeParser,
-  withChoices,
-} from '../../options.ts';
+import { collectValues, headerOf, integerParser, invalidFlag, pastTimeParser } from '../../options.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn, warn } from '../../output/output.ts';
 import { limited } from '../../paged.ts';
@@ -55,15 +46,13 @@ export function addTaskSearch(task: Command, cli: Cli): void {
       'Search the history of ended tasks, newest first. A task must match all filters. A time is a duration before now, such as 2h, or ISO 8601, such as 2026-12-24 (UTC) or 2026-12-24T18:00+01:00. A warning names each period in which the search index lacks tasks, and counts the tasks that --text could search only in part.',
     )
     .argument('[mailbox]', 'only tasks that were sent to this mailbox')
-    .addOption(
-      withChoices(new Option('--state <state...>', 'only tasks with these outcomes'), [
-        'succeeded',
-        'failed',
-        'cancelled',
-        'expired',
-        'delivered',
-      ]),
-    )
+    .choiceOption('--state <state...>', 'only tasks with these outcomes', [
+      'succeeded',
+      'failed',
+      'cancelled',
+      'expired',
+      'delivered',
+    ])
     .option('--type <type>', 'only tasks of this type')
     .option('--since <time>', 'only tasks that ended at or after this time', parseTime)
     .option('--until <time>', 'only tasks that ended before this time', parseTime)
@@ -78,16 +67,13 @@ export function addTaskSearch(task: Command, cli: Cli): void {
     )
     .option('--ignore-case', 'match --text in upper and lower case')
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task search planner --state failed --since 1d', 'the failures of the last day'],
-        ["agenthub task search --header tenant=acme --text 'invoice 17'", 'in all mailboxes'],
-        [
-          'agenthub task search --context chat-9 -o json',
-          'a conversation as JSON, with up to 16 KiB of each payload',
-        ],
-      ),
+    .examples(
+      ['agenthub task search planner --state failed --since 1d', 'the failures of the last day'],
+      ["agenthub task search --header tenant=acme --text 'invoice 17'", 'in all mailboxes'],
+      [
+        'agenthub task search --context chat-9 -o json',
+        'a conversation as JSON, with up to 16 KiB of each payload',
+      ],
     )
     .action((mailbox: string | undefined, flags: Flags) => search(cli, command, filtersOf(mailbox, flags)));
 }
@@ -95,7 +81,7 @@ export function addTaskSearch(task: Command, cli: Cli): void {
 function filtersOf(mailbox: string | undefined, flags: Flags): SearchFilters {
   const { state: states, context: contextId, header = [], limit, ...filters } = flags;
   if ((flags.since ?? -Infinity) >= (flags.until ?? Infinity))
-    throw new HubError('invalid', '--since must be before --until', { field: '--since' });
+    throw invalidFlag('--since', 'must be before --until');
   const headers = Object.fromEntries(header.map(headerOf));
   return { ...filters, mailbox, states, contextId, headers, pageSize: Math.min(limit + 1, 1000) };
 }

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addTaskAnswer } from './answer.ts';
 import { addTaskCancel } from './cancel.ts';
 import { addTaskFollow } from './follow.ts';

@@ -1,4 +1,3 @@
-import type { Command } from 'commander';
 import type { TaskTree, TreeTask } from '../../../client/index.ts';
 import { taskTreeOf } from '../../../client/queries/task-tree.ts';
 import { shortDuration } from '../../../std/duration.ts';
@@ -6,8 +5,8 @@ import { HubError } from '../../../std/errors.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from '../../caller.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { count, time } from '../../output/format.ts';
-import { examples } from '../../options.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn } from '../../output/output.ts';
 import { noTask } from '../../tasks.ts';
@@ -25,12 +24,9 @@ export function addTaskTree(task: Command, cli: Cli): void {
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
     .option('--all', 'show every task of a large tree')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task tree 7f3a-0', 'an unfinished task in any mailbox'],
-        ['agenthub task tree order-17 --mailbox planner -o json', 'a task that may have ended, as JSON'],
-      ),
+    .examples(
+      ['agenthub task tree 7f3a-0', 'an unfinished task in any mailbox'],
+      ['agenthub task tree order-17 --mailbox planner -o json', 'a task that may have ended, as JSON'],
     )
     .action(async (id: string, { mailbox = '', all = false }: { mailbox?: string; all?: boolean }) => {
       using broker = cli.caller(command);

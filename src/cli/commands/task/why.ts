@@ -1,4 +1,3 @@
-import type { Command } from 'commander';
 import type { TaskInfo } from '../../../client/queries/task-query.ts';
 import { CAUSES } from '../../../client/queries/task-query.ts';
 import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
@@ -7,8 +6,8 @@ import type { TaskWait } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { answerCommand, commandWith, taskCommand } from '../../output/answer-command.ts';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { count, time } from '../../output/format.ts';
-import { examples } from '../../options.ts';
 import type { Fields } from '../../output/output.ts';
 import { deadTask, replayAdvice } from '../../output/replay-advice.ts';
 import { getTask, noTask } from '../../tasks.ts';
@@ -22,12 +21,9 @@ export function addTaskWhy(task: Command, cli: Cli): void {
     .description('Explain what a task is waiting for, or how it ended')
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub task why 7f3a-0', 'any task, at any broker'],
-        ['agenthub task why order-17 --mailbox planner -o json', 'as JSON'],
-      ),
+    .examples(
+      ['agenthub task why 7f3a-0', 'any task, at any broker'],
+      ['agenthub task why order-17 --mailbox planner -o json', 'as JSON'],
     )
     .action(async (id: string, { mailbox = '' }: { mailbox?: string }) => {
       using broker = cli.caller(command);

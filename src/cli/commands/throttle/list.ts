@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 import type { Column } from '../../output/output.ts';
 
 const COLUMNS: readonly Column<{ mailboxes: string; limits: string[] }>[] = [
@@ -16,7 +15,7 @@ export function addThrottleList(throttle: Command, cli: Cli): void {
     .description(
       'List the throttles that were set at run time. agenthub mailboxes also shows pauses and configured limits',
     )
-    .addHelpText('after', examples(['agenthub throttle list -o json', 'as JSON']))
+    .examples(['agenthub throttle list -o json', 'as JSON'])
     .action(async () => {
       using broker = cli.caller(command);
       const { throttles } = await broker.call(Admin.method.listThrottles, {});

@@ -1,8 +1,7 @@
-import type { Command } from 'commander';
 import { HubError } from '../../../std/errors.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 
 /** `agenthub throttle remove` */
 export function addThrottleRemove(throttle: Command, cli: Cli): void {
@@ -10,7 +9,7 @@ export function addThrottleRemove(throttle: Command, cli: Cli): void {
     .command('remove')
     .description('Remove a throttle that was set at run time')
     .argument('<mailboxes>', 'the mailbox or glob, as agenthub throttle list shows it')
-    .addHelpText('after', examples(["agenthub throttle remove 'type:gpt-*'", 'all limits of this glob']))
+    .examples(["agenthub throttle remove 'type:gpt-*'", 'all limits of this glob'])
     .action(async (mailboxes: string) => {
       using broker = cli.caller(command);
       const { removed } = await broker.call(Admin.method.removeThrottle, { mailboxes });

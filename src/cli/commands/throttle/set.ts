@@ -1,7 +1,6 @@
-import type { Command } from 'commander';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
-import { examples } from '../../options.ts';
+import type { Command } from '../../command.ts';
 
 /** `agenthub throttle set` */
 export function addThrottleSet(throttle: Command, cli: Cli): void {
@@ -13,14 +12,11 @@ export function addThrottleSet(throttle: Command, cli: Cli): void {
       '[limits...]',
       "tasks that run at a time (5), or that start per period (60/1m); or their cost ('90000 cost/1m')",
     )
-    .addHelpText(
-      'after',
-      examples(
-        ['agenthub throttle set type:crawl 60/1m', 'at most 60 starts in any minute'],
-        ["agenthub throttle set 'type:gpt-*' 5 1000/1h", 'two limits for each such capability'],
-        ["agenthub throttle set 'type:gpt-*' '90000 cost/1m shared openai'", 'one limit for all of them'],
-        ['agenthub throttle set billing=1', 'as in delivery.throttles'],
-      ),
+    .examples(
+      ['agenthub throttle set type:crawl 60/1m', 'at most 60 starts in any minute'],
+      ["agenthub throttle set 'type:gpt-*' 5 1000/1h", 'two limits for each such capability'],
+      ["agenthub throttle set 'type:gpt-*' '90000 cost/1m shared openai'", 'one limit for all of them'],
+      ['agenthub throttle set billing=1', 'as in delivery.throttles'],
     )
     .action(async (target: string, written: string[]) => {
       using broker = cli.caller(command);

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import type { Cli } from '../../cli.ts';
+import type { Command } from '../../command.ts';
 import { addThrottleList } from './list.ts';
 import { addThrottleRemove } from './remove.ts';
 import { addThrottleSet } from './set.ts';

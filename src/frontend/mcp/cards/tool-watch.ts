@@ -1,4 +1,4 @@
-import { withTimeout } from '../../../client/async/timeout.ts';
+import { withTimeout } from '../../../std/timeout.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { CardTool } from './card-tool.ts';
 

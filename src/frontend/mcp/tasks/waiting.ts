@@ -2,7 +2,7 @@ import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server
 import type { TaskProgress } from '../../../client/index.ts';
 import { isServed, suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
 import { TaskResult } from '../../../client/messages.ts';
-import { withTimeout } from '../../../client/async/timeout.ts';
+import { withTimeout } from '../../../std/timeout.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { retryable, toHubError } from '../../../std/errors.ts';
 import type { BrokerClient, TaskRef } from '../broker-client.ts';

@@ -180,11 +180,11 @@ describe('timings', () => {
   test('latencies count from the due time, and exclude tasks of the warm-up', () => {
     const clock = new VirtualClock({ start: 1000 });
     const timings = new Timings(clock);
-    timings.acknowledged(1010, 1000);
+    timings.record('ack', 1010, 1000);
     timings.begin();
-    timings.acknowledged(1500, 999);
-    timings.acknowledged(1500, 1000);
-    timings.acknowledged(1002, 1001.5);
+    timings.record('ack', 1500, 999);
+    timings.record('ack', 1500, 1000);
+    timings.record('ack', 1002, 1001.5);
     const { ack, delivered } = timings.percentiles();
     expect(ack.count).toBe(2);
     // Three digits are exact.
@@ -197,7 +197,7 @@ describe('timings', () => {
     const clock = new VirtualClock({ start: 1000 });
     const timings = new Timings(clock);
     timings.begin();
-    timings.acknowledged(1099.217, 1000);
+    timings.record('ack', 1099.217, 1000);
     expect(timings.percentiles().ack).toMatchObject({ p50: 99.217, p999: 99.217, max: 99.217 });
   });
 });

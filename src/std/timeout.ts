@@ -1,4 +1,4 @@
-import type { Clock } from '../../std/clock.ts';
+import type { Clock } from './clock.ts';
 
 /** Resolves when `promise` does, or after `ms` milliseconds. */
 export async function withTimeout(clock: Clock, ms: number, promise: Promise<unknown>): Promise<void> {
