@@ -20,6 +20,12 @@ export interface TlsContents {
   readonly clientCa: Buffer | Error | null;
 }
 
+/** A file, and the configuration key that names it. */
+interface NamedFile {
+  readonly field: string;
+  readonly path: string;
+}
+
 /** The checked PEM files that a server needs for TLS. */
 export interface TlsMaterial {
   /** The certificate, followed by its intermediate certificates. */
@@ -68,25 +74,23 @@ export function readTlsFiles({ certFile, keyFile, clientCaFile }: TlsFiles): Tls
  *   expired, is not valid yet or needs a passphrase, or if key and certificate don't belong together.
  */
 export function checkTls(files: TlsFiles, contents: TlsContents, now: number): TlsMaterial {
-  const cert = readable('tls.certFile', files.certFile, contents.cert);
-  const key = readable('tls.keyFile', files.keyFile, contents.key);
-  const chain = certificatesIn('tls.certFile', files.certFile, cert);
-  for (const each of chain) checkValidity('tls.certFile', files.certFile, each, now);
-  if (!chain[0]!.checkPrivateKey(privateKeyIn(files.keyFile, key))) {
-    throw invalidFile(
-      'tls.keyFile',
-      files.keyFile,
-      `is not the key of the certificate in ${files.certFile}; renew both`,
-    );
+  const certFile = { field: 'tls.certFile', path: files.certFile };
+  const keyFile = { field: 'tls.keyFile', path: files.keyFile };
+  const cert = readable(certFile, contents.cert);
+  const key = readable(keyFile, contents.key);
+  const chain = certificatesIn(certFile, cert);
+  for (const each of chain) checkValidity(certFile, each, now);
+  if (!chain[0]!.checkPrivateKey(privateKeyIn(keyFile, key))) {
+    throw invalidFile(keyFile, `is not the key of the certificate in ${files.certFile}; renew both`);
   }
   let clientCa: Buffer | null = null;
   if (contents.clientCa !== null) {
-    const path = files.clientCaFile ?? '';
-    clientCa = readable('tls.clientCaFile', path, contents.clientCa);
-    const authorities = certificatesIn('tls.clientCaFile', path, clientCa);
+    const caFile = { field: 'tls.clientCaFile', path: files.clientCaFile ?? '' };
+    clientCa = readable(caFile, contents.clientCa);
+    const authorities = certificatesIn(caFile, clientCa);
     // Bundles often contain expired CAs. One valid CA is enough.
     if (authorities.every((each) => each.validToDate.getTime() <= now))
-      checkValidity('tls.clientCaFile', path, authorities[0]!, now);
+      checkValidity(caFile, authorities[0]!, now);
   }
   const material = {
     cert,
@@ -97,14 +101,14 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
   try {
     createSecureContext(secureContext(material));
   } catch (cause) {
-    throw invalidFile('tls.certFile', files.certFile, `can't be used: ${toHubError(cause).message}`, cause);
+    throw invalidFile(certFile, `can't be used: ${toHubError(cause).message}`, cause);
   }
   return material;
 }
 
 /** The CA certificates in a PEM file that was already checked. */
 export function authoritiesIn(pem: Buffer): readonly X509Certificate[] {
-  return certificatesIn('tls.clientCaFile', '', pem);
+  return certificatesIn({ field: 'tls.clientCaFile', path: '' }, pem);
 }
 
 function read(path: string): Buffer | Error {
@@ -118,69 +122,58 @@ function read(path: string): Buffer | Error {
   }
 }
 
-function readable(field: string, path: string, content: Buffer | Error): Buffer {
+function readable(file: NamedFile, content: Buffer | Error): Buffer {
   if (!(content instanceof Error)) return content;
-  throw invalidFile(
-    field,
-    path,
-    `can't be read (${content.message}); check the path and its permissions`,
-    content,
-  );
+  throw invalidFile(file, `can't be read (${content.message}); check the path and its permissions`, content);
 }
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
 
-function certificatesIn(field: string, path: string, pem: Buffer): readonly X509Certificate[] {
+function certificatesIn(file: NamedFile, pem: Buffer): readonly X509Certificate[] {
   const blocks = pem.toString('latin1').match(CERTIFICATE);
   if (blocks === null) {
-    throw invalidFile(field, path, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
+    throw invalidFile(file, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
   }
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
-    throw invalidFile(field, path, `contains a malformed certificate: ${toHubError(cause).message}`, cause);
+    throw invalidFile(file, `contains a malformed certificate: ${toHubError(cause).message}`, cause);
   }
 }
 
-function privateKeyIn(path: string, pem: Buffer): KeyObject {
+function privateKeyIn(file: NamedFile, pem: Buffer): KeyObject {
   const text = pem.toString('latin1');
   if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(text)) {
-    throw invalidFile('tls.keyFile', path, 'contains no PEM private key (-----BEGIN PRIVATE KEY-----)');
+    throw invalidFile(file, 'contains no PEM private key (-----BEGIN PRIVATE KEY-----)');
   }
   if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text)) {
-    throw invalidFile(
-      'tls.keyFile',
-      path,
-      'needs a passphrase, which is not supported; store the key unencrypted',
-    );
+    throw invalidFile(file, 'needs a passphrase, which is not supported; store the key unencrypted');
   }
   try {
     return createPrivateKey(pem);
   } catch (cause) {
-    throw invalidFile('tls.keyFile', path, `contains a malformed key: ${toHubError(cause).message}`, cause);
+    throw invalidFile(file, `contains a malformed key: ${toHubError(cause).message}`, cause);
   }
 }
 
-function checkValidity(field: string, path: string, certificate: X509Certificate, now: number): void {
+function checkValidity(file: NamedFile, certificate: X509Certificate, now: number): void {
   const { validFromDate, validToDate } = certificate;
   const subject = certificate.subject?.replaceAll('\n', ', ') ?? 'without a subject';
   if (validToDate.getTime() <= now) {
     throw invalidFile(
-      field,
-      path,
+      file,
       `has expired: the certificate ${subject} was valid until ${validToDate.toISOString()}; renew it`,
     );
   }
   if (validFromDate.getTime() > now) {
     const from = validFromDate.toISOString();
     throw invalidFile(
-      field,
-      path,
+      file,
       `is not valid yet: the certificate ${subject} is valid from ${from}; check the clocks`,
     );
   }
 }
 
-function invalidFile(field: string, path: string, what: string, cause?: unknown): HubError {
+function invalidFile({ field, path }: NamedFile, what: string, cause?: unknown): HubError {
   return new HubError('invalid', `${field}: ${path} ${what}`, { field, cause });
 }
