@@ -4,8 +4,7 @@ import type { PlacementRules } from '../../core/placement/rules.ts';
 import { checkPlacementRules } from '../../core/placement/rules.ts';
 import type { Pools } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
-import { HubError } from '../../std/errors.ts';
-import { parse } from './json.ts';
+import { readDocument } from './json.ts';
 
 // Unknown properties are ignored, because the writer may be newer. Only placement rules are strict, because users write
 // them.
@@ -116,7 +115,7 @@ export function writeMember(member: MemberDocument): string {
 
 /** @throws HubError `invalid` if the text is not the document of a broker. */
 export function readMember(text: string): MemberDocument {
-  return read('member document', MemberSchema, text);
+  return readDocument('member document', MemberSchema, text);
 }
 
 /** Writes the assignment as JSON. */
@@ -126,7 +125,7 @@ export function writeAssignment(assignment: Assignment): string {
 
 /** @throws HubError `invalid` if the text is not an assignment. */
 export function readAssignment(text: string): Assignment {
-  return read('assignment', AssignmentSchema, text);
+  return readDocument('assignment', AssignmentSchema, text);
 }
 
 /** Writes the pools as JSON. */
@@ -136,7 +135,7 @@ export function writePools(pools: Pools): string {
 
 /** @throws HubError `invalid` if the text is not a valid list of pools. */
 export function readPools(text: string): Pools {
-  return read('list of pools', PoolsSchema, text);
+  return readDocument('list of pools', PoolsSchema, text);
 }
 
 /** Writes placement rules as JSON, in the format that users write, too. */
@@ -146,7 +145,7 @@ export function writePlacement(rules: PlacementRules): string {
 
 /** @throws HubError `invalid` if the text does not contain valid placement rules; it names the property. */
 export function readPlacement(text: string): PlacementRules {
-  const rules = read('placement', PlacementSchema, text) as PlacementRules;
+  const rules = readDocument('placement', PlacementSchema, text) as PlacementRules;
   checkPlacementRules(rules);
   return rules;
 }
@@ -158,7 +157,7 @@ export function writeHeartbeat(heartbeat: Heartbeat): Buffer {
 
 /** @throws HubError `invalid` if the bytes are not a heartbeat. */
 export function readHeartbeat(bytes: Buffer): Heartbeat {
-  return read('heartbeat', HeartbeatSchema, bytes.toString('utf8'));
+  return readDocument('heartbeat', HeartbeatSchema, bytes.toString('utf8'));
 }
 
 /** Writes a handover request for the bus, as JSON. */
@@ -168,22 +167,9 @@ export function writeHandoverRequest(request: HandoverRequest): Buffer {
 
 /** @throws HubError `invalid` if the bytes are not a handover request. */
 export function readHandoverRequest(bytes: Buffer): HandoverRequest {
-  return read('handover request', HandoverRequestSchema, bytes.toString('utf8'));
+  return readDocument('handover request', HandoverRequestSchema, bytes.toString('utf8'));
 }
 
 function end({ first, shards }: { readonly first: number; readonly shards: number }): number {
   return first + shards;
-}
-
-function read<T>(what: string, schema: z.ZodType<T>, text: string): T {
-  const result = schema.safeParse(parse(what, text));
-  if (result.success) return result.data;
-  const [first] = result.error.issues;
-  throw new HubError(
-    'invalid',
-    `invalid ${what}: ${first?.path.join('.') || 'document'}: ${first?.message}`,
-    {
-      field: first?.path.join('.') ?? '',
-    },
-  );
 }

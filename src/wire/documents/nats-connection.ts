@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 /** What a broker tells another about its connections to NATS. A later release may add fields, which this one ignores. */
-const DOCUMENT = z.object({
+export const NatsConnectionSchema = z.object({
   /** Whether all its connections are up. */
   connected: z.boolean(),
   /** The name of the server, or its address if it has none. Absent while disconnected, like the next two. */
@@ -13,14 +13,4 @@ const DOCUMENT = z.object({
 });
 
 /** The state of one broker's connections to NATS. */
-export type NatsConnectionState = z.infer<typeof DOCUMENT>;
-
-/** Serializes the state as JSON. */
-export function writeNatsConnection(state: NatsConnectionState): Uint8Array {
-  return Buffer.from(JSON.stringify(state));
-}
-
-/** Parses what {@link writeNatsConnection} wrote, and throws for anything else. */
-export function readNatsConnection(bytes: Buffer): NatsConnectionState {
-  return DOCUMENT.parse(JSON.parse(bytes.toString()));
-}
+export type NatsConnectionState = z.infer<typeof NatsConnectionSchema>;

@@ -1,8 +1,7 @@
 import { z } from 'zod';
 import type { PlacementRules } from '../../core/placement/rules.ts';
-import { HubError } from '../../std/errors.ts';
 import { readPlacement } from './cluster-documents.ts';
-import { parse } from './json.ts';
+import { readDocument } from './json.ts';
 
 const count = z.int().nonnegative();
 
@@ -31,14 +30,6 @@ export function writePlacementDocument({ version, defaultPool, rules, pools }: P
  * @throws HubError `invalid` if the text is not such a document, or has rules that this version does not know.
  */
 export function readPlacementDocument(text: string): PlacementDocument {
-  const result = DocumentSchema.safeParse(parse('placement document', text));
-  if (!result.success) {
-    const [issue] = result.error.issues;
-    const at = issue?.path.join('.') ?? '';
-    throw new HubError('invalid', `invalid placement document: ${at}: ${issue?.message ?? ''}`, {
-      field: at,
-    });
-  }
-  const { pools, version, defaultPool, rules } = result.data;
+  const { pools, version, defaultPool, rules } = readDocument('placement document', DocumentSchema, text);
   return { ...readPlacement(JSON.stringify({ version, defaultPool, rules })), pools };
 }

@@ -2,10 +2,10 @@ import type { Clock } from '../../../std/clock.ts';
 import { toHubError } from '../../../std/errors.ts';
 import { SharedResults } from '../../../std/shared-results.ts';
 import type { NatsConnectionState } from '../../../wire/documents/nats-connection.ts';
-import { readNatsConnection, writeNatsConnection } from '../../../wire/documents/nats-connection.ts';
+import { NatsConnectionSchema } from '../../../wire/documents/nats-connection.ts';
 import type { Broker } from '../../broker.ts';
 import { callAll } from '../../rpc/call-all.ts';
-import { nothing } from '../../rpc/method.ts';
+import { json, nothing } from '../../rpc/method.ts';
 import type { BrokerResponse, BrokerRpc } from '../../rpc/router.ts';
 
 /** The timeout for each broker, in milliseconds. */
@@ -31,7 +31,7 @@ export class NatsStatus {
         {
           name: 'DescribeNatsConnection',
           request: nothing,
-          response: { write: writeNatsConnection, read: readNatsConnection },
+          response: json('state of the connections to NATS', NatsConnectionSchema),
         },
         (_request, done) =>
           void natsConnection().then(
