@@ -79,15 +79,7 @@ export class FailureDetector {
   constructor(options: FailureDetectorOptions) {
     this.options = options;
     this.clockSkew = new ClockSkew(options);
-    const { self } = options;
-    this.peers.set(self, {
-      id: self,
-      live: true,
-      lastHeartbeatAt: 0,
-      n: 0,
-      claims: this.own,
-      loadReport: undefined,
-    });
+    this.addPeer(options.self, true, 0).claims = this.own;
   }
 
   start(): void {
@@ -167,15 +159,7 @@ export class FailureDetector {
   /** Adds a broker that is listed in the store. It counts as live until its first heartbeat is overdue. */
   expect(broker: string): void {
     if (this.peers.has(broker)) return;
-    const lastHeartbeatAt = this.options.clock.now();
-    this.peers.set(broker, {
-      id: broker,
-      live: true,
-      lastHeartbeatAt,
-      n: 0,
-      claims: new Map(),
-      loadReport: undefined,
-    });
+    this.addPeer(broker, true, this.options.clock.now());
     this.options.livenessChanged(broker);
   }
 
@@ -187,6 +171,12 @@ export class FailureDetector {
       this.announcing = false;
       if (!this.stopped && this.subscription) this.publish(false);
     });
+  }
+
+  private addPeer(id: string, live: boolean, lastHeartbeatAt: number): Peer {
+    const peer: Peer = { id, live, lastHeartbeatAt, n: 0, claims: new Map(), loadReport: undefined };
+    this.peers.set(id, peer);
+    return peer;
   }
 
   private tick(check: number): void {
@@ -243,11 +233,7 @@ export class FailureDetector {
   }
 
   private onPeerHeartbeat({ id, n, at, leaving, claims, vitals: loadReport }: Heartbeat, now: number): void {
-    let peer = this.peers.get(id);
-    if (peer === undefined) {
-      peer = { id, live: false, lastHeartbeatAt: now, n: 0, claims: new Map(), loadReport: undefined };
-      this.peers.set(id, peer);
-    }
+    const peer = this.peers.get(id) ?? this.addPeer(id, false, now);
     if (n <= peer.n) return;
     // Reply to a new member at once, so that it learns the claims quickly.
     if (peer.n === 0) this.announce();

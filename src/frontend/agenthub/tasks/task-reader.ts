@@ -114,7 +114,7 @@ export async function viewRun(
 }
 
 /** The mailbox that the publisher of a task has named. */
-export function mailboxOf({ mailbox }: TaskView): string {
+function mailboxOf({ mailbox }: TaskView): string {
   return withoutPartition(sourceMailbox(mailbox));
 }
 
