@@ -36,10 +36,10 @@ export interface NatsAccess extends NatsAuthOptions, NatsTls {
 
 /** Events of a connection. */
 export interface ConnectionEvents {
-  lost(): void;
+  lost?(): void;
   restored(): void;
   /** The server refused a publish to that subject. */
-  denied(subject: string): void;
+  denied?(subject: string): void;
 }
 
 /** The ping interval in milliseconds. A server that stays silent for twice this long is considered dead. */
@@ -108,9 +108,9 @@ export async function watchConnection(nats: NatsConnection, events: ConnectionEv
       if (connected === (status.type === Events.Reconnect)) continue;
       connected = !connected;
       if (connected) events.restored();
-      else events.lost();
+      else events.lost?.();
     } else if (status.type === Events.Error && status.permissionContext?.operation === 'publish') {
-      events.denied(status.permissionContext.subject);
+      events.denied?.(status.permissionContext.subject);
     }
   }
 }

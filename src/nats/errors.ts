@@ -13,12 +13,10 @@ export const API = {
   conditionalInFlight: 10164,
   /** An append with the same id is still in progress. */
   sameIdInFlight: 10158,
-  otherStream: 10060,
   noMessage: 10037,
   noStream: 10059,
   /** There is a stream with that name, but with another configuration. */
   taken: 10058,
-  messageTooLarge: 10054,
   notStored: 10077,
   /** The account requires a size limit for every stream. */
   limitRequired: 10113,

@@ -42,7 +42,6 @@ export class NatsMetrics implements ConnectionRegistry {
         watched.connected = false;
       },
       restored: () => (watched.connected = true),
-      denied: () => {},
     });
   }
 

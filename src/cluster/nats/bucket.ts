@@ -1,5 +1,6 @@
 import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { findStream } from '../../nats/requests.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 
@@ -55,7 +56,7 @@ export async function openBucket(
   checkReplication?: ReplicationCheck,
 ): Promise<void> {
   const name = bucketStream(plan.prefix, plan.bucket);
-  const found = await find(jsm, name);
+  const found = await findStream(jsm, name);
   if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
   const { config } = found ?? (await createBucket(jsm, plan, now));
   if (config.metadata?.[FORMAT] !== '1') {
@@ -72,15 +73,6 @@ export async function openBucket(
     await jsm.streams.update(name, { ...config, num_replicas: plan.replicas });
   } catch (error) {
     throw fromNatsError(error, `upgrading the stream ${name}`);
-  }
-}
-
-async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | undefined> {
-  try {
-    return await jsm.streams.info(name);
-  } catch (error) {
-    if (apiCode(error) === API.noStream) return undefined;
-    throw fromNatsError(error, `looking up the stream ${name}`);
   }
 }
 
@@ -112,7 +104,7 @@ async function createBucket(jsm: JetStreamManager, plan: BucketPlan, now: number
     });
   } catch (error) {
     if (apiCode(error) === API.taken) {
-      const created = await find(jsm, name);
+      const created = await findStream(jsm, name);
       if (created) return created;
       // Until the servers have agreed on a new stream, its name is taken, but the stream can't be found.
       throw new HubError('unavailable', `another broker is creating the stream ${name}; try again`, {

@@ -9,12 +9,9 @@ import type { Bus, BusSubscription } from '../bus.ts';
 
 /** Options of {@link NatsBus.open}. */
 export interface NatsBusOptions extends NatsAccess {
-  /** Prefix of its subjects, so that several clusters can share one NATS. */
-  readonly prefix: string;
   /** Name of the connection in NATS. */
   readonly name: string;
   readonly clock: Clock;
-  readonly logger: Logger;
 }
 
 /** The timeout of the probe message, in milliseconds. */

@@ -1,16 +1,16 @@
-import type { JetStreamManager, MsgHdrs, NatsConnection, StoredMsg } from 'nats';
+import type { JetStreamManager, MsgHdrs, NatsConnection } from 'nats';
 import { createInbox, headers } from 'nats';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
 import { API, apiCode, fromNatsError, fromOpenError } from '../../nats/errors.ts';
+import { findMessage } from '../../nats/requests.ts';
 import { pushConsumer } from '../../nats/push-consumer.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { ServerVersions } from '../../nats/versions.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import type { Logger } from '../../std/logger.ts';
 import { readPools } from '../../wire/documents/cluster-documents.ts';
 import type { BusSubscription } from '../bus.ts';
 import { POOLS } from '../metadata-cache.ts';
@@ -22,7 +22,6 @@ import type { Store, StoredDocument } from '../store.ts';
 /** Options of {@link NatsStore.open}. */
 export interface NatsStoreOptions extends BucketPlan, NatsAccess {
   readonly clock: Clock;
-  readonly logger: Logger;
   /** Name of the connection in NATS. */
   readonly name: string;
   /** The pool that this broker is about to join. Default: the default pool. */
@@ -95,7 +94,6 @@ export class NatsStore implements Store {
     this.stream = bucketStream(options.prefix, options.bucket);
     this.subjects = bucketSubjects(options.prefix, options.bucket);
     void watchConnection(nats, {
-      lost: () => {},
       restored: () => {
         for (const watch of this.watches) watch.renew();
       },
@@ -242,16 +240,11 @@ async function lastMessage(
   { prefix, bucket }: Pick<BucketPlan, 'prefix' | 'bucket'>,
   key: string,
 ): Promise<(StoredDocument & { readonly removed: boolean }) | undefined> {
-  let message: StoredMsg;
-  try {
-    message = await jsm.streams.getMessage(bucketStream(prefix, bucket), {
-      last_by_subj: bucketSubjects(prefix, bucket) + key,
-    });
-  } catch (error) {
-    if (apiCode(error) === API.noMessage) return undefined;
-    throw error;
-  }
-  return { value: message.string(), revision: message.seq, removed: message.header.has(OPERATION) };
+  const subject = bucketSubjects(prefix, bucket) + key;
+  const message = await findMessage(jsm, bucketStream(prefix, bucket), { last_by_subj: subject });
+  return (
+    message && { value: message.string(), revision: message.seq, removed: message.header.has(OPERATION) }
+  );
 }
 
 /** Checks that this user may watch the bucket, because a watch would retry forever. @throws HubError `permission` */

@@ -1,7 +1,8 @@
 import type { JetStreamManager, StreamConfig } from 'nats';
 import { nanos } from 'nats';
 import { accountLimits } from '../../nats/account-limits.ts';
-import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { apiCode, fromNatsError } from '../../nats/errors.ts';
+import { findStream } from '../../nats/requests.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 import { historyNames } from './names.ts';
@@ -163,17 +164,12 @@ function commonSettings({ storage, replicas, maxAgeMs }: HistoryPlan, bytes: num
 }
 
 async function find(jsm: JetStreamManager, name: string): Promise<StreamConfig | undefined> {
-  try {
-    const { config } = await jsm.streams.info(name);
-    if (config.metadata?.[FORMAT] === '1') return config;
-    throw new HubError(
-      'precondition',
-      `the stream ${name} was not created by this version of AgentHub; delete it, or run the version that created it`,
-    );
-  } catch (error) {
-    if (apiCode(error) === API.noStream) return undefined;
-    throw fromNatsError(error, `looking up the stream ${name}`);
-  }
+  const config = (await findStream(jsm, name))?.config;
+  if (config === undefined || config.metadata?.[FORMAT] === '1') return config;
+  throw new HubError(
+    'precondition',
+    `the stream ${name} was not created by this version of AgentHub; delete it, or run the version that created it`,
+  );
 }
 
 async function create(jsm: JetStreamManager, settings: Settings): Promise<StreamConfig> {

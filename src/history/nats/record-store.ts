@@ -4,8 +4,10 @@ import type { Msg, MsgRequest, StoredMsg } from 'nats';
 import { headers } from 'nats';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { findMessage } from '../../nats/requests.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
+import { whenSettled } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
@@ -82,12 +84,8 @@ export class NatsRecordStore implements RecordStore {
 
   get(mailbox: string, id: string, done: Done<Uint8Array | undefined>): void {
     const subject = this.subjectOf(mailbox, id);
-    this.streams
-      .use('reading a task record', (open) => this.read(open, subject))
-      .then(
-        (record) => done(undefined, record),
-        (error: HubError) => done(error, undefined),
-      );
+    const reading = this.streams.use('reading a task record', (open) => this.read(open, subject));
+    whenSettled(reading, done);
   }
 
   scan(range: RecordRange | undefined, maxBytes: number): Promise<RecordPage> {
@@ -235,13 +233,8 @@ export class NatsRecordStore implements RecordStore {
     return header.has(FIRST_STORED) && Number(header.get(FIRST_STORED)) < clock.now() - maxAgeMs;
   }
 
-  private async message({ jsm }: OpenStreams, request: MsgRequest): Promise<StoredMsg | undefined> {
-    try {
-      return await jsm.streams.getMessage(this.streams.names.recordsStream, request);
-    } catch (error) {
-      if (apiCode(error) === API.noMessage) return undefined;
-      throw error;
-    }
+  private message({ jsm }: OpenStreams, request: MsgRequest): Promise<StoredMsg | undefined> {
+    return findMessage(jsm, this.streams.names.recordsStream, request);
   }
 
   /** Logs the first of consecutive drops. */

@@ -1,8 +1,8 @@
 import type { JetStreamClient, JetStreamManager, NatsConnection } from 'nats';
-import { headers } from 'nats';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, watchConnection } from '../../nats/connection.ts';
 import { fromNatsError } from '../../nats/errors.ts';
+import { checkMayPublish } from '../../nats/requests.ts';
 import { ServerVersions } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 import type { HistoryNames } from './names.ts';
@@ -101,7 +101,6 @@ export class HistoryStreams {
     void watchConnection(nats, {
       lost: () => (this.isLost = true),
       restored: () => (this.isLost = false),
-      denied: () => {},
     });
     return nats;
   }
@@ -127,8 +126,6 @@ export class HistoryStreams {
  * @throws HubError `permission` if the user may not publish to one of them.
  */
 async function checkPermissions(nats: NatsConnection, names: HistoryNames): Promise<void> {
-  const wrongStream = headers();
-  wrongStream.set('Nats-Expected-Stream', 'none');
   const subjects = [
     `$JS.API.STREAM.UPDATE.${names.recordsStream}`,
     `$JS.API.STREAM.UPDATE.${names.summariesStream}`,
@@ -136,12 +133,8 @@ async function checkPermissions(nats: NatsConnection, names: HistoryNames): Prom
     `${names.records}.probe`,
     names.summaries,
   ];
-  const check = (subject: string): Promise<unknown> =>
-    nats.request(subject, '{}', { headers: wrongStream, timeout: REQUEST_MS }).catch((error: unknown) => {
-      const fault = fromNatsError(error, `publishing to ${subject}`);
-      if (fault.code === 'permission') throw fault;
-    });
-  await Promise.all(subjects.map(check));
+  const request = { action: 'publishing to', timeout: REQUEST_MS, body: '{}' };
+  await Promise.all(subjects.map((subject) => checkMayPublish(nats, subject, request)));
 }
 
 function notConnected(): HubError {

@@ -3,7 +3,8 @@ import { createInbox, headers } from 'nats';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { API, fromNatsError } from '../../nats/errors.ts';
+import { checkMayPublish, findMessage } from '../../nats/requests.ts';
 import type { StreamView } from './stream-state.ts';
 import type { Append } from '../log.ts';
 
@@ -117,17 +118,8 @@ export class Appender {
    * @throws HubError `permission` if it may not.
    */
   async probe({ subjects }: StreamView): Promise<void> {
-    const head = headers();
-    head.set('Nats-Expected-Stream', 'none');
-    for (const subject of Object.values(subjects)) {
-      try {
-        await this.nats.request(subject, undefined, { headers: head, timeout: ACK_TIMEOUT_MS });
-      } catch (error) {
-        const fault = fromNatsError(error, `appending to ${subject}`);
-        // Other errors may be temporary, such as a stream without a leader.
-        if (fault.code === 'permission') throw fault;
-      }
-    }
+    for (const subject of Object.values(subjects))
+      await checkMayPublish(this.nats, subject, { action: 'appending to', timeout: ACK_TIMEOUT_MS });
   }
 
   private send(token: number, { stream, append }: Pending): void {
@@ -179,13 +171,11 @@ export class Appender {
    */
   private async resolveConflict(token: number, { stream, append }: Pending): Promise<void> {
     try {
-      const last = await this.jsm.streams.getMessage(stream.name, { last_by_subj: stream.subjects.owner });
-      if (last.header.get(ID_HEADER) === append.id) return this.settle(token, undefined, last.seq);
+      const last = await findMessage(this.jsm, stream.name, { last_by_subj: stream.subjects.owner });
+      if (last?.header.get(ID_HEADER) === append.id) return this.settle(token, undefined, last.seq);
     } catch (error) {
-      if (apiCode(error) !== API.noMessage) {
-        // Without the last record, the outcome of the append is unknown, whatever this error is.
-        return this.settle(token, unknownOutcome(fromNatsError(error, 'reading').message), 0);
-      }
+      // Without the last record, the outcome of the append is unknown, whatever this error is.
+      return this.settle(token, unknownOutcome(fromNatsError(error, 'reading').message), 0);
     }
     const expected = append.expectedOwner ?? 0;
     this.settle(

@@ -34,8 +34,6 @@ import type {
 
 /** Options of {@link JetStreamLog.open}. */
 export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
-  readonly clock: Clock;
-  readonly logger: Logger;
   /** The name under which NATS shows the connections of this broker. */
   readonly name: string;
   /**
@@ -413,12 +411,10 @@ export class JetStreamLog implements Log {
     });
     for (const link of [this.following, this.replaying]) {
       void watchConnection(link.nats, {
-        lost: () => {},
         restored: () => {
           for (const reader of this.readers())
             if (reader.caughtUp === (link === this.following)) reader.renew();
         },
-        denied: () => {},
       });
     }
     this.scheduleCheck();

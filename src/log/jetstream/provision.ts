@@ -5,6 +5,7 @@ import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { findStream } from '../../nats/requests.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 
 /** The desired configuration of a log's streams. */
@@ -74,7 +75,9 @@ export async function openStreams(
   checkReplication?: ReplicationCheck,
 ): Promise<StreamInfo[]> {
   const first = plan.pool?.first ?? 0;
-  const found = await mapInBatches(plan.shards, (index) => find(jsm, plan, first + index));
+  const found = await mapInBatches(plan.shards, (index) =>
+    findStream(jsm, streamName(plan.prefix, first + index)),
+  );
   const existing = found.filter((info) => info !== undefined);
   for (const info of existing) checkCompatible(info, plan);
   let generation = (!plan.pool && generationOf(existing[0])) || plan.generation;
@@ -116,7 +119,8 @@ export async function existingSettings(
   prefix: string,
 ): Promise<Pick<StreamsPlan, 'shards' | 'replicas' | 'storage'> | undefined> {
   // Fall back to the second stream, in case the first one was lost.
-  const info = (await find(jsm, { prefix }, 0)) ?? (await find(jsm, { prefix }, 1));
+  const info =
+    (await findStream(jsm, streamName(prefix, 0))) ?? (await findStream(jsm, streamName(prefix, 1)));
   const shards = info?.config.metadata?.[SHARDS];
   if (info === undefined || shards === undefined) return undefined;
   const { num_replicas: replicas, storage } = info.config;
@@ -147,12 +151,13 @@ async function waitForStream(
   plan: StreamsPlan,
   shard: number,
 ): Promise<StreamInfo | undefined> {
+  const name = streamName(plan.prefix, shard);
   for (let attempt = 1; attempt < MAX_LOOKUPS; attempt++) {
-    const info = await find(jsm, plan, shard);
+    const info = await findStream(jsm, name);
     if (info !== undefined) return info;
     await sleep(plan.clock, LOOKUP_INTERVAL_MS);
   }
-  return find(jsm, plan, shard);
+  return findStream(jsm, name);
 }
 
 /**
@@ -219,20 +224,6 @@ function streamConfig(
       ...(pool && { [POOL]: pool.name }),
     },
   };
-}
-
-async function find(
-  jsm: JetStreamManager,
-  { prefix }: Pick<StreamsPlan, 'prefix'>,
-  shard: number,
-): Promise<StreamInfo | undefined> {
-  const name = streamName(prefix, shard);
-  try {
-    return await jsm.streams.info(name);
-  } catch (error) {
-    if (apiCode(error) === API.noStream) return undefined;
-    throw fromNatsError(error, `looking up the stream ${name}`);
-  }
 }
 
 async function createStream(

@@ -3,6 +3,7 @@ import { createInbox } from 'nats';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
+import { findMessage } from '../../nats/requests.ts';
 import { hedged } from '../../nats/hedged.ts';
 import { handleControl, pushConsumer, pushMetadataOf, SILENCE_MS } from '../../nats/push-consumer.ts';
 import type { ByteSemaphore } from '../byte-semaphore.ts';
@@ -299,12 +300,8 @@ export async function isStored(
   stream: string,
   { sequence, storedAt }: DeliveredRecord,
 ): Promise<boolean> {
-  try {
-    return nanosecondsOf(await jsm.streams.getMessage(stream, { seq: sequence })) === storedAt;
-  } catch (error) {
-    if (apiCode(error) === API.noMessage) return false;
-    throw error;
-  }
+  const message = await findMessage(jsm, stream, { seq: sequence });
+  return message !== undefined && nanosecondsOf(message) === storedAt;
 }
 
 /** Nanoseconds since the epoch. Go omits trailing zeros of a fraction. */
