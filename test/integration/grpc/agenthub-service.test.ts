@@ -280,6 +280,20 @@ describe('tasks', () => {
     expect(rest.nextPageToken).toBe('');
   });
 
+  test('ListTasks lists a task that an earlier page has passed over, once the task has a matching state', async () => {
+    const [requester, worker] = pair();
+    for (const id of ['p1', 'p2']) await requester.request(worker.id, id);
+    await requester.call('cancelTask', { taskId: 'p2' });
+    await worker.request('elsewhere', 'p3');
+    await (await worker.tasks()).take(1);
+    await worker.status('p1', TaskState.WORKING);
+    const filter = { agentId: worker.id, states: [TaskState.SUBMITTED, TaskState.CANCELLED] };
+    const first = await requester.call('listTasks', { ...filter, pageSize: 1 });
+    await requester.call('cancelTask', { taskId: 'p1' });
+    const rest = await requester.call('listTasks', { ...filter, pageToken: first.nextPageToken });
+    expect([...first.tasks, ...rest.tasks].map(({ id }) => id)).toEqual(['p3', 'p1', 'p2']);
+  });
+
   test('after a restart, GetTask finds an ended task, and a task with a final status is not executed again', async () => {
     const own = await start({ data: { log: 'file' }, session: { graceMs: '50ms' } });
     const [requester, worker] = [new HubAgent(own, 'requester'), new HubAgent(own, 'worker')];

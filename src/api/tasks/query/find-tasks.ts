@@ -43,9 +43,12 @@ export type FoundTask = TaskName & { readonly requester: string } & (
 export interface TaskPage {
   readonly tasks: readonly FoundTask[];
   readonly scope: TaskScope;
-  /** Empty if there are no more tasks. */
-  readonly nextPageToken: string;
-  /** Like `nextPageToken`, but skips the rest of this list. Both are equal on the last page of a list. */
+  /**
+   * The token of the next page, or '' if there are no more tasks. Later pages omit the `returned` tasks, which are those
+   * of this page that the client gets. A task that the caller has dropped may appear again once it has ended.
+   */
+  nextPageToken(returned: readonly TaskName[]): string;
+  /** Like `nextPageToken([])`, but skips the rest of this list. Both are equal on the last page of a list. */
   readonly nextListToken: string;
 }
 
@@ -84,12 +87,17 @@ export async function findTasks(sources: TaskSources, query: TaskQuery): Promise
   );
   // The next page may be requested from an older broker during an upgrade.
   const keepsDigests = lists.at(-1)!.isEnded && !sources.isUpgrading;
-  const listed = keepsDigests ? withListed(cursor, isEnded ? [] : tasks) : [];
-  const tokenOf = (list: number, token: string): string =>
-    list < lists.length ? formatCursor({ list, token, listed }) : '';
-  const nextListToken = tokenOf(cursor.list + 1, '');
-  const nextPageToken = page.nextPageToken === '' ? nextListToken : tokenOf(cursor.list, page.nextPageToken);
-  return { tasks, scope, nextPageToken, nextListToken };
+  const tokenOf = (list: number, token: string, returned: readonly TaskName[]): string => {
+    const listed = keepsDigests ? withListed(cursor, isEnded ? [] : returned) : [];
+    return list < lists.length ? formatCursor({ list, token, listed }) : '';
+  };
+  const nextList = page.nextPageToken === '' ? cursor.list + 1 : cursor.list;
+  return {
+    tasks,
+    scope,
+    nextPageToken: (returned) => tokenOf(nextList, page.nextPageToken, returned),
+    nextListToken: tokenOf(cursor.list + 1, '', []),
+  };
 }
 
 async function unfinishedPage(sources: TaskSources, request: ListTasksRequest): Promise<ListPage> {

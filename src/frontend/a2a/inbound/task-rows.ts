@@ -51,10 +51,10 @@ export async function taskRows(client: Client, filter: RowFilter): Promise<TaskR
     });
     rows.push(...found);
     room -= found.length;
-    pageToken = room > 0 ? page.nextPageToken : page.nextListToken;
+    pageToken = room > 0 ? page.nextPageToken([]) : page.nextListToken;
     if (pageToken === page.nextListToken) room = MAX_ROWS;
   } while (pageToken !== '');
-  // If an id was used several times, the latest task counts.
+  // A task that has ended meanwhile is found twice, and an id may have been reused. The latest row counts.
   const oldestFirst = rows.filter(({ atMs }) => atMs >= sinceMs).sort((a, b) => a.atMs - b.atMs);
   return [...new Map(oldestFirst.map((row) => [row.id, row])).values()];
 }

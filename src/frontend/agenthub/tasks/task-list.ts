@@ -48,7 +48,7 @@ export async function listTasks(client: Client, request: ListTasksRequest): Prom
     }
     tasks.push(...found.tasks);
     room -= found.bytes;
-    pageToken = page.nextPageToken;
+    pageToken = page.nextPageToken(found.names);
     if (pageToken === '') break;
   }
   return create(ListTasksResponseSchema, { tasks, nextPageToken: pageToken });
@@ -67,23 +67,25 @@ function queryOf({
   return { scopes, contextId, states: [...UNFINISHED_STATES, ...ended] };
 }
 
-/** The tasks that match the request; `undefined` if they have more than `maxBytes`. */
+/** The tasks that match the request, and their native names; `undefined` if they have more than `maxBytes`. */
 async function matching(
   client: Client,
   page: TaskPage,
   { states }: ListTasksRequest,
   maxBytes: number,
-): Promise<{ tasks: Task[]; bytes: number } | undefined> {
+): Promise<{ tasks: Task[]; names: TaskName[]; bytes: number } | undefined> {
   const tasks: Task[] = [];
+  const names: TaskName[] = [];
   let bytes = 0;
   for (const candidate of page.tasks) {
     const task = await taskBeginningWith(client, candidate, page.scope.requester);
     if (!task?.status || (states.length > 0 && !states.includes(task.status.state))) continue;
     tasks.push(task);
+    names.push(candidate);
     bytes += toBinary(TaskSchema, task).length;
     if (bytes > maxBytes) return undefined;
   }
-  return { tasks, bytes };
+  return { tasks, names, bytes };
 }
 
 /** A task is listed in the place of the first of its runs that the caller gets. */

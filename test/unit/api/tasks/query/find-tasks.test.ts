@@ -78,7 +78,7 @@ async function readAll(sources: Sources, query: Partial<TaskQuery> = {}, between
   do {
     const page = await findTasks(sources, { ...QUERY, ...query, pageToken });
     ids.push(...page.tasks.map(({ id }) => id));
-    pageToken = page.nextPageToken;
+    pageToken = page.nextPageToken(page.tasks);
     tokens.push(pageToken);
     betweenPages();
   } while (pageToken !== '');
