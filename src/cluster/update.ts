@@ -26,14 +26,21 @@ export function read(store: Store, key: string): Promise<StoredDocument | undefi
 /**
  * Changes a shared document by compare-and-set. After a conflict, `change` is called again with the newer document.
  * Rejects with the errors of `change` and of the store, and with `aborted` after too many conflicts.
+ *
+ * @param newest lets a caller that watches the document replace a stale read by its own copy
  */
-export async function update(store: Store, key: string, change: Change): Promise<Update> {
+export async function update(
+  store: Store,
+  key: string,
+  change: Change,
+  newest = (found: StoredDocument | undefined): StoredDocument | undefined => found,
+): Promise<Update> {
   let before: StoredDocument | undefined;
   let after: StoredDocument | undefined;
   const attempt = (attempted: Attempted): void =>
-    store.get(key, (readError, stored) => {
+    store.get(key, (readError, found) => {
       if (readError) return attempted(readError);
-      before = stored;
+      const stored = (before = newest(found));
       let value: ReturnType<Change>;
       try {
         value = change(stored);

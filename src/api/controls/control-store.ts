@@ -18,7 +18,7 @@ export class ControlStore {
   readonly #logger: Logger;
   readonly #watch: { stop(): void };
   #current: Controls = new Map();
-  #revision = 0;
+  #stored: StoredDocument | undefined;
   /** The revision that the watch reported last. */
   #watched = 0;
   #changed = (): void => {};
@@ -34,8 +34,8 @@ export class ControlStore {
       (key, stored) => {
         if (key !== KEY) return;
         this.#watched = stored?.revision ?? 0;
-        if (this.#watched > this.#revision) this.#apply(stored);
-        else if (this.#watched < this.#revision) this.whenFresh(() => {});
+        if (this.#watched > this.revision) this.#apply(stored);
+        else if (this.#watched < this.revision) this.whenFresh(() => {});
       },
       () => {},
     );
@@ -48,7 +48,7 @@ export class ControlStore {
 
   /** The revision of the copy; 0 if there is no document. */
   get revision(): number {
-    return this.#revision;
+    return this.#stored?.revision ?? 0;
   }
 
   /** Calls `changed` after each change of the copy. */
@@ -58,13 +58,13 @@ export class ControlStore {
 
   /** Updates the copy from the store, and returns the revision that was read. Rejects with the errors of the store. */
   async refresh(): Promise<number> {
-    const before = this.#revision;
+    const before = this.revision;
     const stored = await read(this.#store, KEY);
     const revision = stored?.revision ?? 0;
     // A watch may lag, and a read may come from a former leader. If both report an older revision, it is the real one.
-    const isLost = revision < before && before === this.#revision && revision === this.#watched;
+    const isLost = revision < before && before === this.revision && revision === this.#watched;
     if (isLost) this.#logger.error({ key: KEY }, 'the store has lost the latest pauses and throttles');
-    if (isLost || revision > this.#revision) this.#apply(stored);
+    if (isLost || revision > this.revision) this.#apply(stored);
     return revision;
   }
 
@@ -102,22 +102,24 @@ export class ControlStore {
   }
 
   async #update(change: (controls: Controls) => Controls): Promise<Update> {
-    const { before, after } = await update(this.#store, KEY, (stored) => {
-      // The change applies to the copy, so that neither a stale read nor an unreadable document can end a pause.
-      this.#advanceTo(stored);
+    // The change applies to the copy, so that neither a stale read nor an unreadable document can end a pause.
+    const changeCopy = (): string | undefined => {
       const controls = change(this.#current);
       return controls === this.#current ? undefined : writeControls(controls);
-    });
+    };
+    const { before, after } = await update(this.#store, KEY, changeCopy, (found) => this.#advanceTo(found));
     this.#advanceTo(after);
-    return { changed: after !== before, revision: this.#revision };
+    return { changed: after !== before, revision: this.revision };
   }
 
-  #advanceTo(stored: StoredDocument | undefined): void {
-    if (stored && stored.revision > this.#revision) this.#apply(stored);
+  /** Applies a document that is newer than the copy. Returns the newer of the two. */
+  #advanceTo(stored: StoredDocument | undefined): StoredDocument | undefined {
+    if (stored && stored.revision > this.revision) this.#apply(stored);
+    return this.#stored;
   }
 
   #apply(stored: StoredDocument | undefined): void {
-    this.#revision = stored?.revision ?? 0;
+    this.#stored = stored;
     const controls = stored ? readControls(stored.value) : new Map();
     if (!controls) {
       this.#logger.error({ key: KEY }, 'a cluster document is unreadable; the previous one stays in effect');

@@ -57,9 +57,9 @@ test('a stale read does not end a pause', async () => {
   expect(pausedIn(stale)).toEqual(['a']);
 });
 
-test('a change after a stale read applies to the latest document', async () => {
+test.each([1, Infinity])('a change after %d stale reads applies to the latest document', async (count) => {
   const store = new LocalStore();
-  let staleReads = 1;
+  let staleReads = count;
   const controls = open(store, {
     get: (key, done) => (staleReads-- > 0 ? done(undefined, undefined) : store.get(key, done)),
   });
