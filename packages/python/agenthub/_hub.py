@@ -111,6 +111,7 @@ class Hub(ABC):
                 detached=self._workers.forget,
                 closing=self._stop_workers,
                 ended=self._sender.end,
+                failed=self.close,
             )
         )
         # Otherwise a program that publishes and exits would lose its unacknowledged tasks.

@@ -60,6 +60,8 @@ class Hooks:
     detached: Callable[[int], None]
     closing: Callable[[], None]
     ended: Callable[[Exception], None]
+    failed: Callable[[], None]
+    """Must close the session. Unlike the other hooks, it is called without the lock, and may block."""
 
 
 class Session:
@@ -135,7 +137,7 @@ class Session:
                 return
             self.link.error = error
         log.error("%s", error)
-        self.close()
+        self._hooks.failed()
 
     def _is_idle(self) -> bool:
         return self.link.terminated.is_set() or not (self.held or self._outbox or self._unfinished)

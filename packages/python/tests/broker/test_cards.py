@@ -109,10 +109,18 @@ def test_an_invalid_card_fails_the_call_and_keeps_the_previous_handler(hub, mail
     assert hub.request(mailbox, "kept").result(TIMEOUT_S).text() == "kept"
 
 
-def test_an_invalid_card_on_an_event_loop_ends_the_session(address, mailbox):
+def test_an_invalid_card_on_an_event_loop_closes_the_hub(address, mailbox):
+    closed = threading.Event()
+
+    class ObservedHub(Hub):
+        def close(self, grace_s=None):
+            closed.set()
+            super().close(grace_s)
+
     async def main():
-        async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
+        async with ObservedHub(address) as hub, asyncio.timeout(TIMEOUT_S):
             hub.work(mailbox, echo, tags=[""])
+            assert await asyncio.to_thread(closed.wait, TIMEOUT_S)
             await hub.wait_closed()
 
     with pytest.raises(HubError, match=f"the card of {mailbox} was refused"):
