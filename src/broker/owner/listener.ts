@@ -183,7 +183,7 @@ export class TaskListener implements StateListener {
     this.tasks.migrator.consider(slot);
   }
 
-  /** Every part that keeps something by slot must forget it here. */
+  /** The task leaves the shard, which wakes its readers. Every part that keeps something by slot must forget it here. */
   removing(slot: number): void {
     // A replaced schedule ends without a transition, which would have cleared these.
     this.queues.timers.clear(slot);

@@ -41,7 +41,10 @@ export interface EndedTasksOptions {
   readonly level: () => number;
 }
 
-/** Passes each task that ends to the history, and its result to the readers of its events. */
+/**
+ * Passes each task that ends to the history. Waiting readers get the result from the task record or, if the task is not
+ * retained, from here.
+ */
 export class EndedTasks {
   private readonly options: EndedTasksOptions;
   private readonly fields = new ResultFieldsScan();
