@@ -34,6 +34,14 @@ test('auth token creates a random token, and a matching line for the tokens file
   expect((JSON.parse(other) as { token: string }).token).not.toBe(token);
 });
 
+test('auth token creates the token in the namespace of --namespace, and refuses an invalid name', async () => {
+  const { stdout } = await agenthub('token', 'planner', '--namespace', 'acme', '-o', 'json');
+  const { token, line } = JSON.parse(stdout) as { token: string; line: string };
+  expect(principalOfToken(readTokens(line, 'agent', 'the file'), token)).toMatchObject({ namespace: 'acme' });
+  const { code, stderr } = await agenthub('token', 'planner', '--namespace', 'two words');
+  expect([code, stderr]).toEqual([2, expect.stringContaining('--namespace')]);
+});
+
 test.each(['#admins', '//team', 'team#', ';team'])(
   'auth token refuses the group %s, which would be read as a comment',
   async (group) => {
