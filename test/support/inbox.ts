@@ -45,7 +45,13 @@ export class Inbox<T> {
   }
 }
 
-/** Waits until the condition holds, without a time limit other than that of the test. */
+/**
+ * Waits until the condition holds, without a time limit other than that of the test. The pause between two checks is four
+ * times as long as a check, from 2 to 100 ms, so that a condition that calls a broker does not keep a core busy.
+ */
 export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await new Promise((resolve) => setTimeout(resolve, 2));
+  for (let began = performance.now(); !(await condition()); began = performance.now()) {
+    const pauseMs = Math.min(100, Math.max(2, 4 * (performance.now() - began)));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+  }
 }
