@@ -55,8 +55,15 @@ const FLAG_ALIASES: Readonly<Record<string, readonly string[]>> = {
   'data.sync': ['sync'],
 };
 
+let described: readonly ConfigSection[] | undefined;
+
 /** All configuration keys by section, derived from the schema. */
 export function describeConfig(): readonly ConfigSection[] {
+  // A command asks several times, and building the schema is slow.
+  return (described ??= describeSections());
+}
+
+function describeSections(): readonly ConfigSection[] {
   const top: ConfigKey[] = [];
   const sections: ConfigSection[] = [];
   for (const [name, part] of Object.entries(configSchema(0).shape)) {

@@ -26,6 +26,11 @@ import { EventBus } from '../wire/gen/eventbus/eventbus_pb.ts';
 import { Health } from '../wire/gen/health/v1/health_pb.ts';
 import { agentOptions } from './a2a.ts';
 
+const DESCRIBED = [Broker, EventBus, Admin, Registry, Payloads, AgentHub];
+
+/** Shared by all servers of a process, because they have no state, and indexing the descriptors takes most of a start. */
+let reflectionServices: Service[] | undefined;
+
 /** The dependencies of the gRPC port. */
 export interface GrpcPortParts {
   readonly api: Api;
@@ -54,7 +59,6 @@ export function createGrpc(
 
 function servicesOf(api: Api, config: Config): Service[] {
   const { a2a, grpc, limits, service } = config;
-  const described = [Broker, EventBus, Admin, Registry, Payloads, AgentHub];
   return [
     brokerService(api),
     adminService(api),
@@ -68,7 +72,7 @@ function servicesOf(api: Api, config: Config): Service[] {
       taskBytes: limits.taskBytes,
       budget: new BufferBudget(grpc.maxBufferBytes, { key: 'grpc.maxBufferBytes' }),
     }),
-    ...grpcHealth(api, [...described.map(({ typeName }) => typeName), A2A_SERVICE]),
-    ...reflection([...described, Health]),
+    ...grpcHealth(api, [...DESCRIBED.map(({ typeName }) => typeName), A2A_SERVICE]),
+    ...(reflectionServices ??= reflection([...DESCRIBED, Health])),
   ];
 }

@@ -20,6 +20,7 @@ export type Settings = Readonly<
 >;
 
 const MEMORY = 8 * 2 ** 30;
+const SCHEMA = configSchema(MEMORY);
 
 /** Starts brokers that are removed after each test. */
 export function brokers(): { start(settings?: Settings, logger?: Logger): Promise<TestBroker> } {
@@ -92,7 +93,7 @@ export class TestBroker {
   async start(): Promise<void> {
     const { dir, settings } = this;
     const section = (name: string): object => (typeof settings[name] === 'object' ? settings[name] : {});
-    const config = configSchema(MEMORY).parse({
+    const config = SCHEMA.parse({
       shards: 4,
       ...settings,
       grpc: { port: 0, ...section('grpc') },
