@@ -3,7 +3,7 @@ import { capabilityOf } from '../core/mailbox-name.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
-import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { outcomeName } from '../wire/native/tasks/task-state.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/native/tasks/task.ts';
 import {
   BUSY_POLICIES,
@@ -333,14 +333,6 @@ export class ReceivedTask extends Body {
 /** How a task ended. `delivered`: to a listener or an event bus stream, which return no result. */
 export type TaskOutcome = 'succeeded' | 'failed' | 'cancelled' | 'expired' | 'delivered' | 'unknown';
 
-const OUTCOMES: Record<number, TaskOutcome> = {
-  [Outcome.SUCCEEDED]: 'succeeded',
-  [Outcome.FAILED]: 'failed',
-  [Outcome.CANCELLED]: 'cancelled',
-  [Outcome.EXPIRED]: 'expired',
-  [Outcome.DELIVERED]: 'delivered',
-};
-
 /** The result of a task. */
 export class TaskResult extends Body {
   readonly taskId: string;
@@ -367,7 +359,7 @@ export class TaskResult extends Body {
     this.mailbox = result.to;
     this.type = result.type;
     this.requester = result.requester;
-    this.outcome = OUTCOMES[result.outcome] ?? 'unknown';
+    this.outcome = outcomeName(result.outcome) ?? 'unknown';
     this.executor = result.executor;
     this.error = result.error;
     this.attempts = result.attempts;

@@ -1,7 +1,7 @@
 import type { TaskCause } from '../../client/index.ts';
-import { CAUSES } from '../../client/queries/task-query.ts';
 import type { TaskWait, WaitStep } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName } from '../../wire/native/tasks/task-state.ts';
 import { taskCommand } from './answer-command.ts';
 
 /** What the last task of a chain does. */
@@ -41,12 +41,12 @@ export function explainChain(id: string, { mailbox, cause, chain, cycle }: TaskW
   }
   const last = chain.at(-1)!;
   const why = taskCommand('why', { mailbox: last.mailbox, id: last.taskId });
-  return `${sentence}, which ${PREDICATES[CAUSES[last.cause] ?? 'unknown']}. For details: ${why}`;
+  return `${sentence}, which ${PREDICATES[causeName(last.cause)]}. For details: ${why}`;
 }
 
 /** The chain of a wait as JSON. */
 export function chainView({ chain, cycle }: TaskWait): object {
   if (chain.length === 0) return {};
-  const steps = chain.map(({ mailbox, taskId, cause }) => ({ mailbox, id: taskId, cause: CAUSES[cause] }));
+  const steps = chain.map(({ mailbox, taskId, cause }) => ({ mailbox, id: taskId, cause: causeName(cause) }));
   return { chain: steps, cycle };
 }

@@ -11,7 +11,8 @@ import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord as WireRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
+import type { CAUSES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
+import { causeName, isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
 import { Content } from '../values/content.ts';
 import type { Downloader, Priority, Repetition } from '../messages.ts';
@@ -22,19 +23,7 @@ import { ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
  * State of a task. `suspended`: it waits for the answer to a question. `dead`: it is a dead letter. `finished`: it has
  * ended, but the broker no longer knows the outcome.
  */
-export type TaskState =
-  | 'queued'
-  | 'delayed'
-  | 'running'
-  | 'suspended'
-  | 'succeeded'
-  | 'failed'
-  | 'cancelled'
-  | 'expired'
-  | 'dead'
-  | 'delivered'
-  | 'finished'
-  | 'unknown';
+export type TaskState = keyof typeof STATES_BY_NAME | 'unknown';
 
 const NAMES = new Map<WireState, TaskState>(
   Object.entries(STATES_BY_NAME).map(([name, state]) => [state, name as TaskState]),
@@ -56,45 +45,7 @@ export function hasEnded(state: TaskState): boolean {
  * (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; or the broker (`log`, `owner`). A running task waits
  * for the `work` or its `subtasks`, and then for its `ending` to be stored. A suspended task waits for `input`.
  */
-export type TaskCause =
-  | 'turn'
-  | 'delay'
-  | 'backoff'
-  | 'no-worker'
-  | 'type'
-  | 'credit'
-  | 'work'
-  | 'log'
-  | 'owner'
-  | 'ending'
-  | 'throttle'
-  | 'paused'
-  | 'suspect'
-  | 'input'
-  | 'serial-key'
-  | 'subtasks'
-  | 'unknown';
-
-/** The names of causes. */
-export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
-  [WaitCause.UNSPECIFIED]: 'unknown',
-  [WaitCause.TURN]: 'turn',
-  [WaitCause.DELAY]: 'delay',
-  [WaitCause.BACKOFF]: 'backoff',
-  [WaitCause.NO_WORKER]: 'no-worker',
-  [WaitCause.TYPE]: 'type',
-  [WaitCause.CREDIT]: 'credit',
-  [WaitCause.WORK]: 'work',
-  [WaitCause.LOG]: 'log',
-  [WaitCause.OWNER]: 'owner',
-  [WaitCause.ENDING]: 'ending',
-  [WaitCause.THROTTLE]: 'throttle',
-  [WaitCause.PAUSED]: 'paused',
-  [WaitCause.SUSPECT]: 'suspect',
-  [WaitCause.INPUT]: 'input',
-  [WaitCause.SERIAL_KEY]: 'serial-key',
-  [WaitCause.SUBTASKS]: 'subtasks',
-};
+export type TaskCause = keyof typeof CAUSES_BY_NAME;
 
 /** Why a task has not ended. */
 export interface TaskWait {
@@ -210,7 +161,7 @@ export class TaskInfo {
     this.sessionId = view.sessionId;
     this.executor = view.executor;
     this.heldSinceMs = Number(view.heldSinceMs) || undefined;
-    this.waitsFor = view.waitsFor === WaitCause.UNSPECIFIED ? undefined : CAUSES[view.waitsFor];
+    this.waitsFor = view.waitsFor === WaitCause.UNSPECIFIED ? undefined : causeName(view.waitsFor);
     this.serialKey = view.serialKey || undefined;
     this.fairnessKey = view.fairnessKey || undefined;
     this.repeat = view.repeat && { cron: view.repeat.cron, timeZone: view.repeat.timeZone || 'UTC' };
@@ -234,12 +185,12 @@ export class TaskInfo {
 }
 
 function waitOf({ cause, chain, cycle }: WireWait): TaskWait {
-  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: causeOf(step.cause) }));
-  return { cause: causeOf(cause), chain: steps, cycle };
-}
-
-function causeOf(cause: WaitCause): TaskCause {
-  return CAUSES[cause] ?? 'unknown';
+  const steps = chain.map((step) => ({
+    mailbox: step.mailbox,
+    id: step.taskId,
+    cause: causeName(step.cause),
+  }));
+  return { cause: causeName(cause), chain: steps, cycle };
 }
 
 /** An ended task, as the history stores it. */

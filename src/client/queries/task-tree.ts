@@ -1,7 +1,8 @@
 import type { GetTaskTreeResponse, TreeTask as WireTask } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName } from '../../wire/native/tasks/task-state.ts';
 import type { TaskCause, TaskState } from './task-query.ts';
-import { CAUSES, stateOf } from './task-query.ts';
+import { stateOf } from './task-query.ts';
 
 /** A task and its descendants. */
 export interface TaskTree {
@@ -46,7 +47,7 @@ function treeTaskOf(task: WireTask): TreeTask {
     id: task.id,
     type: task.type,
     state: stateOf(task.state),
-    waitsFor: task.waitsFor === WaitCause.UNSPECIFIED ? undefined : CAUSES[task.waitsFor],
+    waitsFor: task.waitsFor === WaitCause.UNSPECIFIED ? undefined : causeName(task.waitsFor),
     detached: task.detached,
     acceptedAtMs: Number(task.acceptedAtMs) || undefined,
     startedAtMs: Number(task.startedAtMs) || undefined,

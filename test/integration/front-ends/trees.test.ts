@@ -4,8 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { CAUSES, stateOf } from '../../../src/client/queries/task-query.ts';
+import { stateOf } from '../../../src/client/queries/task-query.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName } from '../../../src/wire/native/tasks/task-state.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
@@ -83,7 +84,7 @@ async function tree(mailbox: string, taskId: string, token = OWNER): Promise<str
 
 async function chain(mailbox: string, taskId: string, token = OWNER): Promise<string[]> {
   const { wait } = await broker.call(Broker.method.getTask, { mailbox, taskId, explain: true }, as(token));
-  const steps = wait!.chain.map((step) => `${step.mailbox} ${step.taskId} ${CAUSES[step.cause]}`);
+  const steps = wait!.chain.map((step) => `${step.mailbox} ${step.taskId} ${causeName(step.cause)}`);
   return wait!.cycle ? [...steps, 'cycle'] : steps;
 }
 

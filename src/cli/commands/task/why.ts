@@ -1,9 +1,9 @@
 import type { TaskInfo } from '../../../client/queries/task-query.ts';
-import { CAUSES } from '../../../client/queries/task-query.ts';
 import { suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import type { TaskWait } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName } from '../../../wire/native/tasks/task-state.ts';
 import { answerCommand, commandWith, taskCommand } from '../../output/answer-command.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
@@ -45,7 +45,7 @@ export function addTaskWhy(task: Command, cli: Cli): void {
 function waitView(wait: TaskWait): object {
   const { broker, ahead, workers, willing, credit, untilMs, heldSinceMs, holderGone, error } = wait;
   return {
-    cause: CAUSES[wait.cause],
+    cause: causeName(wait.cause),
     broker,
     ...(heldSinceMs > 0n
       ? { heldSince: time(Number(heldSinceMs)), holderGone }

@@ -5,10 +5,11 @@ import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/br
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import {
+  causeName,
   END_NAMES,
   isUnfinished,
+  outcomeName,
   STATES_BY_NAME,
   UNFINISHED_NAMES,
 } from '../../../wire/native/tasks/task-state.ts';
@@ -18,7 +19,7 @@ import { contentDocument, contentSchema, payloadDocument } from './content.ts';
 import { priorityName, prioritySchema } from './priority.ts';
 import { failuresDocument, failuresSchema } from './failures.ts';
 import { timeOf, timeSchema } from './time.ts';
-import { causeOf, waitDocument, waitSchema } from './wait.ts';
+import { waitDocument, waitSchema } from './wait.ts';
 
 /** How a task has ended. */
 export const endSchema = z.object({
@@ -131,7 +132,7 @@ export function unfinishedDocument({ view, payloadBytes }: UnfinishedTask): Task
   return {
     ...viewDocument(view),
     payload: view.task && payloadDocument(view.task, payloadBytes, view.mailbox),
-    wait: { cause: causeOf(view.waitsFor) },
+    wait: { cause: causeName(view.waitsFor) },
   };
 }
 
@@ -177,7 +178,7 @@ export function endDocument(result: Result, fullBytes = 0): z.infer<typeof endSc
     result.contentType !== '' ||
     fullBytes > 0;
   return {
-    state: OUTCOMES[result.outcome] ?? 'finished',
+    state: outcomeName(result.outcome) ?? 'finished',
     result: hasPayload ? payloadDocument(result, fullBytes) : undefined,
     error: result.error || undefined,
     executor: result.executor || undefined,
@@ -185,14 +186,6 @@ export function endDocument(result: Result, fullBytes = 0): z.infer<typeof endSc
     finishedAt: timeOf(result.finishedAtMs),
   };
 }
-
-const OUTCOMES: Readonly<Record<number, (typeof END_NAMES)[number]>> = {
-  [Outcome.SUCCEEDED]: 'succeeded',
-  [Outcome.FAILED]: 'failed',
-  [Outcome.CANCELLED]: 'cancelled',
-  [Outcome.EXPIRED]: 'expired',
-  [Outcome.DELIVERED]: 'delivered',
-};
 
 const STATE_NAMES = new Map<TaskState, TaskDocument['state']>(
   [...UNFINISHED_NAMES, ...END_NAMES].map((name) => [STATES_BY_NAME[name], name]),

@@ -1,9 +1,10 @@
 import { z } from '@hono/zod-openapi';
 import type { GetTaskTreeResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName } from '../../../wire/native/tasks/task-state.ts';
 import { stateName, taskSchema } from './task.ts';
 import { timeOf, timeSchema } from './time.ts';
-import { causeOf, causeSchema } from './wait.ts';
+import { causeSchema } from './wait.ts';
 
 const treeTaskSchema = z.object({
   depth: z.int().describe('0 for the requested task, 1 for its children, and so on.'),
@@ -43,7 +44,7 @@ export function treeDocument({ tasks, budget }: GetTaskTreeResponse): z.infer<ty
       mailbox: task.mailbox,
       type: task.type || undefined,
       state: stateName(task.state),
-      waitsFor: task.waitsFor === WaitCause.UNSPECIFIED ? undefined : causeOf(task.waitsFor),
+      waitsFor: task.waitsFor === WaitCause.UNSPECIFIED ? undefined : causeName(task.waitsFor),
       detached: task.detached || undefined,
       acceptedAt: timeOf(task.acceptedAtMs),
       startedAt: timeOf(task.startedAtMs),

@@ -1,28 +1,9 @@
 import { z } from '@hono/zod-openapi';
 import type { TaskWait } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { causeName, CAUSES_BY_NAME } from '../../../wire/native/tasks/task-state.ts';
 import { keyOf } from '../parameters.ts';
 import { timeOf, timeSchema } from './time.ts';
-
-const CAUSES = {
-  unknown: WaitCause.UNSPECIFIED,
-  turn: WaitCause.TURN,
-  delay: WaitCause.DELAY,
-  backoff: WaitCause.BACKOFF,
-  'no-worker': WaitCause.NO_WORKER,
-  type: WaitCause.TYPE,
-  credit: WaitCause.CREDIT,
-  work: WaitCause.WORK,
-  log: WaitCause.LOG,
-  owner: WaitCause.OWNER,
-  ending: WaitCause.ENDING,
-  throttle: WaitCause.THROTTLE,
-  suspect: WaitCause.SUSPECT,
-  input: WaitCause.INPUT,
-  'serial-key': WaitCause.SERIAL_KEY,
-  paused: WaitCause.PAUSED,
-  subtasks: WaitCause.SUBTASKS,
-};
 
 /** The causes for which the broker does not count workers. */
 const OUTSIDE_QUEUE: ReadonlySet<WaitCause> = new Set([
@@ -33,7 +14,7 @@ const OUTSIDE_QUEUE: ReadonlySet<WaitCause> = new Set([
 ]);
 
 /** Why a task has not ended. */
-export const causeSchema = keyOf(CAUSES).openapi('WaitCause');
+export const causeSchema = keyOf(CAUSES_BY_NAME).openapi('WaitCause');
 
 /** What an unfinished task waits for. */
 export const waitSchema = z.object({
@@ -66,9 +47,13 @@ export const waitSchema = z.object({
 /** The document for the wait of a task. */
 export function waitDocument(wait: TaskWait): z.infer<typeof waitSchema> {
   const { cause, untilMs, blockedBy, ahead, workers, willing, holderGone, error, chain, cycle } = wait;
-  const steps = chain.map((step) => ({ mailbox: step.mailbox, id: step.taskId, cause: causeOf(step.cause) }));
+  const steps = chain.map((step) => ({
+    mailbox: step.mailbox,
+    id: step.taskId,
+    cause: causeName(step.cause),
+  }));
   return {
-    cause: causeOf(cause),
+    cause: causeName(cause),
     until: timeOf(untilMs),
     blockedBy: blockedBy || undefined,
     ahead: ahead || undefined,
@@ -78,9 +63,4 @@ export function waitDocument(wait: TaskWait): z.infer<typeof waitSchema> {
     chain: steps.length > 0 ? steps : undefined,
     cycle: cycle || undefined,
   };
-}
-
-/** The name of a cause. */
-export function causeOf(cause: WaitCause): z.infer<typeof causeSchema> {
-  return causeSchema.options.find((name) => CAUSES[name] === cause) ?? 'unknown';
 }

@@ -1,4 +1,4 @@
-import { TaskState } from '../../gen/agenthub/v1/broker_pb.ts';
+import { TaskState, WaitCause } from '../../gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../gen/agenthub/v1/task_pb.ts';
 
 /** The task states by the names that the SDK, the CLI and the HTTP API use. */
@@ -28,12 +28,12 @@ export const UNFINISHED_STATES: readonly TaskState[] = UNFINISHED_NAMES.map((nam
 /** The states in which a task ends, and which the history stores. */
 export const END_STATES: readonly TaskState[] = END_NAMES.map((name) => STATES_BY_NAME[name]);
 
-const STATES_BY_OUTCOME: Record<number, TaskState> = {
-  [Outcome.SUCCEEDED]: TaskState.SUCCEEDED,
-  [Outcome.FAILED]: TaskState.FAILED,
-  [Outcome.CANCELLED]: TaskState.CANCELLED,
-  [Outcome.EXPIRED]: TaskState.EXPIRED,
-  [Outcome.DELIVERED]: TaskState.DELIVERED,
+const NAMES_BY_OUTCOME: Record<number, (typeof END_NAMES)[number]> = {
+  [Outcome.SUCCEEDED]: 'succeeded',
+  [Outcome.FAILED]: 'failed',
+  [Outcome.CANCELLED]: 'cancelled',
+  [Outcome.EXPIRED]: 'expired',
+  [Outcome.DELIVERED]: 'delivered',
 };
 
 /** Whether the task is known and has not ended. */
@@ -43,5 +43,42 @@ export function isUnfinished(view: { readonly state: TaskState } | undefined): b
 
 /** The task state for the recorded outcome of a finished task. */
 export function endedState(outcome: number): TaskState {
-  return STATES_BY_OUTCOME[outcome] ?? TaskState.FINISHED;
+  return STATES_BY_NAME[NAMES_BY_OUTCOME[outcome] ?? 'finished'];
+}
+
+/** The name of an outcome; undefined if it is unspecified, or only a later release knows it. */
+export function outcomeName(outcome: Outcome): (typeof END_NAMES)[number] | undefined {
+  return NAMES_BY_OUTCOME[outcome];
+}
+
+/** The causes of a wait by the names that the SDK, the CLI and the HTTP API use. */
+export const CAUSES_BY_NAME = {
+  unknown: WaitCause.UNSPECIFIED,
+  turn: WaitCause.TURN,
+  delay: WaitCause.DELAY,
+  backoff: WaitCause.BACKOFF,
+  'no-worker': WaitCause.NO_WORKER,
+  type: WaitCause.TYPE,
+  credit: WaitCause.CREDIT,
+  work: WaitCause.WORK,
+  log: WaitCause.LOG,
+  owner: WaitCause.OWNER,
+  ending: WaitCause.ENDING,
+  throttle: WaitCause.THROTTLE,
+  suspect: WaitCause.SUSPECT,
+  input: WaitCause.INPUT,
+  'serial-key': WaitCause.SERIAL_KEY,
+  paused: WaitCause.PAUSED,
+  subtasks: WaitCause.SUBTASKS,
+} as const;
+
+type CauseName = keyof typeof CAUSES_BY_NAME;
+
+const CAUSE_NAMES = new Map<WaitCause, CauseName>(
+  Object.entries(CAUSES_BY_NAME).map(([name, cause]) => [cause, name as CauseName]),
+);
+
+/** The name of a cause; `unknown` if only a later release knows it. */
+export function causeName(cause: WaitCause): CauseName {
+  return CAUSE_NAMES.get(cause) ?? 'unknown';
 }
