@@ -3,8 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Context } from '@opentelemetry/api';
 import { noBrokerMessage } from '../core/placement/pools.ts';
 import { parseMailbox } from '../core/mailbox-name.ts';
-import type { Clock, Random } from '../std/clock.ts';
-import { HubError } from '../std/errors.ts';
+import { HubError, unless } from '../std/errors.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
@@ -40,7 +39,6 @@ import { guarded, ignorableIf } from './async/guarded.ts';
 import { Inbox } from './publishing/inbox.ts';
 import { Listener } from './workers/listener.ts';
 import type { Transport, UnaryMethod } from './connection/link.ts';
-import type { Logger } from './logger.ts';
 import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
 import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
@@ -97,9 +95,6 @@ const CAPABILITY = new Set(['capability']);
 export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTakenOver'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   /** Timeout of unary calls, in milliseconds. */
   readonly callMs: number;
   /** Default: no tracing. */
@@ -360,22 +355,17 @@ export class Hub implements AsyncDisposable {
   }): Promise<TaskInfo | undefined> {
     checkIsTaskRef(task);
     const { includeTask = false, includeResult = false, includeHistory = false } = task;
-    const id = name(task.id, 'id');
-    try {
-      const request = {
-        taskId: id,
-        mailbox: name(task.mailbox ?? '', 'mailbox'),
-        includeTask,
-        includeResult,
-        includeHistory,
-        explain: task.explain === true,
-      };
-      const { task: view, result, record, wait } = await this.call(Broker.method.getTask, request);
-      return view && new TaskInfo(view, result, record, wait, this.session.transfers);
-    } catch (error) {
-      if (error instanceof HubError && error.code === 'not_found') return undefined;
-      throw error;
-    }
+    const request = {
+      taskId: name(task.id, 'id'),
+      mailbox: name(task.mailbox ?? '', 'mailbox'),
+      includeTask,
+      includeResult,
+      includeHistory,
+      explain: task.explain === true,
+    };
+    const found = await unless(['not_found'], this.call(Broker.method.getTask, request));
+    if (found?.task === undefined) return undefined;
+    return new TaskInfo(found.task, found.result, found.record, found.wait, this.session.transfers);
   }
 
   /**
@@ -389,12 +379,7 @@ export class Hub implements AsyncDisposable {
     checkStreamsLevel(this.featureLevel, 'sub-tasks');
     checkIsTaskRef(task);
     const request = { taskId: name(task.id, 'id'), mailbox: name(task.mailbox ?? '', 'mailbox') };
-    try {
-      return taskTreeOf(await this.call(Broker.method.getTaskTree, request));
-    } catch (error) {
-      if (error instanceof HubError && error.code === 'not_found') return undefined;
-      throw error;
-    }
+    return unless(['not_found'], this.call(Broker.method.getTaskTree, request).then(taskTreeOf));
   }
 
   /**

@@ -77,6 +77,16 @@ export function retryable(error: unknown): boolean {
   return error instanceof HubError && ERRORS[error.code].retry;
 }
 
+/** Resolves with `undefined` instead of rejecting with one of these errors. */
+export async function unless<T>(codes: readonly ErrorCode[], call: Promise<T>): Promise<T | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    if (error instanceof HubError && codes.includes(error.code)) return undefined;
+    throw error;
+  }
+}
+
 /** The human-readable message of `error`. Any value can be thrown, so it need not be an `Error` or have a message. */
 export function messageOf(error: unknown): string {
   try {

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { PermanentError } from '../../client/failures.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { HubError, unless } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
@@ -52,15 +52,10 @@ export class TargetReader {
     throw new HubError('unavailable', 'the history does not have the task yet');
   }
 
-  async #get(): Promise<GetTaskResponse | undefined> {
+  #get(): Promise<GetTaskResponse | undefined> {
     const { mailbox, taskId } = this.#subscription.target;
     const request = { mailbox, taskId, includeTask: true, includeResult: true, includeHistory: true };
-    try {
-      return await this.#client.getTask(create(GetTaskRequestSchema, request));
-    } catch (error) {
-      if (toHubError(error).code === 'not_found') return undefined;
-      throw error;
-    }
+    return unless(['not_found'], this.#client.getTask(create(GetTaskRequestSchema, request)));
   }
 }
 

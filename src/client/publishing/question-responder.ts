@@ -1,5 +1,5 @@
 import { sleep } from '../../std/clock.ts';
-import { toHubError } from '../../std/errors.ts';
+import { toHubError, unless } from '../../std/errors.ts';
 import { sendInput } from './answer.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { EventReader } from '../events/event-reader.ts';
@@ -53,10 +53,7 @@ export class QuestionResponder {
 
   /** A task without events may have ended before the call. The request itself notices a task that is lost. */
   private next(reader: EventReader): ReturnType<EventReader['next']> {
-    return reader.next().catch((error: unknown) => {
-      if (toHubError(error).code !== 'not_found') throw error;
-      return undefined;
-    });
+    return unless(['not_found'], reader.next());
   }
 
   private async answer(question: QuestionEvent): Promise<void> {

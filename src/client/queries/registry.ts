@@ -1,7 +1,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { noBrokerMessage } from '../../core/placement/pools.ts';
-import { toHubError } from '../../std/errors.ts';
+import { toHubError, unless } from '../../std/errors.ts';
 import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { Registry } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { AgentCard } from './card.ts';
@@ -53,13 +53,8 @@ export class RegistryClient {
   }
 
   async get(mailbox: string): Promise<AgentCard | undefined> {
-    try {
-      const { view } = await this.call(Registry.method.getCard, { mailbox });
-      return view && agentCardOf(view);
-    } catch (error) {
-      if (toHubError(error).code === 'not_found') return undefined;
-      throw error;
-    }
+    const found = await unless(['not_found'], this.call(Registry.method.getCard, { mailbox }));
+    return found?.view && agentCardOf(found.view);
   }
 
   async delete(mailbox: string): Promise<boolean> {

@@ -5,7 +5,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import { capabilityOf } from '../../../core/mailbox-name.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
-import { HubError, toHubError } from '../../../std/errors.ts';
+import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
@@ -104,10 +104,7 @@ export class MessageSender {
   /** A requester may answer its task even if it has lost the permission to see the card. */
   #visibleCard(): Promise<Card | undefined> {
     const { client, mailbox } = this.#options;
-    return client.registry.describe(mailbox).catch((error: unknown) => {
-      if (toHubError(error).code === 'permission') return undefined;
-      throw error;
-    });
+    return unless(['permission'], client.registry.describe(mailbox));
   }
 }
 

@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { BROADCAST } from '../../../core/mailbox-name.ts';
 import { sleep } from '../../../std/clock.ts';
+import { unless } from '../../../std/errors.ts';
 import { SendInputRequestSchema, TaskState as NativeState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task as NativeTask } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Message } from '../../../wire/gen/compat/a2a_pb.ts';
@@ -8,7 +9,7 @@ import type { CallContext } from '../context.ts';
 import { MAX_RUNS, runId } from '../names.ts';
 import { contentOf } from '../mapping/parts.ts';
 import { inputIdOf } from '../mapping/stored-message.ts';
-import { readRun, unless, viewRun, viewRuns } from '../tasks/task-reader.ts';
+import { readRun, viewRun, viewRuns } from '../tasks/task-reader.ts';
 import { isInterrupted } from '../mapping/updates.ts';
 
 /** How often, and for how long, a message waits for a task that has asked for input but is not suspended yet. */

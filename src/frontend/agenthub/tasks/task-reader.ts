@@ -2,8 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
-import type { ErrorCode } from '../../../std/errors.ts';
-import { HubError, toHubError } from '../../../std/errors.ts';
+import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   GetTaskRequestSchema,
@@ -116,16 +115,6 @@ export async function viewRun(
 /** The mailbox that the publisher of a task has named. */
 function mailboxOf({ mailbox }: TaskView): string {
   return withoutPartition(sourceMailbox(mailbox));
-}
-
-/** Resolves with `undefined` instead of rejecting with one of these errors. */
-export async function unless<T>(codes: readonly ErrorCode[], call: Promise<T>): Promise<T | undefined> {
-  try {
-    return await call;
-  } catch (error) {
-    if (error instanceof HubError && codes.includes(error.code)) return undefined;
-    throw error;
-  }
 }
 
 async function lookUp(

@@ -20,7 +20,7 @@ import { cancellationOf, fieldsOf, TaskProgress } from '../../../client/messages
 import { streamEventOf } from '../../../client/events/stream-event.ts';
 import { listAllTasks, TaskInfo } from '../../../client/queries/task-query.ts';
 import type { TaskName } from '../../../core/task-name.ts';
-import { HubError, toHubError } from '../../../std/errors.ts';
+import { HubError, unless } from '../../../std/errors.ts';
 import type { Exchange } from '../../../transport/http/api/exchange.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -82,14 +82,9 @@ export class ApiBroker implements BrokerClient {
 
   async getTask(task: Parameters<BrokerClient['getTask']>[0]): Promise<TaskInfo | undefined> {
     const { id: taskId, mailbox = '', includeResult = false, includeHistory = false } = task;
-    try {
-      const request = create(GetTaskRequestSchema, { taskId, mailbox, includeResult, includeHistory });
-      const { task: view, result, record } = await this.#client.getTask(request);
-      return view && new TaskInfo(view, result, record, undefined, this.#downloader);
-    } catch (error) {
-      if (toHubError(error).code === 'not_found') return undefined;
-      throw error;
-    }
+    const request = create(GetTaskRequestSchema, { taskId, mailbox, includeResult, includeHistory });
+    const { task: view, result, record } = (await unless(['not_found'], this.#client.getTask(request))) ?? {};
+    return view && new TaskInfo(view, result, record, undefined, this.#downloader);
   }
 
   listTasks(query: TaskQuery): AsyncIterable<TaskInfo> {
