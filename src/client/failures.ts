@@ -88,3 +88,8 @@ export function isTemporary(refusal: HubError): boolean {
 function verb(outcome: TaskOutcome): string {
   return outcome === 'cancelled' ? 'been cancelled' : outcome;
 }
+
+/** Whether another call may succeed. gRPC reports a stream that a proxy has reset as `cancelled` or `internal`. */
+export function isTransient(error: HubError): boolean {
+  return isTemporary(error) || error.code === 'cancelled' || error.code === 'internal';
+}

@@ -1,4 +1,5 @@
 import type { DescMessage, DescMethod, MessageShape } from '@bufbuild/protobuf';
+import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { UploadPayloadRequest, UploadPayloadResponse } from '../../wire/gen/agenthub/v1/payload_pb.ts';
 
@@ -63,6 +64,20 @@ export interface EventCall {
   cancel(): void;
   /** Stops a call whose connection is silent. A pending `next` rejects, and later calls use another connection. */
   timeOut(): void;
+}
+
+/** Like `call.next`, but rejects with `unavailable` if the broker is silent for `silenceMs`. */
+export async function nextResponse(
+  call: EventCall,
+  clock: Clock,
+  silenceMs: number,
+): Promise<Uint8Array | undefined> {
+  const silence = clock.after(silenceMs, () => call.timeOut());
+  try {
+    return await call.next();
+  } finally {
+    silence.cancel();
+  }
 }
 
 /** Events of a {@link Link}. */

@@ -1,12 +1,15 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { isTemporary } from '../failures.ts';
+import { unlessAborted } from '../../std/timeout.ts';
+import { nextResponse } from '../connection/link.ts';
+import { isTransient } from '../failures.ts';
 import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { EventCall, Link } from '../connection/link.ts';
 import type { Logger } from '../logger.ts';
@@ -15,7 +18,7 @@ import type { StreamEvent } from './stream-event.ts';
 import { streamEventOf } from './stream-event.ts';
 
 /** A broker responds at least every 5 s. After this time without a response, the connection counts as lost. */
-const SILENCE_MS = 15_000;
+export const SILENCE_MS = 15_000;
 const RETRY = { initialMs: 100, maxMs: 2_000 };
 /** Failures in a row after which a warning is logged. Fewer are normal when a broker restarts. */
 const WARNING_FAILURES = 5;
@@ -49,7 +52,7 @@ export class EventReader {
   private failures = 0;
   private hasResponded = false;
   /** Ends the wait for a connection or a retry. */
-  private interrupt: (() => void) | undefined;
+  private readonly closed = new AbortController();
 
   constructor(task: TaskRef, after: number, deps: StreamDependencies) {
     this.task = task;
@@ -65,7 +68,7 @@ export class EventReader {
     while (!this.hasEnded) {
       let response: Uint8Array | undefined;
       try {
-        response = await this.receive();
+        response = await nextResponse(this.call ?? (await this.start()), this.deps.clock, SILENCE_MS);
       } catch (error) {
         this.call = undefined;
         if (!this.hasEnded) await this.recover(toHubError(error));
@@ -81,18 +84,13 @@ export class EventReader {
   close(): void {
     this.hasEnded = true;
     this.call?.cancel();
-    this.interrupt?.();
+    this.closed.abort();
   }
 
-  private async receive(): Promise<Uint8Array | undefined> {
-    const call = this.call ?? (await this.start());
-    return call && nextResponse(call, this.deps.clock);
-  }
-
-  private async start(): Promise<EventCall | undefined> {
+  private async start(): Promise<EventCall> {
     const { session } = this.deps;
-    this.link = await this.unlessClosed(session.currentLink(SILENCE_MS));
-    if (this.link === undefined || this.hasEnded) return undefined;
+    this.link = await unlessAborted(session.currentLink(SILENCE_MS), this.closed.signal);
+    this.closed.signal.throwIfAborted();
     checkStreamsLevel(session.featureLevel, 'task events');
     const { mailbox, id: taskId } = this.task;
     const request = create(ReadEventsRequestSchema, { mailbox, taskId, after: this.cursor });
@@ -124,7 +122,8 @@ export class EventReader {
     this.failures++;
     if (error.code === 'unauthenticated' && this.failures === 1 && this.link !== undefined)
       return session.renewCredentials(this.link, error);
-    if (!this.isTransient(error)) throw error;
+    // A new reader beyond the limit is refused. One that has lost its broker waits for room at another.
+    if (error.limit === 'limits.readers' ? !this.hasResponded : !isTransient(error)) throw error;
     if (this.failures === WARNING_FAILURES) {
       const { mailbox, id: task } = this.task;
       logger.warn(
@@ -132,36 +131,10 @@ export class EventReader {
         `can't read the events of a task now: ${error.message}`,
       );
     }
-    const due = Promise.withResolvers<void>();
-    const timer = clock.after(
+    await sleep(
+      clock,
       error.retryAfterMs ?? backoff(this.failures, RETRY, random.float()),
-      due.resolve,
+      this.closed.signal,
     );
-    await this.unlessClosed(due.promise);
-    timer.cancel();
-  }
-
-  private isTransient(error: HubError): boolean {
-    // A new reader beyond the limit is refused. One that has lost its broker waits for room at another.
-    if (error.limit === 'limits.readers') return this.hasResponded;
-    // gRPC reports a stream that a proxy has reset as `cancelled` or `internal`.
-    return isTemporary(error) || error.code === 'cancelled' || error.code === 'internal';
-  }
-
-  private unlessClosed<T>(promise: Promise<T>): Promise<T | undefined> {
-    return new Promise((resolve, reject) => {
-      this.interrupt = () => resolve(undefined);
-      promise.then(resolve, reject);
-    });
-  }
-}
-
-/** Like `call.next`, but rejects with `unavailable` if the broker is silent for too long. */
-export async function nextResponse(call: EventCall, clock: Clock): Promise<Uint8Array | undefined> {
-  const silence = clock.after(SILENCE_MS, () => call.timeOut());
-  try {
-    return await call.next();
-  } finally {
-    silence.cancel();
   }
 }

@@ -5,9 +5,10 @@ import { decode } from '../../wire/codec/decode.ts';
 import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { STREAMS_LEVEL } from '../connection/feature-level.ts';
 import type { EventCall } from '../connection/link.ts';
+import { nextResponse } from '../connection/link.ts';
 import { TaskProgress } from '../messages.ts';
 import type { StreamDependencies, TaskRef } from './event-reader.ts';
-import { nextResponse } from './event-reader.ts';
+import { SILENCE_MS } from './event-reader.ts';
 
 /** As many calls as share one connection. Further requests poll, so that thousands of them open no more connections. */
 const MAX_CALLS = 100;
@@ -49,7 +50,7 @@ export class ProgressReaders {
       const link = await session.currentLink(callMs);
       if (signal.aborted) return;
       call = link.readEvents(asBuffer(toBinary(ReadEventsRequestSchema, request)));
-      for (let response; (response = await nextResponse(call, clock));) {
+      for (let response; (response = await nextResponse(call, clock, SILENCE_MS));) {
         const { progress } = decode(ReadEventsResponseSchema, response);
         // The broker, or the owner of the task, is older than release 0.3.0.
         if (progress === undefined) return this.decline();

@@ -10,6 +10,7 @@ import {
 } from '../../wire/gen/agenthub/v1/payload_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EventCall } from '../connection/link.ts';
+import { nextResponse } from '../connection/link.ts';
 import type { TransferDependencies } from './transfer-retries.ts';
 import { TransferRetries } from './transfer-retries.ts';
 
@@ -64,7 +65,7 @@ export class Download extends Readable {
   private async nextChunk(): Promise<Uint8Array | undefined> {
     for (;;) {
       try {
-        const response = await this.receive();
+        const response = await nextResponse(this.call ?? (await this.start()), this.deps.clock, SILENCE_MS);
         this.retries.progressed();
         return response && decode(DownloadPayloadResponseSchema, response).chunk;
       } catch (error) {
@@ -72,12 +73,6 @@ export class Download extends Readable {
         await this.retries.recover(toHubError(error));
       }
     }
-  }
-
-  private async receive(): Promise<Buffer | undefined> {
-    const call = this.call ?? (await this.start());
-    const silence = this.deps.clock.after(SILENCE_MS, () => call.timeOut());
-    return call.next().finally(() => silence.cancel());
   }
 
   private async start(): Promise<EventCall> {

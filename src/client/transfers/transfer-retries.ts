@@ -1,7 +1,8 @@
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { isTemporary } from '../failures.ts';
+import { isTransient } from '../failures.ts';
 import type { Link, PayloadCalls } from '../connection/link.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 
@@ -57,13 +58,7 @@ export class TransferRetries {
     const waitMs = error.retryAfterMs ?? backoff(this.failures, RETRY, random.float());
     if (isUnlimited) this.progressed();
     else if (!isTransient(error) || clock.elapsed() + waitMs > this.deadline) throw error;
-    const due = Promise.withResolvers<void>();
-    const timer = clock.after(waitMs, due.resolve);
-    await unlessAborted(due.promise, this.signal).finally(() => timer.cancel());
+    await sleep(clock, waitMs, this.signal);
+    this.signal.throwIfAborted();
   }
-}
-
-/** Whether another call may succeed. gRPC reports a stream that a proxy has reset as `cancelled` or `internal`. */
-export function isTransient(error: HubError): boolean {
-  return isTemporary(error) || error.code === 'cancelled' || error.code === 'internal';
 }
