@@ -45,12 +45,12 @@ export function taskMessageOf(message: Uint8Array, start: number, end: number, a
       create(TaskMessageSchema, {
         taskId: task.id,
         taskType: task.type,
-        ...(parameters ? { parameters } : {}),
+        parameters,
         requesterAgentId: task.requester,
         responderAgentId: task.to === '*' ? '' : task.to,
         ...(task.deadlineMs > 0n ? { deadline: timestampFromMs(Number(task.deadlineMs)) } : {}),
         priority: Math.min(task.priority, Priority.CRITICAL) as Priority,
-        ...metadata('metadata', task.headers),
+        metadata: structOf(task.headers),
         createdAt: timestampFromMs(Math.floor(acceptedMs)),
       }),
     ),
@@ -68,11 +68,11 @@ export function taskResultOf(message: Uint8Array, start: number, end: number): B
       create(TaskResultSchema, {
         taskId: result.taskId,
         status: STATUS[result.outcome] ?? TaskStatus.UNSPECIFIED,
-        ...(value ? { result: value } : {}),
+        result: value,
         errorMessage: result.error,
         executorAgentId: result.executor,
         completedAt: timestampFromMs(Number(result.finishedAtMs)),
-        ...metadata('executionMetadata', result.headers),
+        executionMetadata: structOf(result.headers),
       }),
     ),
   );
@@ -91,7 +91,7 @@ export function taskProgressOf(update: ProgressInit): Buffer {
         status: TaskStatus.IN_PROGRESS,
         progressMessage: update.message ?? '',
         progressPercentage: update.percent ?? 0,
-        ...(progressData ? { progressData } : {}),
+        progressData,
         executorAgentId: update.executor ?? '',
         updatedAt: timestampFromMs(Number(update.updatedAtMs ?? 0n)),
       }),
@@ -167,11 +167,6 @@ function objectOf(value: JsonValue): JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value) ? value : { value };
 }
 
-function metadata<Name extends string>(
-  name: Name,
-  headers: Readonly<Record<string, string>>,
-): { readonly [key in Name]?: JsonObject } {
-  return Object.keys(headers).length === 0
-    ? {}
-    : ({ [name]: { ...headers } } as { readonly [key in Name]: JsonObject });
+function structOf(headers: Readonly<Record<string, string>>): JsonObject | undefined {
+  return Object.keys(headers).length === 0 ? undefined : { ...headers };
 }

@@ -8,6 +8,7 @@ import type { ServerCall } from '../../transport/grpc/call.ts';
 import type { Service } from '../../transport/grpc/server.ts';
 import type { Implementation } from '../../transport/grpc/service.ts';
 import { streaming, unary } from '../../transport/grpc/service.ts';
+import { responderOf } from '../../transport/grpc/streams.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import type { GetTaskRequest, GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -79,17 +80,11 @@ async function getTask(
 function readEvents(client: Client, call: ServerCall<Buffer, Buffer>): void {
   const request = decode(ReadEventsRequestSchema, call.request);
   const closed = new AbortController();
-  let wake = (): void => {};
-  call.on('close', () => {
-    closed.abort();
-    wake();
-  });
+  call.on('close', () => closed.abort());
+  const respond = responderOf(call);
   const send = async (): Promise<void> => {
-    for await (const { bytes } of client.events(request, closed.signal)) {
-      if (closed.signal.aborted) return;
-      // The next page is read when this one has reached the socket, so a slow client makes the broker buffer nothing.
-      await new Promise<void>((resolve) => call.write(bytes, (wake = resolve)));
-    }
+    // The next page is read when this one has reached the socket, so a slow client makes the broker buffer nothing.
+    for await (const { bytes } of client.events(request, closed.signal)) await respond(bytes);
     call.end();
   };
   send().catch((error: unknown) => call.fail(statusOf(error)));

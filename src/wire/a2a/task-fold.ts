@@ -99,6 +99,11 @@ export class TaskFold {
     return this.#updates.splice(0);
   }
 
+  /** The {@link snapshot} as an element of a stream. */
+  asResponse(historyLength?: number): StreamResponse {
+    return { payload: { $case: 'task', value: this.snapshot(historyLength) } };
+  }
+
   /** Applies what causes no event: that a worker has received the task, and its progress. Returns the updates. */
   observe({ state, attempts, heldSinceMs, progress }: TaskView): StreamResponse[] {
     if (this.isSettled) return [];

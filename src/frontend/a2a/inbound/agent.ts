@@ -57,7 +57,7 @@ export class MailboxAgent implements A2ARequestHandler {
 
   async *sendMessageStream(request: a2a.SendMessageRequest, context: ServerCallContext): Updates {
     const task = await this.#sender.send(request, context);
-    yield snapshotOf(task, request.configuration?.historyLength);
+    yield task.asResponse(request.configuration?.historyLength);
     if (!task.isSettled) yield* this.#reader.follow(task);
   }
 
@@ -65,7 +65,7 @@ export class MailboxAgent implements A2ARequestHandler {
     const task = await this.#load(id, 'id');
     if (isTerminal(task.state))
       throw new UnsupportedOperationError(`the task ${id} has ended; get it instead`);
-    yield snapshotOf(task);
+    yield task.asResponse();
     yield* this.#reader.follow(task);
   }
 
@@ -135,7 +135,3 @@ export interface MailboxAgentOptions extends SenderOptions, Omit<TaskReaderOptio
 }
 
 type Updates = AsyncGenerator<a2a.StreamResponse, void, undefined>;
-
-function snapshotOf(task: TaskFold, historyLength?: number): a2a.StreamResponse {
-  return { payload: { $case: 'task', value: task.snapshot(historyLength) } };
-}

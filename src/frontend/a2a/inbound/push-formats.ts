@@ -20,7 +20,7 @@ export const pushFormat = formatOf((updates, _fold, namespace) =>
 export const legacyPushFormat = formatOf((updates, fold, namespace): Notification[] => {
   if (updates.every(({ payload }) => payload?.$case === 'artifactUpdate')) return [];
   const body = (): string =>
-    new V03PushNotificationSerializer().serialize(withNamespace(snapshotOf(fold), namespace)).body;
+    new V03PushNotificationSerializer().serialize(withNamespace(fold.asResponse(), namespace)).body;
   return [{ contentType: 'application/json', body }];
 });
 
@@ -34,13 +34,9 @@ function formatOf(encode: Encoder): WebhookFormat {
       const updates = fold.apply(event);
       if (number > knownEvents) return encode(updates, fold, namespace);
       const isCurrent = number === knownEvents || event.event.case === 'end';
-      return isCurrent ? encode([snapshotOf(fold)], fold, namespace) : [];
+      return isCurrent ? encode([fold.asResponse()], fold, namespace) : [];
     };
   };
-}
-
-function snapshotOf(fold: TaskFold): StreamResponse {
-  return { payload: { $case: 'task', value: fold.snapshot() } };
 }
 
 /** Overwrites any value that the worker has given that key. */
