@@ -28,7 +28,7 @@ export const authenticateForTask: Authenticating<TaskClient> = async (context, n
 };
 
 /** Like {@link authenticate}, for routes that a public port does not serve if there is a private one. */
-export const authenticateForAdministration: Authenticating<Client> = (context, next) => {
+const authenticateForAdministration: Authenticating<Client> = (context, next) => {
   if (context.env.servesAdministration) return authenticate(context, next);
   throw new HubError('not_found', 'administration is served only at http.privatePort');
 };
@@ -36,3 +36,9 @@ export const authenticateForAdministration: Authenticating<Client> = (context, n
 function callOf<Env extends AppEnv>(context: Context<Env>): CallInfo {
   return callInfoOf(context.env, `${context.req.method} ${routePath(context)}`);
 }
+
+/** What all routes for administration have in common. */
+export const ADMINISTRATION = {
+  tags: ['administration'],
+  middleware: authenticateForAdministration,
+};

@@ -24,6 +24,9 @@ export const commonHeaders = z.object({
     .describe("The namespace to work in. Default: the caller's own."),
 });
 
+/** The request of a route that takes no query parameters. */
+export const noParameters = { query: z.strictObject({}), headers: commonHeaders };
+
 /** The header `Idempotency-Key`, whose bytes are UTF-8. */
 export const idempotencyKey = text
   .transform((value) => decodeUtf8(Buffer.from(value, 'latin1'), 'idempotency-key'))

@@ -93,3 +93,8 @@ export const PROBLEMS = {
   429: { ...problem('A limit was reached.'), headers: retryAfter },
   503: { ...problem('The broker is unavailable for the moment.'), headers: retryAfter },
 };
+
+/** The responses of a route that succeeds with a JSON document. */
+export function okOrProblem<Schema extends z.ZodType>(description: string, schema: Schema) {
+  return { 200: jsonResponse(description, schema), ...PROBLEMS };
+}

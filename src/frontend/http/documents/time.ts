@@ -15,3 +15,8 @@ export function formatTime(ms: bigint | number): string {
 export function timeOf(ms: bigint): string | undefined {
   return ms > 0 ? formatTime(ms) : undefined;
 }
+
+/** A time in a filter, in Unix milliseconds. 0 means no bound, so an earlier time becomes 1. */
+export function boundOf(time: string | undefined): bigint {
+  return time === undefined ? 0n : BigInt(Math.max(1, Date.parse(time)));
+}

@@ -6,7 +6,7 @@ import {
   PurgeMailboxRequestSchema,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { DescribeClusterRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { authenticateForAdministration } from '../authentication.ts';
+import { ADMINISTRATION } from '../authentication.ts';
 import type { App } from '../context.ts';
 import {
   agentDocument,
@@ -16,8 +16,17 @@ import {
   mailboxDocument,
   mailboxSchema,
 } from '../documents/cluster.ts';
-import { boolean, commonHeaders, mailboxPath, paging, prefix, repeated, text } from '../parameters.ts';
-import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+import {
+  boolean,
+  commonHeaders,
+  mailboxPath,
+  noParameters,
+  paging,
+  prefix,
+  repeated,
+  text,
+} from '../parameters.ts';
+import { json, missingPools, nextPageOf, nextPageToken, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that describe mailboxes, agents and the cluster, and the one that purges a mailbox. */
 export function addAdminRoutes(app: App): void {
@@ -60,9 +69,8 @@ const mailboxesRoute = createRoute({
   method: 'get',
   path: '/v1/mailboxes',
   operationId: 'listMailboxes',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'List the mailboxes that hold tasks, have workers, or are paused',
-  middleware: [authenticateForAdministration] as const,
   request: {
     query: z.strictObject({
       prefix,
@@ -76,22 +84,18 @@ const mailboxesRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse(
-      'One page.',
-      z.object({ mailboxes: z.array(mailboxSchema), nextPageToken, missingPools }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'One page.',
+    z.object({ mailboxes: z.array(mailboxSchema), nextPageToken, missingPools }),
+  ),
 });
 
 const purgeRoute = createRoute({
   method: 'delete',
   path: '/v1/mailboxes/{mailbox}/tasks',
   operationId: 'purgeMailbox',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Delete the queued, delayed and suspended tasks of a mailbox',
-  middleware: [authenticateForAdministration] as const,
   request: {
     params: mailboxPath,
     query: z.strictObject({
@@ -99,33 +103,25 @@ const purgeRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse('How many were deleted. Running tasks stay.', z.object({ purged: z.int() })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('How many were deleted. Running tasks stay.', z.object({ purged: z.int() })),
 });
 
 const agentsRoute = createRoute({
   method: 'get',
   path: '/v1/agents',
   operationId: 'listAgents',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'List the attached agents',
-  middleware: [authenticateForAdministration] as const,
   request: { query: z.strictObject({ prefix, ...paging }), headers: commonHeaders },
-  responses: {
-    200: jsonResponse('One page.', z.object({ agents: z.array(agentSchema), nextPageToken })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('One page.', z.object({ agents: z.array(agentSchema), nextPageToken })),
 });
 
 const clusterRoute = createRoute({
   method: 'get',
   path: '/v1/cluster',
   operationId: 'describeCluster',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Describe the log and the brokers',
-  middleware: [authenticateForAdministration] as const,
-  request: { query: z.strictObject({}), headers: commonHeaders },
-  responses: { 200: jsonResponse('The cluster.', clusterSchema), ...PROBLEMS },
+  request: noParameters,
+  responses: okOrProblem('The cluster.', clusterSchema),
 });

@@ -2,8 +2,8 @@ import { createRoute, z } from '@hono/zod-openapi';
 import type { MailboxAction } from '../../../api/caller-access.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
-import { commonHeaders, text } from '../parameters.ts';
-import { json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { commonHeaders, noParameters, text } from '../parameters.ts';
+import { json, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that tell a caller who it is, and what it may do on this port. */
 export function addCallerRoutes(app: App): void {
@@ -66,8 +66,8 @@ const callerRoute = createRoute({
   tags: ['access'],
   summary: 'Describe the caller and what it may do',
   middleware: [authenticate] as const,
-  request: { query: z.strictObject({}), headers: commonHeaders },
-  responses: { 200: jsonResponse('The caller.', callerSchema), ...PROBLEMS },
+  request: noParameters,
+  responses: okOrProblem('The caller.', callerSchema),
 });
 
 const permissionsRoute = createRoute({
@@ -86,11 +86,8 @@ const permissionsRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse(
-      'The mailboxes, in the order of the request.',
-      z.object({ mailboxes: z.array(z.object({ mailbox: z.string(), actions: z.array(actionSchema) })) }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The mailboxes, in the order of the request.',
+    z.object({ mailboxes: z.array(z.object({ mailbox: z.string(), actions: z.array(actionSchema) })) }),
+  ),
 });

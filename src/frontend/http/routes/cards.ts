@@ -11,8 +11,8 @@ import { readBody } from '../../../transport/http/api/body.ts';
 import { parseCard } from '../card-body.ts';
 import type { App } from '../context.ts';
 import { cardContentSchema, cardDocument, cardSchema } from '../documents/card.ts';
-import { commonHeaders, mailboxPath, paging, prefix } from '../parameters.ts';
-import { json, jsonResponse, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+import { commonHeaders, mailboxPath, noParameters, paging, prefix } from '../parameters.ts';
+import { json, nextPageOf, nextPageToken, okOrProblem, PROBLEMS } from '../responses.ts';
 
 /** Adds the routes of the registry. */
 export function addCardRoutes(app: App): void {
@@ -46,7 +46,7 @@ export function addCardRoutes(app: App): void {
   });
 }
 
-const selection = { params: mailboxPath, query: z.strictObject({}), headers: commonHeaders };
+const selection = { params: mailboxPath, ...noParameters };
 
 const listRoute = createRoute({
   method: 'get',
@@ -56,19 +56,16 @@ const listRoute = createRoute({
   summary: 'List the cards that the caller may get, by mailbox',
   middleware: [authenticate] as const,
   request: { query: z.strictObject({ prefix, ...paging }), headers: commonHeaders },
-  responses: {
-    200: jsonResponse(
-      'One page.',
-      z.object({
-        cards: z.array(cardSchema),
-        nextPageToken,
-        missingPools: z
-          .array(z.string())
-          .describe('Pools without a live broker, whose workers and tasks are not counted.'),
-      }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'One page.',
+    z.object({
+      cards: z.array(cardSchema),
+      nextPageToken,
+      missingPools: z
+        .array(z.string())
+        .describe('Pools without a live broker, whose workers and tasks are not counted.'),
+    }),
+  ),
 });
 
 const getRoute = createRoute({
@@ -79,7 +76,7 @@ const getRoute = createRoute({
   summary: 'Get the card of a mailbox, with its workers and backlog',
   middleware: [authenticate] as const,
   request: selection,
-  responses: { 200: jsonResponse('The card.', cardSchema), ...PROBLEMS },
+  responses: okOrProblem('The card.', cardSchema),
 });
 
 const putRoute = createRoute({
@@ -108,11 +105,8 @@ const deleteRoute = createRoute({
   summary: 'Delete the card of a mailbox, but no task',
   middleware: [authenticate] as const,
   request: selection,
-  responses: {
-    200: jsonResponse(
-      'The mailbox has no card.',
-      z.object({ deleted: z.boolean().describe('False if there was no card.') }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The mailbox has no card.',
+    z.object({ deleted: z.boolean().describe('False if there was no card.') }),
+  ),
 });

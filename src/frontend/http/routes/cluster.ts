@@ -1,13 +1,13 @@
 import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
 import { DrainRequestSchema, ListShardsRequestSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
-import { authenticateForAdministration } from '../authentication.ts';
+import { ADMINISTRATION } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { drainDocument, drainSchema } from '../documents/drain.ts';
 import { natsSchema } from '../documents/nats.ts';
 import { shardDocument, shardSchema } from '../documents/shard.ts';
-import { commonHeaders, text } from '../parameters.ts';
-import { json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { noParameters, text } from '../parameters.ts';
+import { json, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that describe the shards and NATS, and those that drain brokers. */
 export function addClusterRoutes(app: App): void {
@@ -29,31 +29,24 @@ export function addClusterRoutes(app: App): void {
   }
 }
 
-const noParameters = { query: z.strictObject({}), headers: commonHeaders };
-
 const shardsRoute = createRoute({
   method: 'get',
   path: '/v1/shards',
   operationId: 'listShards',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'List the shards with their owners and load',
-  middleware: [authenticateForAdministration] as const,
   request: noParameters,
-  responses: {
-    200: jsonResponse('All of them, in order.', z.object({ shards: z.array(shardSchema) })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('All of them, in order.', z.object({ shards: z.array(shardSchema) })),
 });
 
 const natsRoute = createRoute({
   method: 'get',
   path: '/v1/nats',
   operationId: 'describeNats',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: "Describe the brokers' connections to NATS, and the streams of the shards",
-  middleware: [authenticateForAdministration] as const,
   request: noParameters,
-  responses: { 200: jsonResponse('The state of NATS.', natsSchema), ...PROBLEMS },
+  responses: okOrProblem('The state of NATS.', natsSchema),
 });
 
 const DRAIN_OPERATIONS = [
@@ -80,11 +73,10 @@ const DRAIN_OPERATIONS = [
 /** What the three operations on a drain have in common. */
 const drainRoute = {
   path: '/v1/brokers/{broker}/drain' as const,
-  tags: ['administration'],
-  middleware: authenticateForAdministration,
+  ...ADMINISTRATION,
   request: {
     params: z.object({ broker: text.describe('The id of a broker, as in `GET /v1/cluster`.') }),
     ...noParameters,
   },
-  responses: { 200: jsonResponse('The state of the drain.', drainSchema), ...PROBLEMS },
+  responses: okOrProblem('The state of the drain.', drainSchema),
 };

@@ -8,10 +8,10 @@ import {
   ResumeMailboxRequestSchema,
   SetThrottleRequestSchema,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
-import { authenticateForAdministration } from '../authentication.ts';
+import { ADMINISTRATION } from '../authentication.ts';
 import type { App } from '../context.ts';
-import { commonHeaders, mailboxPath, repeated, text } from '../parameters.ts';
-import { json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { commonHeaders, mailboxPath, noParameters, repeated, text } from '../parameters.ts';
+import { json, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that pause, resume and throttle mailboxes. */
 export function addControlRoutes(app: App): void {
@@ -60,8 +60,6 @@ const throttleSchema = z
   })
   .openapi('Throttle');
 
-const noParameters = { query: z.strictObject({}), headers: commonHeaders };
-
 const globPath = z.object({
   mailboxes: text.openapi({ description: 'A mailbox, or a glob with `*` and `?`.', example: 'type:gpt-*' }),
 });
@@ -70,57 +68,44 @@ const pauseRoute = createRoute({
   method: 'post',
   path: '/v1/mailboxes/{mailbox}/pause',
   operationId: 'pauseMailbox',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Stop delivering the tasks of a mailbox',
-  middleware: [authenticateForAdministration] as const,
   request: { params: mailboxPath, ...noParameters },
-  responses: {
-    200: jsonResponse(
-      'The mailbox is paused on every broker.',
-      z.object({ changed: z.boolean().describe('False if it was paused already.') }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The mailbox is paused on every broker.',
+    z.object({ changed: z.boolean().describe('False if it was paused already.') }),
+  ),
 });
 
 const resumeRoute = createRoute({
   method: 'post',
   path: '/v1/mailboxes/{mailbox}/resume',
   operationId: 'resumeMailbox',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'End the pause of a mailbox',
-  middleware: [authenticateForAdministration] as const,
   request: { params: mailboxPath, ...noParameters },
-  responses: {
-    200: jsonResponse(
-      'The mailbox is not paused.',
-      z.object({ changed: z.boolean().describe('False if it was not paused.') }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The mailbox is not paused.',
+    z.object({ changed: z.boolean().describe('False if it was not paused.') }),
+  ),
 });
 
 const listRoute = createRoute({
   method: 'get',
   path: '/v1/throttles',
   operationId: 'listThrottles',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'List the throttles that were set at run time',
-  middleware: [authenticateForAdministration] as const,
   request: noParameters,
-  responses: {
-    200: jsonResponse('All of them, sorted.', z.object({ throttles: z.array(throttleSchema) })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('All of them, sorted.', z.object({ throttles: z.array(throttleSchema) })),
 });
 
 const setRoute = createRoute({
   method: 'put',
   path: '/v1/throttles/{mailboxes}',
   operationId: 'setThrottle',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Set or replace the throttle of a mailbox or a glob',
-  middleware: [authenticateForAdministration] as const,
   request: {
     params: globPath,
     query: z.strictObject({
@@ -132,19 +117,15 @@ const setRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: { 200: jsonResponse('The throttle is in force on every broker.', throttleSchema), ...PROBLEMS },
+  responses: okOrProblem('The throttle is in force on every broker.', throttleSchema),
 });
 
 const removeRoute = createRoute({
   method: 'delete',
   path: '/v1/throttles/{mailboxes}',
   operationId: 'removeThrottle',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Remove a throttle that was set at run time',
-  middleware: [authenticateForAdministration] as const,
   request: { params: globPath, ...noParameters },
-  responses: {
-    200: jsonResponse('Whether there was such a throttle.', z.object({ removed: z.boolean() })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('Whether there was such a throttle.', z.object({ removed: z.boolean() })),
 });

@@ -6,13 +6,13 @@ import {
   ReplayDeadLettersRequestSchema,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ListTasksRequestSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { authenticateForAdministration } from '../authentication.ts';
+import { ADMINISTRATION } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { deadLetterGroupDocument, deadLetterGroupSchema } from '../documents/dead-letter-group.ts';
 import { taskSchema, viewDocument } from '../documents/task.ts';
-import { timeSchema } from '../documents/time.ts';
+import { boundOf, timeSchema } from '../documents/time.ts';
 import { boolean, commonHeaders, mailboxPath, paging, repeated, text } from '../parameters.ts';
-import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+import { json, missingPools, nextPageOf, nextPageToken, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that group, list, replay and delete dead letters. */
 export function addDeadLetterRoutes(app: App): void {
@@ -66,7 +66,7 @@ function selectionOf(query: z.infer<typeof selection.query>): {
 } {
   const { id = [], group = '', until } = query;
   // 0 would select all.
-  return { taskIds: id, group, untilMs: until === undefined ? 0n : BigInt(Math.max(1, Date.parse(until))) };
+  return { taskIds: id, group, untilMs: boundOf(until) };
 }
 
 const groupKey = text.optional().describe('Only the dead letters of the group with this key.');
@@ -85,34 +85,29 @@ const groupsRoute = createRoute({
   method: 'get',
   path: '/v1/dead-letter-groups',
   operationId: 'listDeadLetterGroups',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Group dead letters by mailbox, reason and error',
-  middleware: [authenticateForAdministration] as const,
   request: {
     query: z.strictObject({ mailbox: text.optional().describe('Default: all mailboxes.') }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse(
-      'The largest groups.',
-      z.object({
-        groups: z.array(deadLetterGroupSchema).describe('At most 100, largest first.'),
-        total: z.int().describe('The number of dead letters, including those of omitted groups.'),
-        omittedGroups: z.int(),
-        missingPools,
-      }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The largest groups.',
+    z.object({
+      groups: z.array(deadLetterGroupSchema).describe('At most 100, largest first.'),
+      total: z.int().describe('The number of dead letters, including those of omitted groups.'),
+      omittedGroups: z.int(),
+      missingPools,
+    }),
+  ),
 });
 
 const listRoute = createRoute({
   method: 'get',
   path: '/v1/mailboxes/{mailbox}/dead-letters',
   operationId: 'listDeadLetters',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'List the dead letters of a mailbox',
-  middleware: [authenticateForAdministration] as const,
   request: {
     params: mailboxPath,
     query: z.strictObject({
@@ -122,44 +117,36 @@ const listRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse('One page.', z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools })),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem('One page.', z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools })),
 });
 
 const replayRoute = createRoute({
   method: 'post',
   path: '/v1/mailboxes/{mailbox}/dead-letters/replay',
   operationId: 'replayDeadLetters',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Put dead letters back into their mailbox, with their attempts reset',
-  middleware: [authenticateForAdministration] as const,
   request: selection,
-  responses: {
-    200: jsonResponse(
-      'How many were replayed.',
-      z.object({
-        replayed: z.int(),
-        skipped: z
-          .int()
-          .optional()
-          .describe(
-            'Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks.',
-          ),
-      }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'How many were replayed.',
+    z.object({
+      replayed: z.int(),
+      skipped: z
+        .int()
+        .optional()
+        .describe(
+          'Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks.',
+        ),
+    }),
+  ),
 });
 
 const purgeRoute = createRoute({
   method: 'delete',
   path: '/v1/mailboxes/{mailbox}/dead-letters',
   operationId: 'purgeDeadLetters',
-  tags: ['administration'],
+  ...ADMINISTRATION,
   summary: 'Delete dead letters',
-  middleware: [authenticateForAdministration] as const,
   request: selection,
-  responses: { 200: jsonResponse('How many were deleted.', z.object({ purged: z.int() })), ...PROBLEMS },
+  responses: okOrProblem('How many were deleted.', z.object({ purged: z.int() })),
 });

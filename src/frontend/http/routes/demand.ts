@@ -1,8 +1,8 @@
 import { createRoute, z } from '@hono/zod-openapi';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
-import { commonHeaders, mailboxPath } from '../parameters.ts';
-import { json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { mailboxPath, noParameters } from '../parameters.ts';
+import { json, okOrProblem } from '../responses.ts';
 
 /** Adds the route that autoscalers poll. It is no administration, so that the public port serves it. */
 export function addDemandRoute(app: App): void {
@@ -26,9 +26,6 @@ const route = createRoute({
   tags: ['tasks'],
   summary: 'Get the number of tasks that the workers of a mailbox could run now',
   middleware: [authenticate] as const,
-  request: { params: mailboxPath, query: z.strictObject({}), headers: commonHeaders },
-  responses: {
-    200: jsonResponse('The demand. It is 0 if the mailbox is paused or unused.', demandSchema),
-    ...PROBLEMS,
-  },
+  request: { params: mailboxPath, ...noParameters },
+  responses: okOrProblem('The demand. It is 0 if the mailbox is paused or unused.', demandSchema),
 });

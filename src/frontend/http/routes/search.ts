@@ -6,9 +6,9 @@ import { END_NAMES, STATES_BY_NAME, UNFINISHED_NAMES } from '../../../wire/nativ
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { recordDocument, taskSchema, unfinishedDocument } from '../documents/task.ts';
-import { formatTime, timeSchema } from '../documents/time.ts';
+import { boundOf, formatTime, timeSchema } from '../documents/time.ts';
 import { boolean, commonHeaders, headerPairs, paging, text, words } from '../parameters.ts';
-import { json, jsonResponse, missingPools, nextPageOf, nextPageToken, PROBLEMS } from '../responses.ts';
+import { json, missingPools, nextPageOf, nextPageToken, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that search ended and unfinished tasks. */
 export function addSearchRoute(app: App): void {
@@ -96,20 +96,17 @@ const route = createRoute({
     query: querySchema,
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse(
-      'One page, which may be short or empty although there are more.',
-      z.object({
-        tasks: z.array(taskSchema),
-        nextPageToken,
-        gaps: z
-          .array(z.object({ since: timeSchema, until: timeSchema }))
-          .describe('Periods in which the index lacks tasks.'),
-        partlySearched,
-      }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'One page, which may be short or empty although there are more.',
+    z.object({
+      tasks: z.array(taskSchema),
+      nextPageToken,
+      gaps: z
+        .array(z.object({ since: timeSchema, until: timeSchema }))
+        .describe('Periods in which the index lacks tasks.'),
+      partlySearched,
+    }),
+  ),
 });
 
 const unfinishedRoute = createRoute({
@@ -123,13 +120,10 @@ const unfinishedRoute = createRoute({
     'may be. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.',
   middleware: [authenticate] as const,
   request: { query: unfinishedQuerySchema, headers: commonHeaders },
-  responses: {
-    200: jsonResponse(
-      'One page, which may be short or empty although there are more.',
-      z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools, partlySearched }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'One page, which may be short or empty although there are more.',
+    z.object({ tasks: z.array(taskSchema), nextPageToken, missingPools, partlySearched }),
+  ),
 });
 
 function requestOf(query: z.output<typeof querySchema | typeof unfinishedQuerySchema>): SearchTasksRequest {
@@ -149,9 +143,4 @@ function requestOf(query: z.output<typeof querySchema | typeof unfinishedQuerySc
     pageSize: query.pageSize,
     pageToken: query.pageToken,
   });
-}
-
-/** Unix milliseconds. In the request 0 means "no bound", so earlier times become 1. */
-function boundOf(time: string | undefined): bigint {
-  return time === undefined ? 0n : BigInt(Math.max(1, Date.parse(time)));
 }

@@ -20,7 +20,7 @@ import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath } from '../parameters.ts';
-import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, okOrProblem, PROBLEMS } from '../responses.ts';
 
 /** Adds the routes of one task, which also accept a task token. */
 export function addTaskRoutes(app: App): void {
@@ -110,7 +110,7 @@ const getRoute = createRoute({
     }),
     headers: commonHeaders,
   },
-  responses: { 200: jsonResponse('The task.', taskSchema), ...PROBLEMS },
+  responses: okOrProblem('The task.', taskSchema),
 });
 
 const eventsRoute = createRoute({
@@ -160,16 +160,13 @@ const inputRoute = createRoute({
     }),
     body: BODY_OF_ANY_TYPE,
   },
-  responses: {
-    200: jsonResponse(
-      'The input is durable.',
-      z.object({
-        number: z.int().describe('The number of its event.'),
-        duplicate: z.boolean().describe('The task already had an input with this id.'),
-      }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The input is durable.',
+    z.object({
+      number: z.int().describe('The number of its event.'),
+      duplicate: z.boolean().describe('The task already had an input with this id.'),
+    }),
+  ),
 });
 
 const cancelRoute = createRoute({
@@ -184,13 +181,10 @@ const cancelRoute = createRoute({
     query: tokenQuery.extend({ reason: z.string().optional().describe('Becomes the error of the task.') }),
     headers: commonHeaders,
   },
-  responses: {
-    200: jsonResponse(
-      'The task is cancelled, or had already ended.',
-      z.object({ outcome: z.enum(['cancelled', 'too_late']) }),
-    ),
-    ...PROBLEMS,
-  },
+  responses: okOrProblem(
+    'The task is cancelled, or had already ended.',
+    z.object({ outcome: z.enum(['cancelled', 'too_late']) }),
+  ),
 });
 
 /** Only bounds the time for parsing. What a worker can read is left to the worker. */

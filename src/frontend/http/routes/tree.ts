@@ -1,11 +1,11 @@
 import { create } from '@bufbuild/protobuf';
-import { createRoute, z } from '@hono/zod-openapi';
+import { createRoute } from '@hono/zod-openapi';
 import { GetTaskTreeRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { treeDocument, treeSchema } from '../documents/tree.ts';
-import { commonHeaders, taskPath } from '../parameters.ts';
-import { json, jsonResponse, PROBLEMS } from '../responses.ts';
+import { noParameters, taskPath } from '../parameters.ts';
+import { json, okOrProblem } from '../responses.ts';
 
 /** Adds the route of a task's tree. It takes no task token, because a token is for one task. */
 export function addTreeRoute(app: App): void {
@@ -23,6 +23,6 @@ const route = createRoute({
   tags: ['tasks'],
   summary: 'Get a task and its sub-tasks, with their states, times and cost',
   middleware: [authenticate] as const,
-  request: { params: taskPath, query: z.strictObject({}), headers: commonHeaders },
-  responses: { 200: jsonResponse('The tree.', treeSchema), ...PROBLEMS },
+  request: { params: taskPath, ...noParameters },
+  responses: okOrProblem('The tree.', treeSchema),
 });
