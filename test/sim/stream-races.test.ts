@@ -1,6 +1,6 @@
 /** Interleavings that the seeded simulations of streams reach too rarely. */
 import { create } from '@bufbuild/protobuf';
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import type { EventsRead } from '../../src/broker/tasks/events.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import type { RecordStore } from '../../src/history/history.ts';
@@ -156,4 +156,17 @@ test('the unstored record of a migrating dead letter does not replace the record
   broker.events.read({ mailbox: MAILBOX, id: ID }, { after: 0, wait: false }, (_, read) => reads.push(read));
   cluster.until(() => reads.length > 0);
   expect(reads[0]?.page.events.map(eventText).at(-1)).toBe('end SUCCEEDED done');
+});
+
+test('an owner that stops leaves no reader of progress at its broker', () => {
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const owner = cluster.start('b1')[0]!;
+  deliver(cluster, owner);
+  const unwatch = jest.fn();
+  const watch = jest.spyOn(owner.broker.progress, 'watch').mockReturnValue(unwatch);
+  owner.broker.events.read({ mailbox: MAILBOX, id: ID }, { after: 0, progressAtMs: 0, wait: true }, () => {});
+  cluster.until(() => watch.mock.calls.length > 0);
+  expect(unwatch).not.toHaveBeenCalled();
+  owner.broker.servedHere(MAILBOX).stop();
+  expect(unwatch).toHaveBeenCalledTimes(1);
 });

@@ -136,10 +136,13 @@ export class EventReader {
       return owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive));
     const progressWait =
       progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
-    owner.streams.waiters.add(slot, (result) => {
-      if (progressWait?.cancel() === false) return;
-      if (result) respond(endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after));
-      else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
+    owner.streams.waiters.add(slot, {
+      wake: (result) => {
+        if (progressWait?.cancel() === false) return;
+        if (result) respond(endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after));
+        else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
+      },
+      drop: () => void progressWait?.cancel(),
     });
   }
 

@@ -4,8 +4,13 @@ import { ChurnMap } from '../../../std/collections/churn-map.ts';
 /** After this long, a waiter is called although nothing has happened, in milliseconds. */
 const MAX_WAIT_MS = 3000;
 
-/** Called once. `result` is the serialized result, if the task has just ended without being retained. */
-export type EventWaiter = (result: Uint8Array | undefined) => void;
+/** A reader that waits. One of its methods is called, once. */
+export interface EventWaiter {
+  /** `result` is the serialized result, if the task has just ended without being retained. */
+  wake(result: Uint8Array | undefined): void;
+  /** The owner has stopped. The router fails the reader's call, so this only releases what the waiter holds. */
+  drop(): void;
+}
 
 interface Waiting {
   readonly since: number;
@@ -51,7 +56,7 @@ export class EventWaiters {
     if (this.due.length === 0) return;
     const { due } = this;
     this.due = [];
-    for (const { waiters, result } of due) for (const waiter of waiters) waiter(result);
+    for (const { waiters, result } of due) for (const waiter of waiters) waiter.wake(result);
   }
 
   /** Calls the waiters that have waited long enough. Call about once a second. */
@@ -59,5 +64,13 @@ export class EventWaiters {
     const before = this.clock.elapsed() - MAX_WAIT_MS;
     for (const [slot, { since, result }] of this.bySlot) if (since <= before && !result) this.changed(slot);
     this.run();
+  }
+
+  /** Drops all waiters. */
+  stop(): void {
+    for (const { waiters } of [...this.due, ...this.bySlot.values()])
+      for (const waiter of waiters) waiter.drop();
+    this.due = [];
+    this.bySlot.clear();
   }
 }

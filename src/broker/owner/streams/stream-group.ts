@@ -47,4 +47,8 @@ export class StreamGroup implements Lifecycle {
   leave(): void {
     this.archiver.close();
   }
+
+  stop(): void {
+    this.waiters.stop();
+  }
 }
