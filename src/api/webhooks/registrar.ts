@@ -5,6 +5,7 @@ import type { Broker } from '../../broker/broker.ts';
 import { requireFeature } from '../../broker/feature-gate.ts';
 import { checkTaskId } from '../../broker/tasks/views.ts';
 import { checkMailbox, checkName } from '../../core/mailbox-name.ts';
+import type { TaskAddress } from '../../core/task-name.ts';
 import type { Random } from '../../std/clock.ts';
 import { HubError, invalid, limitReached, toHubError } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -21,7 +22,7 @@ import { urlProblem } from './allow-list.ts';
 import type { ListedSubscription, SubscriptionStore } from './subscription-store.ts';
 import type { Subscription, Target } from './subscription.ts';
 import { isTarget, SUBSCRIPTION_HEADER } from './subscription.ts';
-import type { NamedWebhook, TaskName, Webhook, WebhookClient, WebhookView } from './webhook-client.ts';
+import type { NamedWebhook, Webhook, WebhookClient, WebhookView } from './webhook-client.ts';
 
 /** Registers, lists and deletes webhooks for one caller. */
 export class Registrar implements WebhookClient {
@@ -77,7 +78,7 @@ export class Registrar implements WebhookClient {
     return published;
   }
 
-  async register(task: TaskName, webhook: NamedWebhook): Promise<void> {
+  async register(task: TaskAddress, webhook: NamedWebhook): Promise<void> {
     const { store, maxPerTask } = this.#enabled();
     const found = await this.#find(task);
     const pages = await this.#client.storedEvents(create(ReadEventsRequestSchema, task));
@@ -108,7 +109,7 @@ export class Registrar implements WebhookClient {
     await Promise.all(earlier.filter(isReplaced).map((other) => store.remove(other, 'replaced')));
   }
 
-  async list(task: TaskName): Promise<WebhookView[]> {
+  async list(task: TaskAddress): Promise<WebhookView[]> {
     const visible = (await this.#subscriptions(await this.#find(task))).filter((one) => this.#maySee(one));
     // During a replacement, two subscriptions have the name.
     const latest = new Map(visible.map(({ webhook }) => [webhook.name!, webhook]));
@@ -117,7 +118,7 @@ export class Registrar implements WebhookClient {
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  async delete(task: TaskName, name: string): Promise<void> {
+  async delete(task: TaskAddress, name: string): Promise<void> {
     const { store } = this.#enabled();
     const all = await this.#subscriptions(await this.#find(task));
     const named = all.filter((one) => one.webhook.name === name && this.#maySee(one));
@@ -135,7 +136,7 @@ export class Registrar implements WebhookClient {
   }
 
   /** Keeps a caller that may not publish the task from storing a subscription. */
-  #authorizePublish({ type, requester }: Task, { mailbox, taskId }: TaskName): void {
+  #authorizePublish({ type, requester }: Task, { mailbox, taskId }: TaskAddress): void {
     const { names } = this.#caller;
     checkMailbox(mailbox, 'task.to');
     checkTaskId(taskId);
@@ -161,7 +162,7 @@ export class Registrar implements WebhookClient {
     };
   }
 
-  #isInUse(task: TaskName): Promise<boolean> {
+  #isInUse(task: TaskAddress): Promise<boolean> {
     return this.#client.getTask(create(GetTaskRequestSchema, task)).then(
       () => true,
       () => false,
@@ -169,7 +170,7 @@ export class Registrar implements WebhookClient {
   }
 
   /** Finds a task whose output the caller may read. */
-  async #find(name: TaskName): Promise<FoundTask> {
+  async #find(name: TaskAddress): Promise<FoundTask> {
     this.#enabled();
     const { names } = this.#caller;
     const response = await this.#client.getTask(
@@ -212,7 +213,7 @@ export interface RegistrarServices {
 }
 
 interface FoundTask {
-  readonly name: TaskName;
+  readonly name: TaskAddress;
   readonly response: GetTaskResponse;
   readonly identity: TaskIdentity;
 }

@@ -1,6 +1,7 @@
+import type { TaskAddress } from '../../core/task-name.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
-import type { TaskName, Webhook } from './webhook-client.ts';
+import type { Webhook } from './webhook-client.ts';
 
 /** The mailbox, in the namespace of webhooks, that has one task for each {@link Subscription}. */
 export const SUBSCRIPTIONS_MAILBOX = 'webhooks';
@@ -19,7 +20,7 @@ export interface Subscription {
 }
 
 /** The task that a subscription reports on. Its names are not qualified. */
-export interface Target extends TaskName {
+export interface Target extends TaskAddress {
   readonly namespace: string;
   readonly requester: string;
   /** Unknown if the subscription was stored before the task. The task then has {@link SUBSCRIPTION_HEADER}. */

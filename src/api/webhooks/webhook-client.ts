@@ -1,3 +1,4 @@
+import type { TaskAddress } from '../../core/task-name.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { PublishedTask, PublishTaskOptions } from '../tasks/publish-task.ts';
 import type { FormatName } from './format.ts';
@@ -23,17 +24,11 @@ export interface WebhookClient {
    * Adds a webhook to an existing task, in place of any with the same name. An equal webhook continues instead, unless it
    * is a dead letter. For an ended task it sends nothing.
    */
-  register(task: TaskName, webhook: NamedWebhook): Promise<void>;
+  register(task: TaskAddress, webhook: NamedWebhook): Promise<void>;
   /** Returns the named webhooks of a task, sorted by name. */
-  list(task: TaskName): Promise<WebhookView[]>;
+  list(task: TaskAddress): Promise<WebhookView[]>;
   /** Deletes the webhook with this name, if there is one. */
-  delete(task: TaskName, name: string): Promise<void>;
-}
-
-/** Identifies a task in the caller's namespace. */
-export interface TaskName {
-  readonly mailbox: string;
-  readonly taskId: string;
+  delete(task: TaskAddress, name: string): Promise<void>;
 }
 
 /** Where and how to report a task. */

@@ -1,15 +1,10 @@
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../api/client.ts';
+import type { TaskAddress } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import { retryable } from '../../std/errors.ts';
 import { GetTaskRequestSchema, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-
-/** Identifies a task. */
-export interface TaskName {
-  readonly mailbox: string;
-  readonly taskId: string;
-}
 
 /** How long to wait, and what ends the wait early. */
 export interface WaitOptions {
@@ -21,7 +16,7 @@ export interface WaitOptions {
 /** Waits for the end of a task. Resolves with `undefined` when the time is up, or when the task waits for input. */
 export async function waitForEnd(
   client: Pick<Client, 'follow' | 'getTask'>,
-  task: TaskName,
+  task: TaskAddress,
   { ms, clock, signal: closed }: WaitOptions,
 ): Promise<Ended | undefined> {
   const timeout = new AbortController();
@@ -42,7 +37,7 @@ export async function waitForEnd(
 }
 
 /** A page may end with a question that a later page answers. After a temporary error, the next page checks again. */
-async function isSuspended(client: Pick<Client, 'getTask'>, task: TaskName): Promise<boolean> {
+async function isSuspended(client: Pick<Client, 'getTask'>, task: TaskAddress): Promise<boolean> {
   try {
     const { task: view } = await client.getTask(create(GetTaskRequestSchema, task));
     return view?.state === TaskState.SUSPENDED;

@@ -10,7 +10,7 @@ import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { GetTaskResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { PayloadRef, Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { getAnsweredTask } from '../answer.ts';
+import { getTaskWithOutput } from '../streamed-result.ts';
 import { authenticateForTask } from '../authentication.ts';
 import type { App, Bindings } from '../context.ts';
 import { commonHeaders, taskPath } from '../parameters.ts';
@@ -31,7 +31,7 @@ export function addPayloadRoutes(app: App): void {
       };
       const query = create(GetTaskRequestSchema, request);
       const found = await (part === 'result'
-        ? getAnsweredTask(client, query, env.signal)
+        ? getTaskWithOutput(client, query, env.signal)
         : client.getTask(query));
       const whole = wholeOf(found, part);
       if (!whole) throw new HubError('not_found', MISSING[part]);

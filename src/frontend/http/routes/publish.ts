@@ -3,6 +3,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { createRoute, z } from '@hono/zod-openapi';
 import type { Client } from '../../../api/client.ts';
 import { BROADCAST, capabilityOf } from '../../../core/mailbox-name.ts';
+import type { TaskAddress } from '../../../core/task-name.ts';
 import { invalid, retryable } from '../../../std/errors.ts';
 import { acceptsEventStream, beginEventStream } from '../../../transport/http/api/event-stream.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -10,7 +11,7 @@ import { Durability } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
-import { answeredEnd, getAnsweredTask, outputBeforeQuestion } from '../answer.ts';
+import { endWithOutput, getTaskWithOutput, outputBeforeQuestion } from '../streamed-result.ts';
 import { authenticate } from '../authentication.ts';
 import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
@@ -33,7 +34,6 @@ import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } 
 import { withBody } from '../task-body.ts';
 import { optionParameters, optionsOf } from '../task-options.ts';
 import { parentOf, parentParameters } from '../task-parent.ts';
-import type { TaskName } from '../wait.ts';
 import { waitForEnd } from '../wait.ts';
 
 /** Adds the route that publishes a task. */
@@ -58,10 +58,10 @@ export function addPublishRoute(app: App): void {
         return await sendEvents(env, client.events(create(ReadEventsRequestSchema, name), env.signal));
       if (query.wait === undefined) return json(context, 202, accepted);
       const end = await waitForEnd(client, name, { ms: query.wait, clock: env.clock, signal: env.signal });
-      if (end) return json(context, 200, endedDocument(await answeredEnd(client, name, end, env.signal)));
+      if (end) return json(context, 200, endedDocument(await endWithOutput(client, name, end, env.signal)));
       if (env.signal.aborted) return json(context, 202, accepted);
       const request = create(GetTaskRequestSchema, { ...name, includeResult: true, includeHistory: true });
-      const task = taskDocument(await getAnsweredTask(client, request, env.signal), false);
+      const task = taskDocument(await getTaskWithOutput(client, request, env.signal), false);
       if (task.finishedAt !== undefined) return json(context, 200, task);
       return json(context, 202, {
         ...task,
@@ -211,7 +211,7 @@ async function publish(
   bindings: Bindings,
   task: Task,
   { durability: level, callback }: z.output<typeof querySchema>,
-): Promise<TaskName> {
+): Promise<TaskAddress> {
   const contentType = bindings.request.headers['content-type'] ?? '';
   const whole = await withBody({ ...task, contentType }, client, bindings);
   const durability = level === undefined ? Durability.UNSPECIFIED : DURABILITIES[level];

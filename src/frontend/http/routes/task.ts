@@ -10,7 +10,7 @@ import {
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { getAnsweredTask } from '../answer.ts';
+import { getTaskWithOutput } from '../streamed-result.ts';
 import { authenticateForTask } from '../authentication.ts';
 import { readBody } from '../../../transport/http/api/body.ts';
 import { parseJsonBody } from '../../../transport/http/api/json-body.ts';
@@ -39,7 +39,11 @@ export function addTaskRoutes(app: App): void {
       includeHistory: true,
       includeFailures: true,
     };
-    const response = await getAnsweredTask(client, create(GetTaskRequestSchema, request), context.env.signal);
+    const response = await getTaskWithOutput(
+      client,
+      create(GetTaskRequestSchema, request),
+      context.env.signal,
+    );
     return json(context, 200, {
       ...taskDocument(response, payload),
       ...(actions && { actions: client.taskActions(response) }),

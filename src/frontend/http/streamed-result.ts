@@ -1,6 +1,7 @@
 /** Gives callers that read one document the output of an agent that streams its answer. */
 import { create } from '@bufbuild/protobuf';
 import type { Client, TaskClient } from '../../api/client.ts';
+import type { TaskAddress } from '../../core/task-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { GetTaskRequest, GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -15,10 +16,9 @@ import {
 } from '../../wire/native/tasks/task-answer.ts';
 import type { ContentDocument } from './documents/content.ts';
 import { payloadDocument } from './documents/content.ts';
-import type { TaskName } from './wait.ts';
 
 /** Gets a task. If its record has an empty result, the task's output takes the place of that result. */
-export async function getAnsweredTask(
+export async function getTaskWithOutput(
   client: TaskClient,
   request: GetTaskRequest,
   signal: AbortSignal,
@@ -26,15 +26,15 @@ export async function getAnsweredTask(
   const response = await client.getTask(request);
   const { record } = response;
   if (!record?.result || record.eventCount === 0 || record.resultBytes > 0) return response;
-  const end = await answeredEnd(client, request, create(EndedSchema, { result: record.result }), signal);
+  const end = await endWithOutput(client, request, create(EndedSchema, { result: record.result }), signal);
   const result = end.result!;
   return { ...response, record: { ...record, result, resultBytes: result.payload.length } };
 }
 
 /** The end of a task, with the task's output in place of an empty result. */
-export async function answeredEnd(
+export async function endWithOutput(
   client: TaskClient,
-  { mailbox, taskId }: TaskName,
+  { mailbox, taskId }: TaskAddress,
   end: Ended,
   signal: AbortSignal,
 ): Promise<Ended> {
@@ -51,7 +51,7 @@ export async function answeredEnd(
 /** What a suspended task has streamed since its last input. Its question often refers to that output. */
 export async function outputBeforeQuestion(
   client: Client,
-  task: TaskName,
+  task: TaskAddress,
 ): Promise<ContentDocument | undefined> {
   const pages = await client.storedEvents(create(ReadEventsRequestSchema, task));
   const events = pages.flatMap((page) => page.events);
