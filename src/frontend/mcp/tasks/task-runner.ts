@@ -24,7 +24,7 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
   private readonly closing: AbortSignal;
 
   /** @param closing ends all waits, so that a broker that shuts down still tells the model the id of its task */
-  constructor(clock: Clock, closing = new AbortController().signal) {
+  constructor(clock: Clock, closing: AbortSignal = new AbortController().signal) {
     this.clock = clock;
     this.closing = closing;
   }
