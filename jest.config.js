@@ -3,7 +3,10 @@ export const LONG_SUITES = [
   'test/e2e/',
   'test/obs/',
   'test/chaos/high-water.test.ts',
+  'test/chaos/nats-leaks.test.ts',
   'test/chaos/replicas.test.ts',
+  'test/chaos/sessions.test.ts',
+  'test/operator/kube/faults.test.ts',
   'test/operator/operator.test.ts',
 ];
 
@@ -27,6 +30,8 @@ export default {
   testTimeout: 60_000,
   // More than the cores of a small machine, because most tests also wait for timers and other processes.
   maxWorkers: 3,
+  // The workers already fill the cores. `make sim` runs its concurrent tests on all of them.
+  maxConcurrency: 1,
   // Each test file gets its own copy of every module, and a worker never frees that memory.
   workerIdleMemoryLimit: '1GB',
   coverageProvider: 'v8',

@@ -5,14 +5,25 @@
  * not fail the run, because it depends on timing, and so also appears on busy machines.
  */
 import { spawnSync } from 'node:child_process';
-import { relative } from 'node:path';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
 import { buildArgv, runCLI } from 'jest';
+import { ServeProcess } from '../test/support/brokers/serve.ts';
 
 const ROOT = `${import.meta.dirname}/..`;
 const SLOWEST_FILES = 10;
 
 const checks = spawnSync('make', ['--no-print-directory', 'check'], { cwd: ROOT, stdio: 'inherit' });
 const checksFailed = checks.status === 0 ? 0 : 1;
+
+// A process stores its compiled code only if it exits normally, and many tests kill their brokers.
+const folder = mkdtempSync(join(tmpdir(), 'agenthub-warm-up-'));
+await ServeProcess.start(folder).then(
+  (broker) => broker.end('SIGTERM'),
+  () => {}, // The tests report why a broker does not start.
+);
+rmSync(folder, { recursive: true });
 
 const { results } = await runCLI(await buildArgv(process.argv.slice(2)), [ROOT]);
 

@@ -68,7 +68,7 @@ test('a wrapped PermanentError ends the task, and the dead letter has its text, 
   });
   expect(await hub.getTask({ mailbox: 'w', id: 'a' })).toMatchObject({
     deadError: text,
-    deadStack: expect.stringMatching(/client-handlers\.test[^]*Caused by: PermanentError/),
+    deadStack: expect.stringMatching(/handlers\.test[^]*Caused by: PermanentError/),
     executor: 'clerk',
   });
 });

@@ -11,6 +11,9 @@ const TRACE_LINES = 120;
 /** A planted bug must be detected by its hint, or by one of this many seeds. */
 const SEEDS_PER_BUG = 100;
 
+/** The runs without a bug that have passed. Many bugs are detected by the same seed. */
+const passedControls = new Set<string>();
+
 /** Runs seeds. Throws the first violation, with the events that led to it and the command to replay it. */
 export async function runSeeds(name: keyof typeof SIMULATIONS, first: number, last: number): Promise<void> {
   const runSeed = await load(name);
@@ -41,7 +44,9 @@ export async function detectBug(
   } finally {
     remove();
   }
-  if (found !== undefined) runSeed(found);
+  const control = JSON.stringify([simulation, plan, found]);
+  if (found !== undefined && !passedControls.has(control)) runSeed(found);
+  passedControls.add(control);
   return found;
 }
 

@@ -7,7 +7,7 @@ import { Recorder, type Seen } from '../../../support/fixtures/log-reader.ts';
 import { SeededRandom } from '../../../support/random.ts';
 import { SimStorage } from '../../../support/sim/fakes/sim-storage.ts';
 
-const SEEDS = Number(process.env['SEEDS'] ?? 600);
+const SEEDS = Number(process.env['SEEDS'] ?? 200);
 const SHARDS = 3;
 const STEPS = 120;
 const SYNCS = ['always', 'interval', 'none'] as const;

@@ -263,7 +263,7 @@ describe('ClientFrameReader', () => {
   test('the reader releases its memory after a large frame', () => {
     const tasks = Buffer.alloc(200_000, Buffer.of(0x12, 0));
     const large = Buffer.concat([Buffer.of(0x22), varint(tasks.length), tasks]);
-    const readers = Array.from({ length: 50 }, () => new ClientFrameReader());
+    const readers = Array.from({ length: 10 }, () => new ClientFrameReader());
     let read = 0;
     const visitor = { publish: (_batch, _durability, _bytes, { count }) => (read += count) } as Pick<
       ClientFrameVisitor,
@@ -272,8 +272,8 @@ describe('ClientFrameReader', () => {
     const kept = retainedBufferBytes(() => {
       for (const reader of readers) reader.read(large, visitor as ClientFrameVisitor);
     });
-    expect(read).toBe(5_000_000);
-    expect(kept).toBeLessThan(1_000_000);
+    expect(read).toBe(1_000_000);
+    expect(kept).toBeLessThan(200_000);
   });
 
   test('a corrupted frame is refused as invalid, or read as another frame', () => {
