@@ -8,6 +8,7 @@ export default {
   testPathIgnorePatterns: ['/node_modules/'],
   testTimeout: 600_000,
   maxWorkers: 1,
+  maxConcurrency: 5,
   // A test that times out may keep polling, and must not block the remaining parts of `make e2e`.
   forceExit: true,
 };

@@ -25,7 +25,13 @@ import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { partitionWord, readTaskKeys } from '../../wire/native/tasks/task-keys.ts';
-import { checkAddress, MAX_DATE_MS, rehashed, taskHash, TaskScan } from '../../wire/native/tasks/task-scan.ts';
+import {
+  checkAddress,
+  MAX_DATE_MS,
+  rehashed,
+  taskHash,
+  TaskScan,
+} from '../../wire/native/tasks/task-scan.ts';
 import { checkContent } from '../../wire/native/frames/write-scan.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.ts';

@@ -33,7 +33,6 @@ import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts'
 import type { ClusterPlan, Fault } from '../worlds/cluster-plan.ts';
 import { FAULTS, MANY_IDS } from '../worlds/cluster-plan.ts';
 import type { PlantedBug } from './planted-bug.ts';
-import type { Remove } from './planted.ts';
 import { replace, together } from './planted.ts';
 import { ReplicatedLogEnd } from '../fakes/replicated-log.ts';
 
