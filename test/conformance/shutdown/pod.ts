@@ -96,6 +96,8 @@ export class Pod implements AsyncDisposable {
   }
 
   async expectQueued(id: string): Promise<void> {
+    // The worker may exit before the log has committed the release of its task.
+    await until(async () => (await this.hub.getTask({ mailbox: 'jobs', id }))?.state !== 'running');
     expect(await this.hub.getTask({ mailbox: 'jobs', id })).toMatchObject({ state: 'queued', attempts: 0 });
   }
 
