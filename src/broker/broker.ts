@@ -566,7 +566,7 @@ export class Broker {
 
   /** Whether nothing waits to be written to the log. */
   get settled(): boolean {
-    return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.log.journal.idle);
+    return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.log.logWriter.idle);
   }
 
   /** Stops at once. Acknowledged data is in the log; everything else is lost. */

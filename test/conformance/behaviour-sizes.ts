@@ -45,7 +45,7 @@ export function testLargestSizes(what: string, deploy: () => Promise<Deployment>
     expect((await agent.settled()).refused).toEqual([]);
 
     const { state: shard, log } = brokers.map(({ broker }) => broker.ownerOf(mailbox)).find(Boolean)!;
-    await until(() => shard.sequence >= log.journal.written && shard.records.bytes === 0);
+    await until(() => shard.sequence >= log.logWriter.written && shard.records.bytes === 0);
     const reader = new Reader(near.subscribe(Broker.method.readEvents, task), 0);
     await reader.rest();
     const asked = inputs.flatMap((input, index) => ['question more?', `input ${index} ${input}`]);

@@ -127,7 +127,9 @@ export function describeStreams(d: () => Deployment): void {
       const owner = d()
         .brokers.map(({ broker }) => broker.ownerOf(holder.mailbox))
         .find(Boolean)!;
-      await until(() => owner.state.sequence >= owner.log.journal.written && owner.state.records.bytes === 0);
+      await until(
+        () => owner.state.sequence >= owner.log.logWriter.written && owner.state.records.bytes === 0,
+      );
       for (const broker of d().brokers) {
         expect(await read(holder, 0, {}, broker).rest()).toEqual([
           'attempt 1',

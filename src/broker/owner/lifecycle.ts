@@ -3,7 +3,7 @@
  * it has no work.
  */
 export interface Lifecycle {
-  /** The owner's epoch is committed, and the replayed tasks are restored. The group may write to the journal. */
+  /** The owner's epoch is committed, and the replayed tasks are restored. The group may write to the log. */
   serve?(): void;
   /** Sessions have reported their attachments and leases, or have had the chance to. Tasks may start, expire and move. */
   deliver?(): void;
@@ -11,7 +11,7 @@ export interface Lifecycle {
   housekeep?(): void;
   /** Starts no more work. Called at the start of a handover and before {@link stop}, so it may be called twice. */
   leave?(): void;
-  /** Only in a handover: writes to the journal what the next owner could not complete. */
+  /** Only in a handover: writes to the log what the next owner could not complete. */
   flush?(): void;
   /** Cancels what is left. May follow any step. */
   stop?(): void;

@@ -199,8 +199,8 @@ export class TaskListener implements StateListener {
     this.metrics.duplicates.add();
     // When a changed schedule replaces an earlier one, the dropped task is from an earlier record.
     if (sequenceOf(order) === this.state.sequence) this.log.duplicates.add(order, tag);
-    this.log.journal.record.drop(order, tag, NONE);
-    this.log.journal.touch();
+    this.log.logWriter.record.drop(order, tag, NONE);
+    this.log.logWriter.touch();
   }
 
   posted(destination: number): void {

@@ -13,7 +13,7 @@ import { DeliveryGroup } from './delivery/delivery-group.ts';
 import type { Suspect } from './delivery/poison-detector.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import { TaskListener } from './listener.ts';
-import type { Waiter } from './log/journal.ts';
+import type { Waiter } from './log/log-writer.ts';
 import { LogGroup } from './log/log-group.ts';
 import { OffloadGroup } from './offload/offload-group.ts';
 import type { OwnerOptions } from './options.ts';
@@ -144,7 +144,7 @@ export class Owner {
     this.begunAt = this.options.clock.now();
     const last = this.state.epoch;
     this.epoch = { revision: Math.max(revision, last.revision), counter: last.counter + 1 };
-    this.log.journal.open(this.epoch, () => {
+    this.log.logWriter.open(this.epoch, () => {
       this.stopIfOutranked();
       if (this.phase !== 'following') return;
       this.serve();
@@ -174,7 +174,7 @@ export class Owner {
     // All groups leave before any flushes, so that what is flushed starts no new work.
     for (const group of this.groups) group.leave?.();
     for (const group of this.groups) group.flush?.();
-    this.log.journal.flushAll(() => {
+    this.log.logWriter.flushAll(() => {
       metrics.ownership.of('released').add();
       metrics.handover.of('release').observe((clock.now() - since) / 1000);
       this.stop();
@@ -193,7 +193,7 @@ export class Owner {
     if (!error) return;
     // The broker must know of the loss first, so that the uncommitted settlements are sent to the next owner.
     this.options.lost(error);
-    this.log.journal.closeFenced();
+    this.log.logWriter.closeFenced();
   }
 
   private serve(): void {
@@ -222,7 +222,7 @@ export class Owner {
     const now = (this.listener.now = this.options.clock.now());
     log.appliedBytes += bytes.length;
     this.applySafely(sequence, () => log.replayer.apply(sequence, subject, bytes));
-    if (subject === 'owner') log.journal.caughtUp();
+    if (subject === 'owner') log.logWriter.caughtUp();
     if (this.phase !== 'serving') return;
     // Busy policies go first: a reader or a worker must not get a task that they end.
     this.tasks.busyPolicies.run(now);
@@ -330,7 +330,7 @@ export class Owner {
    * first, `lost` is called instead, and the settlements must be sent to the next owner.
    */
   settled(durable: Waiter, lost?: Waiter): void {
-    this.log.journal.after(durable, lost);
+    this.log.logWriter.after(durable, lost);
     this.delivery.dispatcher.run(this.options.clock.now());
   }
 
@@ -339,10 +339,10 @@ export class Owner {
    * shards, once the transitions so far have been applied.
    */
   afterForwarded(destinations: () => readonly number[], callback: () => void): void {
-    const { journal, readBarrier, outboxRelay } = this.log;
+    const { logWriter, readBarrier, outboxRelay } = this.log;
     const waitFor = ([first, ...rest]: readonly number[]): void =>
       first === undefined ? callback() : outboxRelay.afterPending(first, () => waitFor(rest));
-    this.settled(() => readBarrier.waitFor(journal.written, () => waitFor(destinations())));
+    this.settled(() => readBarrier.waitFor(logWriter.written, () => waitFor(destinations())));
   }
 
   /** Whether the log is so full that tasks must wait. */

@@ -108,7 +108,7 @@ function applyToMatching(
   const { mailbox, taskIds } = operation;
   const owner = broker.servedHere(mailbox);
   const { state } = owner;
-  const { journal } = owner.log;
+  const { logWriter } = owner.log;
   const { tasks, mailboxes } = state;
   const ids = new Set(taskIds);
   const replyQueuePrefix = `${mailbox}#`;
@@ -133,7 +133,7 @@ function applyToMatching(
       }
       if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
       else if (count === 0) done(0);
-      else journal.after(() => done(count));
+      else logWriter.after(() => done(count));
     };
     step(0);
   };

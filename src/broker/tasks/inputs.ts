@@ -71,13 +71,15 @@ export class Inputs {
     if (!found || !('slot' in found))
       return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
     const { owner, slot } = found;
-    const { journal, readBarrier } = owner.log;
+    const { logWriter, readBarrier } = owner.log;
     const respond = (value: SendInputResponse): void => done(undefined, { presence: Presence.here, value });
     const transition = owner.log.uncommitted.transition[slot];
     if (transition === PendingTransition.migrating) return done(undefined, { presence: Presence.moving });
     // The task may be about to be suspended or resumed, and a pending end may never be committed.
     if (transition === PendingTransition.requeuing || transition === PendingTransition.ending)
-      return journal.after(() => readBarrier.waitFor(journal.written, () => this.sendLocally(call, done)));
+      return logWriter.after(() =>
+        readBarrier.waitFor(logWriter.written, () => this.sendLocally(call, done)),
+      );
     const stream = owner.state.streams.get(slot);
     const offloadedInputs = stream?.offloaded?.events?.inputCount ?? 0;
     if (offloadedInputs > checkedInputs)

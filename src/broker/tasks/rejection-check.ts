@@ -18,7 +18,7 @@ export class RejectionCheck {
       { name: 'RejectedTasks', request: storedTasks, response: admissions },
       true,
       ({ sequence, hashes }, [owner], done) => {
-        const { readBarrier, journal } = owner.log;
+        const { readBarrier, logWriter } = owner.log;
         const respond = (): void =>
           done(
             undefined,
@@ -26,7 +26,7 @@ export class RejectionCheck {
           );
         // Only a committed decision counts, because the next owner may make another one.
         readBarrier.waitFor(sequence, () =>
-          journal.after(() => readBarrier.waitFor(journal.written, respond)),
+          logWriter.after(() => readBarrier.waitFor(logWriter.written, respond)),
         );
       },
     );

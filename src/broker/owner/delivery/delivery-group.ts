@@ -33,7 +33,7 @@ export class DeliveryGroup implements Lifecycle {
       | 'traces'
     >,
     state: ShardState,
-    { journal, readBarrier, outboxRelay }: LogGroup,
+    { logWriter, readBarrier, outboxRelay }: LogGroup,
     { contents, packReader }: OffloadGroup,
     { ready, subscriptions, leaseTable, serialKeys, throttling }: QueueGroup,
     { watchBuffer }: StreamGroup,
@@ -52,13 +52,13 @@ export class DeliveryGroup implements Lifecycle {
       throttling,
       transitions,
       watchBuffer,
-      journal,
+      logWriter,
       outboxRelay,
       readBarrier,
       replyQueues: this.replyQueues,
       prefetcher: this.prefetcher,
       affinity: new WorkerAffinity({ state, serialKeys, subscriptions }),
-      ownership: new OwnershipCheck({ ...options, journal }),
+      ownership: new OwnershipCheck({ ...options, logWriter }),
     });
   }
 

@@ -16,7 +16,7 @@ import type { Consumer } from './consumer.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { fieldsOf } from '../tasks/task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
 import type { ReplyQueues } from './reply-queues.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
@@ -40,7 +40,7 @@ const ROUND_BYTES = 64 * 1024;
 const DELIVERY_OVERHEAD = 256;
 
 /**
- * Tasks wait while more bytes than this are on their way through the journal and the outbox. Results can be offloaded only
+ * Tasks wait while more bytes than this are on their way through the log writer and the outbox. Results can be offloaded only
  * after that, so fast workers could otherwise fill the memory with them.
  */
 const MAX_IN_TRANSIT_BYTES = 8 * 1024 * 1024;
@@ -76,7 +76,7 @@ export interface DispatcherOptions {
   readonly poisonDetector: PoisonDetector;
   readonly scheduler: NamespaceScheduler;
   readonly ownership: OwnershipCheck;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly outboxRelay: OutboxRelay;
   readonly readBarrier: ReadBarrier;
   readonly clock: Clock;
@@ -202,11 +202,11 @@ export class Dispatcher {
    * requeues don't extend the hold, so that flapping sessions can't block a shared mailbox.
    */
   holdUntilRequeued(mailboxes: ReadonlySet<number>): void {
-    const { journal, readBarrier, clock } = this.options;
+    const { logWriter, readBarrier, clock } = this.options;
     const held = [...mailboxes].filter((mailbox) => !this.held.has(mailbox));
     for (const mailbox of held) this.held.add(mailbox);
-    journal.after(() =>
-      readBarrier.waitFor(journal.written, () => {
+    logWriter.after(() =>
+      readBarrier.waitFor(logWriter.written, () => {
         for (const mailbox of held) {
           this.held.delete(mailbox);
           this.mark(mailbox);
@@ -383,8 +383,8 @@ export class Dispatcher {
   }
 
   private get isCongested(): boolean {
-    const { journal, outboxRelay } = this.options;
-    return journal.sealedBytes + outboxRelay.drainingBytes > MAX_IN_TRANSIT_BYTES;
+    const { logWriter, outboxRelay } = this.options;
+    return logWriter.sealedBytes + outboxRelay.drainingBytes > MAX_IN_TRANSIT_BYTES;
   }
 
   private pollAfterCongestion(mailbox: number): void {

@@ -326,7 +326,7 @@ export class Compactor {
   private write(write: (record: OwnerRecordWriter) => void, written: () => void): void {
     this.busy = true;
     this.quietSequence++;
-    this.owner.log.journal.prologue(write, written);
+    this.owner.log.logWriter.prologue(write, written);
   }
 
   /** Ends a step, and schedules the next one if that should not wait for its turn. */

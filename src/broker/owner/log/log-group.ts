@@ -4,8 +4,8 @@ import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { idKey } from '../../../std/hash/id-hash.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { GroupOptions } from '../options.ts';
-import type { JournalOptions } from './journal.ts';
-import { Journal } from './journal.ts';
+import type { LogWriterOptions } from './log-writer.ts';
+import { LogWriter } from './log-writer.ts';
 import { OutboxRelay } from './outbox-relay.ts';
 import { OutboxWriter } from './outbox-writer.ts';
 import { ReadBarrier } from './read-barrier.ts';
@@ -19,7 +19,7 @@ export class LogGroup implements Lifecycle {
   readonly replayer: Replayer;
   readonly readBarrier: ReadBarrier;
   readonly uncommitted = new Uncommitted();
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly outbox: OutboxWriter;
   readonly outboxRelay: OutboxRelay;
   /** The duplicates among the tasks that have arrived since the owner began to serve. */
@@ -30,16 +30,16 @@ export class LogGroup implements Lifecycle {
   constructor(
     options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward'>,
     state: ShardState,
-    { leaseTag, fenced }: Pick<JournalOptions, 'leaseTag' | 'fenced'>,
+    { leaseTag, fenced }: Pick<LogWriterOptions, 'leaseTag' | 'fenced'>,
   ) {
     this.idKey = idKey(options.log.generation);
     this.replayer = new Replayer(state, options.textCache, this.idKey);
     this.readBarrier = new ReadBarrier({ ...options, applied: () => state.sequence });
     const applied = (): number => state.ownerSequence;
-    const journal = new Journal({ ...options, leaseTag, applied, fenced });
-    this.journal = journal;
-    this.outbox = new OutboxWriter({ ...options, state, journal });
-    this.outboxRelay = new OutboxRelay({ ...options, state, journal });
+    const logWriter = new LogWriter({ ...options, leaseTag, applied, fenced });
+    this.logWriter = logWriter;
+    this.outbox = new OutboxWriter({ ...options, state, logWriter });
+    this.outboxRelay = new OutboxRelay({ ...options, state, logWriter });
   }
 
   serve(): void {
@@ -47,7 +47,7 @@ export class LogGroup implements Lifecycle {
   }
 
   stop(): void {
-    this.journal.close();
+    this.logWriter.close();
     this.outboxRelay.close();
   }
 }

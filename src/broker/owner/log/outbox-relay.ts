@@ -4,7 +4,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
-import type { Journal } from './journal.ts';
+import type { LogWriter } from './log-writer.ts';
 
 /** The limits of one append. */
 const MAX_MESSAGES = 2000;
@@ -22,7 +22,7 @@ export type Forward = (
 export interface OutboxRelayOptions {
   readonly shard: number;
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly forward: Forward;
   readonly clock: Clock;
   readonly random: Random;
@@ -80,7 +80,7 @@ export class OutboxRelay {
 
   /** Sends the pending messages of a destination, unless an append is in flight. */
   private pump(destination: number, attempt = 0): void {
-    const { state, forward, shard, journal, clock, random } = this.options;
+    const { state, forward, shard, logWriter, clock, random } = this.options;
     if (this.closed || this.busy.has(destination)) return;
     const messages: OutboxMessage[] = [];
     let bytes = 0;
@@ -112,8 +112,8 @@ export class OutboxRelay {
       this.busy.delete(destination);
       this.failing.delete(destination);
       this.forwardedUpTo[destination] = last.number;
-      journal.record.forwarded(destination, last.number);
-      journal.touchLater();
+      logWriter.record.forwarded(destination, last.number);
+      logWriter.touchLater();
       const waiters = this.waiters[destination] ?? [];
       for (const { callback } of waiters.splice(0, countUpTo(waiters, last.number))) callback();
       this.pump(destination);

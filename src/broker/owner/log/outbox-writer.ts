@@ -22,7 +22,7 @@ import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { writePartitionKey } from '../../../wire/native/tasks/task-keys.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
-import type { Journal } from './journal.ts';
+import type { LogWriter } from './log-writer.ts';
 import { keysOf } from '../tasks/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
@@ -45,13 +45,13 @@ export interface OutboxWriterOptions {
   readonly shard: number;
   readonly shardMap: ShardMap;
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   /** Caches decoded names. */
   readonly textCache: TextCache;
 }
 
 /**
- * The writing side of a shard's transactional outbox: adds results, tasks and tree messages to the journal, and
+ * The writing side of a shard's transactional outbox: adds results, tasks and tree messages to the log, and
  * stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
  */
 export class OutboxWriter {
@@ -87,7 +87,7 @@ export class OutboxWriter {
     output: ResultPayload | undefined,
     report?: TreeReport,
   ): boolean {
-    const { state, journal, shardMap, textCache } = this.options;
+    const { state, logWriter, shardMap, textCache } = this.options;
     const { tasks, types, batches } = state;
     const now = outcome.finishedAtMs;
     if (!this.wantsResult(slot)) {
@@ -114,7 +114,7 @@ export class OutboxWriter {
         )
       : this.begin(Kind.result, shardMap.shardOfBytes(reply, to), to, type, now);
     writeResult(writer, record, fields, outcome, output);
-    journal.record.endPost();
+    logWriter.record.endPost();
     return true;
   }
 
@@ -133,14 +133,14 @@ export class OutboxWriter {
    * stays known and leads to the result. The task's `finish` must precede it in the same record.
    */
   keepResult(slot: number, resultOutcome: ResultOutcome, output: ResultPayload | undefined): void {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     const { tasks, mailboxes, types, batches } = state;
     if (!this.fields.keepResult || tasks.flags[slot]! & Flag.once) return;
     const record = batches.bytes(tasks.batch[slot]!);
     const encoded = new ByteWriter(256);
     writeResult(encoded, record, this.fields, resultOutcome, output);
     writePartitionKey(encoded, keysOf(state, slot));
-    journal.record.copy(
+    logWriter.record.copy(
       {
         order: tasks.order[slot]!,
         tag: tasks.tag[slot]!,
@@ -173,21 +173,21 @@ export class OutboxWriter {
 
   /** Sends a serialized result to `agent#session`, or `agent`. */
   sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number): void {
-    const { shardMap, journal } = this.options;
+    const { shardMap, logWriter } = this.options;
     const reply = replyMailbox(recipient);
     this.begin(Kind.result, shardMap.shardOf(reply), reply, type, now).bytes(encoded);
-    journal.record.endPost();
+    logWriter.record.endPost();
   }
 
   /** Sends an entry unchanged. */
   send(message: Omit<OutboxMessageFields, 'number'>, now: number): void {
-    this.options.journal.record.post({ ...message, number: this.nextNumber(message.destination, now) });
+    this.options.logWriter.record.post({ ...message, number: this.nextNumber(message.destination, now) });
   }
 
   /** Sends a tree message without a result. */
   sendTreeMessage(destination: number, message: TreeMessage, now: number): void {
     this.beginTreeMessage(destination, message, '', now);
-    this.options.journal.record.endPost();
+    this.options.logWriter.record.endPost();
   }
 
   private beginTreeMessage(destination: number, message: TreeMessage, type: string, now: number): ByteWriter {
@@ -198,7 +198,7 @@ export class OutboxWriter {
 
   /** Begins a message with a new entry, whose body the caller must write to the returned writer. */
   private begin(kind: number, destination: number, mailbox: string, type: string, now: number): ByteWriter {
-    const { shard, journal } = this.options;
+    const { shard, logWriter } = this.options;
     const number = this.nextNumber(destination, now);
     const { hash } = this.head;
     this.head.kind = kind;
@@ -208,7 +208,7 @@ export class OutboxWriter {
     hash[1] = (shard | (destination << 16)) >>> 0;
     hash[2] = number % 0x1_0000_0000;
     hash[3] = Math.floor(number / 0x1_0000_0000);
-    return journal.record.beginPost(destination, number, mailbox, type, this.head);
+    return logWriter.record.beginPost(destination, number, mailbox, type, this.head);
   }
 
   /**

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../std/clock.ts';
-import type { Journal } from './journal.ts';
+import type { LogWriter } from './log-writer.ts';
 
 /** How long an owner may rely on the last confirmation by the log, in milliseconds. */
 const LEASE_MS = 1000;
@@ -9,7 +9,7 @@ const MAX_UNACKED_MS = 500;
 /** Options of {@link OwnershipCheck}. */
 export interface OwnershipCheckOptions {
   readonly clock: Clock;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   /** See `Cluster.reachableSince`. */
   readonly reachableSince: () => number;
 }
@@ -33,13 +33,13 @@ export class OwnershipCheck {
 
   /** Whether the log acknowledges appends in time. */
   isLogResponsive(now: number): boolean {
-    return this.options.journal.unackedMs(now) <= MAX_UNACKED_MS;
+    return this.options.logWriter.unackedMs(now) <= MAX_UNACKED_MS;
   }
 
   /** Whether the lease is valid now. */
   get confirmed(): boolean {
-    const { clock, journal, reachableSince } = this.options;
-    const since = journal.confirmedAt;
+    const { clock, logWriter, reachableSince } = this.options;
+    const since = logWriter.confirmedAt;
     const age = clock.now() - since;
     // If the clock was set back since then, the times can't be compared.
     return age >= 0 && (age <= LEASE_MS || reachableSince() <= since);
@@ -49,7 +49,7 @@ export class OwnershipCheck {
   confirm(done: () => void): void {
     if (this.confirming) return;
     this.confirming = true;
-    this.options.journal.confirm(() => {
+    this.options.logWriter.confirm(() => {
       this.confirming = false;
       done();
     });

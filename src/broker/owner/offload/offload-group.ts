@@ -13,12 +13,16 @@ export class OffloadGroup implements Lifecycle {
   readonly contents: TaskContents;
   readonly offloader: Offloader;
 
-  constructor(options: GroupOptions<'log' | 'cache'>, state: ShardState, { journal, readBarrier }: LogGroup) {
+  constructor(
+    options: GroupOptions<'log' | 'cache'>,
+    state: ShardState,
+    { logWriter, readBarrier }: LogGroup,
+  ) {
     const packReader = new PackReader(options);
-    const packStore = new PackStore({ ...options, state, journal, packReader });
+    const packStore = new PackStore({ ...options, state, logWriter, packReader });
     this.packReader = packReader;
     this.contents = new TaskContents(state, packReader);
-    this.offloader = new Offloader({ ...options, state, journal, readBarrier, packStore, packReader });
+    this.offloader = new Offloader({ ...options, state, logWriter, readBarrier, packStore, packReader });
   }
 
   serve(): void {

@@ -3,7 +3,7 @@ import { rangesOf } from '../../../core/shard/packs.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag } from '../../../core/shard/task-table.ts';
 import type { Random } from '../../../std/clock.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
 import type { CacheUser, ContentCache } from './content-cache.ts';
 import { newPack } from './pack-name.ts';
@@ -17,7 +17,7 @@ const COPY_BYTES = 512 * 1024;
 /** Options of {@link Offloader}. */
 export interface OffloaderOptions {
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly readBarrier: ReadBarrier;
   readonly cache: ContentCache;
   readonly packStore: PackStore;
@@ -46,9 +46,9 @@ export class Offloader implements CacheUser {
 
   /** Call when the owner begins to serve. */
   open(): void {
-    const { cache, packReader, journal } = this.options;
+    const { cache, packReader, logWriter } = this.options;
     cache.users.add(this);
-    packReader.open(journal);
+    packReader.open(logWriter);
   }
 
   /** Call after each record. */
@@ -130,16 +130,16 @@ export class Offloader implements CacheUser {
   }
 
   private writeCopies(plan: PackPlan): void {
-    const { journal, readBarrier, packStore, cache } = this.options;
+    const { logWriter, readBarrier, packStore, cache } = this.options;
     if (!this.isOpen) return;
     if (plan.hasCopies) {
-      journal.prologue(
+      logWriter.prologue(
         (record) => plan.writeCopies(record, COPY_BYTES),
         () => this.writeCopies(plan),
       );
       return;
     }
-    readBarrier.waitFor(journal.written, () => {
+    readBarrier.waitFor(logWriter.written, () => {
       packStore.unpin();
       this.phase = 'idle';
       cache.enforce();

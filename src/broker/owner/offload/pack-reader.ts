@@ -8,7 +8,7 @@ import type { Clock } from '../../../std/clock.ts';
 import { ChurnMap } from '../../../std/collections/churn-map.ts';
 import type { Done } from '../../../std/done.ts';
 import { HubError } from '../../../std/errors.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { ContentCache } from './content-cache.ts';
 import { blobOf } from './pack-name.ts';
 
@@ -36,20 +36,20 @@ export class PackReader {
   /** The ranges whose damage waits for the confirmation of the ownership. */
   private readonly unconfirmed = new Set<PackRange>();
   /** Set while the owner serves. */
-  private journal: Journal | undefined;
+  private logWriter: LogWriter | undefined;
 
   constructor(options: PackReaderOptions) {
     this.options = options;
   }
 
   /** Call when the owner begins to serve. */
-  open(journal: Journal): void {
-    this.journal = journal;
+  open(logWriter: LogWriter): void {
+    this.logWriter = logWriter;
   }
 
   /** Call when the owner stops serving. From then on, damage is reported as a temporary error. */
   close(): void {
-    this.journal = undefined;
+    this.logWriter = undefined;
     for (const range of this.unconfirmed) this.options.clock.soon(() => this.finish(range, notOwner()));
     this.unconfirmed.clear();
   }
@@ -120,9 +120,9 @@ export class PackReader {
 
   /** If this owner has been replaced, the pack may be missing only because its successor no longer needs it. */
   private confirmDamage(range: PackRange, damage: HubError): void {
-    if (!this.journal) return this.finish(range, notOwner());
+    if (!this.logWriter) return this.finish(range, notOwner());
     this.unconfirmed.add(range);
-    this.journal.confirm(() => {
+    this.logWriter.confirm(() => {
       if (this.unconfirmed.delete(range)) this.finish(range, damage);
     });
   }

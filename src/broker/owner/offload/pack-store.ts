@@ -5,7 +5,7 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import { blobOf, packOf } from './pack-name.ts';
 import type { PackPlan } from './pack-plan.ts';
 import type { PackReader } from './pack-reader.ts';
@@ -22,7 +22,7 @@ export interface PackStoreOptions {
   readonly shard: number;
   readonly log: Log;
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly packReader: PackReader;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -78,7 +78,7 @@ export class PackStore {
     const {
       log: { blobs },
       state,
-      journal,
+      logWriter,
       packReader,
       clock,
     } = this.options;
@@ -96,7 +96,7 @@ export class PackStore {
     if (unused.length > 0) {
       this.isBusy = true;
       // If this owner has been replaced, its listing may include the packs of its successor.
-      journal.confirm(() => this.delete(blobs, unused));
+      logWriter.confirm(() => this.delete(blobs, unused));
     } else if (now - this.listedAt >= LIST_MS) this.list(blobs);
   }
 

@@ -10,7 +10,7 @@ import type { Consumer, Sink } from '../delivery/consumer.ts';
 import { fieldsOf } from '../tasks/task-fields.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { PendingLease } from '../log/pending-leases.ts';
 import type { PoisonDetector } from '../delivery/poison-detector.ts';
 import { CreditWindows } from './credit-windows.ts';
@@ -34,7 +34,7 @@ export interface LeaseTableOptions {
   readonly timers: TaskTimers;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly uncommitted: Uncommitted;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly poisonDetector: PoisonDetector;
   /** The run-time limit for tasks that set none, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
@@ -92,7 +92,7 @@ export class LeaseTable {
     uncommitted.deliveredAt[slot] = now;
     this.windows.count(slot, worker);
     const lease = this.leaseOf(slot);
-    this.options.journal.lease(slot, lease.order, lease.delivery, worker.session, now);
+    this.options.logWriter.lease(slot, lease.order, lease.delivery, worker.session, now);
     this.dequeue(slot, true);
     return lease;
   }
@@ -187,12 +187,12 @@ export class LeaseTable {
     this.uncommitted.deliveredAt[slot] = now;
     this.bindHolder(slot, sink, lease);
     this.windows.addUnassigned(slot, sink.session);
-    const { journal } = this.options;
+    const { logWriter } = this.options;
     if (this.resumed.has(slot)) {
       // Write the lease now: every further transition of the task must follow it in the log.
-      journal.record.lease(sink.session, lease.order, lease.tag, slot, true);
-      journal.touch();
-    } else journal.lease(slot, lease.order, lease.delivery, sink.session, now);
+      logWriter.record.lease(sink.session, lease.order, lease.tag, slot, true);
+      logWriter.touch();
+    } else logWriter.lease(slot, lease.order, lease.delivery, sink.session, now);
     // The delivery has already used a turn. Another one, out of order, would move the virtual time past waiting keys.
     this.dequeue(slot, false);
     if (this.state.tasks.flags[slot]! & Flag.suspect) this.startProbe(slot);
@@ -339,7 +339,7 @@ export class LeaseTable {
     const id = this.state.sessions.find(session);
     const logged = id < 0 ? [] : [...this.state.leasesOf(id)].filter((slot) => this.isHeld(slot));
     const isPending = (slot: number): boolean => this.isLeasePending(slot) && this.holderOf(slot) === session;
-    const candidates = [...this.options.journal.pendingLeases(session), ...this.resumed];
+    const candidates = [...this.options.logWriter.pendingLeases(session), ...this.resumed];
     return [...logged, ...new Set(candidates.filter(isPending))];
   }
 

@@ -43,7 +43,7 @@ export class QueueGroup implements Lifecycle {
       'balance' | 'delivery' | 'abortGraceMs' | 'poisonDetector' | 'isKeyMoving' | 'throttles' | 'reportUsage'
     >,
     state: ShardState,
-    { journal, uncommitted }: LogGroup,
+    { logWriter, uncommitted }: LogGroup,
     { mark, poll, freed, reclaimed, timersFired }: QueueCallbacks,
   ) {
     const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
@@ -59,7 +59,7 @@ export class QueueGroup implements Lifecycle {
       timers,
       subscriptions,
       uncommitted,
-      journal,
+      logWriter,
       maxRunMs: options.delivery.maxRunMs,
       allowsReclaim: (slot) => this.keyScheduler.allowsReclaim(slot),
       reclaimed: (slot) => {

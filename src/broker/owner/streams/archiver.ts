@@ -8,7 +8,7 @@ import type { HubError } from '../../../std/errors.ts';
 import { lengthOf, rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import { withoutPayloads } from '../../../wire/native/streams/task-record.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import { taskKey } from '../../../core/task-name.ts';
@@ -27,7 +27,7 @@ type RecordId = Omit<EndedRecord, 'bytes'>;
 /** Options of {@link Archiver}. */
 export interface ArchiverOptions {
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly quota: StreamQuota;
   readonly contents: TaskContents;
   readonly history: History;
@@ -135,8 +135,8 @@ export class Archiver {
   }
 
   private release({ mailbox, id, sequence }: RecordId): void {
-    const { journal } = this.options;
-    journal.record.archived(mailbox, id, sequence);
-    journal.touch();
+    const { logWriter } = this.options;
+    logWriter.record.archived(mailbox, id, sequence);
+    logWriter.touch();
   }
 }

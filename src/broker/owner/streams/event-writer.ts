@@ -15,7 +15,7 @@ import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import { encodeEvent, writeEvent } from '../../../wire/native/streams/stream-events.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { StreamQuota } from './stream-quota.ts';
 
@@ -39,7 +39,7 @@ const EMPTY: Tail = { count: 0, lastKind: 0, eventBytes: 0, stateBytes: 0, write
 /** Options of {@link EventWriter}. */
 export interface EventWriterOptions {
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
   readonly metrics: Metrics;
@@ -48,8 +48,8 @@ export interface EventWriterOptions {
 }
 
 /**
- * Writes the events of a shard's tasks to the journal. The caller checks that the task's state allows them, and calls
- * `Journal.touch` afterwards. A method that throws has written nothing.
+ * Writes the events of a shard's tasks to the log. The caller checks that the task's state allows them, and calls
+ * `LogWriter.touch` afterwards. A method that throws has written nothing.
  */
 export class EventWriter {
   private readonly options: EventWriterOptions;
@@ -207,11 +207,15 @@ export class EventWriter {
   }
 
   private append(slot: number, writer: StreamWriter | undefined, state: Uint8Array | undefined): void {
-    const { journal, metrics, state: shard } = this.options;
+    const { logWriter, metrics, state: shard } = this.options;
     const { kinds } = this;
     const tail = this.tailOf(slot);
     const events = this.events.written();
-    journal.record.events(shard.tasks.order[slot]!, shard.tasks.tag[slot]!, slot, { events, writer, state });
+    logWriter.record.events(shard.tasks.order[slot]!, shard.tasks.tag[slot]!, slot, {
+      events,
+      writer,
+      state,
+    });
     this.tails.set(slot, {
       count: tail.count + kinds.length,
       lastKind: kinds.at(-1) ?? tail.lastKind,

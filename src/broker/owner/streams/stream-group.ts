@@ -22,16 +22,16 @@ export class StreamGroup implements Lifecycle {
   constructor(
     options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history'>,
     state: ShardState,
-    { journal }: LogGroup,
+    { logWriter }: LogGroup,
     { contents }: OffloadGroup,
     { leaseTable }: QueueGroup,
     { ledgerBytes }: Pick<EventWriterOptions, 'ledgerBytes'>,
   ) {
-    const quota = (this.quota = new StreamQuota({ ...options, state, journal }));
-    this.events = new EventWriter({ ...options, state, journal, leaseTable, quota, ledgerBytes });
+    const quota = (this.quota = new StreamQuota({ ...options, state, logWriter }));
+    this.events = new EventWriter({ ...options, state, logWriter, leaseTable, quota, ledgerBytes });
     this.waiters = new EventWaiters(options.clock);
     this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });
-    this.archiver = new Archiver({ ...options, state, journal, quota, contents });
+    this.archiver = new Archiver({ ...options, state, logWriter, quota, contents });
   }
 
   serve(): void {

@@ -3,7 +3,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { Log } from '../../../log/log.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { limitReached } from '../../../std/errors.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 
 /** The limits on task events. Errors name the configuration key of the limit that was reached. */
 export interface StreamLimits {
@@ -36,7 +36,7 @@ export interface StreamQuotaOptions {
   readonly shard: number;
   readonly log: Log;
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly streamLimits: StreamLimits;
   /** Whether the log is so full that it must be compacted first. */
   readonly deliveryBlocked: () => boolean;
@@ -90,12 +90,12 @@ export class StreamQuota {
 
   /** @throws HubError `exhausted` if a write to the task has to wait for the history or for the log. */
   checkKeepingUp(slot: number): void {
-    const { state, journal, deliveryBlocked } = this.options;
+    const { state, logWriter, deliveryBlocked } = this.options;
     if (state.streams.bytes < this.bytes && this.fill >= 1) {
       const refusal = this.recordsFull(namespaceOf(state.mailboxes.name(state.tasks.mailbox[slot]!)));
       if (refusal) throw refusal;
     }
-    if (journal.isBacklogged || deliveryBlocked())
+    if (logWriter.isBacklogged || deliveryBlocked())
       throw limitReached(LIMIT, 'the log is not keeping up with the output of tasks', RETRY_MS);
   }
 

@@ -35,7 +35,7 @@ export function applyWrite(
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
   events.write(slot, holder, scan, bytes, now);
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
-  owner.log.journal.touch();
+  owner.log.logWriter.touch();
 }
 
 function slotOfHeld({ queues }: Owner, session: string, lease: Lease): number {

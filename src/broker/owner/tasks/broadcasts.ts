@@ -10,7 +10,7 @@ import type { FanOutPacer } from './fan-out-pacer.ts';
 import type { TaskTimers } from './task-timers.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { Transitions } from './transitions.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import { entryOf } from './task-fields.ts';
 
 /** Maximum number of copies in one operation. */
@@ -31,7 +31,7 @@ export interface BroadcastsOptions {
   readonly clock: Clock;
   readonly audience: Audience;
   readonly pacer: FanOutPacer;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly transitions: Transitions;
   readonly uncommitted: Uncommitted;
   readonly timers: TaskTimers;
@@ -139,23 +139,23 @@ export class Broadcasts {
   }
 
   private requestSlice(queue: Queue): void {
-    const { pacer, journal } = this.options;
+    const { pacer, logWriter } = this.options;
     if (queue.isRequested || queue.fanOuts.length === 0) return;
     if (queue.uncommittedSlices === MAX_UNCOMMITTED_SLICES) return;
     queue.isRequested = true;
-    pacer.request({ journal, write: () => this.writeSlice(queue) });
+    pacer.request({ logWriter, write: () => this.writeSlice(queue) });
   }
 
   /** Writes a slice, which may span several small broadcasts, and requests the next one. Returns its size. */
   private writeSlice(queue: Queue): number {
-    const { pacer, journal } = this.options;
+    const { pacer, logWriter } = this.options;
     queue.isRequested = false;
     let copies = 0;
     while (copies < pacer.sliceCopies && queue.fanOuts.length > 0)
       copies += this.writeCopies(queue, pacer.sliceCopies - copies);
     if (queue.fanOuts.length === 0) return copies;
     queue.uncommittedSlices++;
-    journal.after(() => {
+    logWriter.after(() => {
       queue.uncommittedSlices--;
       this.requestSlice(queue);
     });
@@ -165,7 +165,7 @@ export class Broadcasts {
 
   /** Writes the next copies of the oldest broadcast, and ends it after the last. Returns its cost, in copies. */
   private writeCopies(queue: Queue, copies: number): number {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     const fanOut = queue.fanOuts[0]!;
     const { slot, recipients, reached, next } = fanOut;
     const size = Math.min(
@@ -181,8 +181,8 @@ export class Broadcasts {
       // `slice` on a Buffer would not copy, and the record must not be modified.
       const entry = new Uint8Array(entryOf(state, slot));
       entry[10] = entry[10]! | Flag.once;
-      journal.reserve(names.length);
-      journal.record.fanout(names, type, entry);
+      logWriter.reserve(names.length);
+      logWriter.record.fanout(names, type, entry);
     }
     if (fanOut.next === recipients.length) this.finish(queue);
     return Math.max(1, fanOut.next - next);

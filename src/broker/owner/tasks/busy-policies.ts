@@ -2,7 +2,7 @@ import type { SerialKeys, SerialQueue } from '../../../core/shard/serial-keys.ts
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { BusyPolicy } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { fieldsOf, keysOf } from './task-fields.ts';
@@ -15,7 +15,7 @@ export interface BusyPoliciesOptions {
   readonly keyScheduler: KeyScheduler;
   readonly leaseTable: LeaseTable;
   readonly transitions: Transitions;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
 }
 
 /**
@@ -63,11 +63,11 @@ export class BusyPolicies {
   }
 
   private apply(slot: number, policy: BusyPolicy, now: number): void {
-    const { state, keyScheduler, transitions, journal } = this.options;
+    const { state, keyScheduler, transitions, logWriter } = this.options;
     if (policy !== BusyPolicy.REJECT) this.cancelEarlier(slot, policy, now);
     else if (keyScheduler.isBehindAnother(slot)) return transitions.reject(slot, now);
-    journal.record.admit(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
-    journal.touch();
+    logWriter.record.admit(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
+    logWriter.touch();
   }
 
   private cancelEarlier(slot: number, policy: BusyPolicy, now: number): void {

@@ -13,7 +13,7 @@ import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { FailureWriter } from './failure-writer.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
@@ -28,7 +28,7 @@ type Ending = Pick<ResultOutcome, 'to' | 'finishedAtMs'>;
 /** Options of {@link EndedTasks}. */
 export interface EndedTasksOptions {
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly contents: TaskContents;
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
@@ -68,7 +68,7 @@ export class EndedTasks {
     isPosted: boolean,
     failure?: FailedAttempt,
   ): void {
-    const { state, journal, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
+    const { state, logWriter, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
     const { tasks } = state;
     const { fields } = this;
     if (tasks.kind[slot] !== Kind.task) return;
@@ -92,7 +92,7 @@ export class EndedTasks {
     if (isRetained) {
       const id = textOf(task, fields.idStart, fields.idEnd);
       const ending = { mailbox: outcome.to, id, startedAt, result: isPosted ? undefined : result };
-      journal.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
+      logWriter.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
     } else if (waiters.has(slot)) waiters.ending(slot, Buffer.from(result));
     if (!isIndexed) return;
     const summary = {

@@ -4,7 +4,7 @@ import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import { encodeFailure, joinFailures } from '../../../wire/records/failure-list.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { StreamQuota } from '../streams/stream-quota.ts';
 
 /** The approximate memory that a list takes besides its bytes. */
@@ -15,7 +15,7 @@ const UNLOGGED_BYTES = 256 * 1024;
 /** Options of {@link FailureWriter}. */
 export interface FailureWriterOptions {
   readonly state: ShardState;
-  readonly journal: Pick<Journal, 'record'>;
+  readonly logWriter: Pick<LogWriter, 'record'>;
   readonly quota: Pick<StreamQuota, 'failureBytes'>;
   readonly history: Pick<History, 'records'>;
   /** The feature level of the cluster. */
@@ -25,7 +25,7 @@ export interface FailureWriterOptions {
 }
 
 /**
- * Writes the failed attempts of a shard's tasks to the journal, each just before the transition that it causes. Failures
+ * Writes the failed attempts of a shard's tasks to the log, each just before the transition that it causes. Failures
  * are only for display, so they are shortened or left out of the log rather than delay a task.
  */
 export class FailureWriter {
@@ -95,8 +95,8 @@ export class FailureWriter {
   }
 
   private write(slot: number, failure: Uint8Array): void {
-    const { state, journal } = this.options;
-    journal.record.events(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, { failures: failure });
+    const { state, logWriter } = this.options;
+    logWriter.record.events(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, { failures: failure });
     this.uncommitted.set(slot, [...(this.uncommitted.get(slot) ?? []), failure]);
     this.uncommittedBytes += failure.length;
   }

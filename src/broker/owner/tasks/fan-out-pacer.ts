@@ -1,5 +1,5 @@
 import type { Clock } from '../../../std/clock.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 
 /** The default size of a slice. Its copies take a broker about 2 ms, from their record to their settlements. */
 const SLICE_COPIES = 300;
@@ -8,8 +8,8 @@ const MAX_WAIT_MS = 10;
 
 /** A shard's request for its next slice. */
 export interface SliceRequest {
-  readonly journal: Pick<Journal, 'after'>;
-  /** Writes copies to the journal, and returns their number. */
+  readonly logWriter: Pick<LogWriter, 'after'>;
+  /** Writes copies to the log, and returns their number. */
   readonly write: () => number;
 }
 
@@ -61,7 +61,7 @@ export class FanOutPacer {
     this.isBusy = false;
   }
 
-  private pause({ journal }: SliceRequest): void {
+  private pause({ logWriter }: SliceRequest): void {
     let isOver = false;
     const resume = (): void => {
       if (isOver) return;
@@ -70,6 +70,6 @@ export class FanOutPacer {
       this.restart();
     };
     const timer = this.clock.after(MAX_WAIT_MS, resume);
-    journal.after(resume);
+    logWriter.after(resume);
   }
 }

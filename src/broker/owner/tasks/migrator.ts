@@ -22,7 +22,7 @@ import type { TaskContents, WholeTask } from '../offload/task-contents.ts';
 import { damageMessage } from '../offload/task-contents.ts';
 import type { Transitions } from './transitions.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
@@ -56,7 +56,7 @@ export interface MigratorOptions {
   readonly transitions: Transitions;
   readonly trees: TreeWriter;
   readonly contents: TaskContents;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly keyScheduler: KeyScheduler;
   readonly serialKeys: SerialKeys;
   /** The feature level of the cluster. */
@@ -183,11 +183,11 @@ export class Migrator {
   }
 
   private step(): void {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     let scanned = 0;
     let moved = 0;
     let bytes = 0;
-    if (state.outbox.size > MAX_OUTBOX_SIZE || state.outbox.bytes + journal.sealedBytes > MAX_OUTBOX_BYTES)
+    if (state.outbox.size > MAX_OUTBOX_SIZE || state.outbox.bytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES)
       return this.scheduleStep();
     while (
       this.position < this.waiting.length &&

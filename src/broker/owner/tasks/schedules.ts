@@ -16,7 +16,7 @@ import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-sc
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { TaskTimers } from './task-timers.ts';
 
@@ -34,7 +34,7 @@ export interface SchedulesOptions {
   readonly shard: number;
   readonly idKey: IdKey;
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly outbox: OutboxWriter;
   readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
@@ -60,7 +60,7 @@ export class Schedules {
    * is live. If that run is still in the former shard of the mailbox, the schedule stays due.
    */
   due(slot: number, now: number): void {
-    const { state, journal, uncommitted, shard, logger, isKeyMoving, timers } = this.options;
+    const { state, logWriter, uncommitted, shard, logger, isKeyMoving, timers } = this.options;
     const { tasks } = state;
     const { id, repeat, ttlMs } = fieldsOf(state, slot);
     const last = tasks.accepted[slot]!;
@@ -81,8 +81,8 @@ export class Schedules {
     }
     const runs = latest !== last && !this.isLive(slot, runId(id, last));
     if (runs) this.run(slot, runId(id, latest), ttlMs, now);
-    journal.record.repeat(tasks.order[slot]!, tasks.tag[slot]!, slot, runs ? latest : last, next);
-    journal.touch();
+    logWriter.record.repeat(tasks.order[slot]!, tasks.tag[slot]!, slot, runs ? latest : last, next);
+    logWriter.touch();
     uncommitted.transition[slot] = PendingTransition.requeuing;
   }
 

@@ -4,7 +4,7 @@ import type { Clock } from '../../../std/clock.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
 import { writeTaskRecord } from '../../../wire/native/streams/task-record.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 
 /** The field number of `agenthub.v1.TaskRecords.records`. */
 const RECORDS = 1;
@@ -14,7 +14,7 @@ const MAX_BATCH_BYTES = 8 * 1024 * 1024;
 /** Options of {@link SummaryBatcher}. */
 export interface SummaryBatcherOptions {
   readonly history: History;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly clock: Clock;
   readonly metrics: Metrics;
 }
@@ -60,15 +60,15 @@ export class SummaryBatcher {
     this.added++;
   }
 
-  /** Passes the summaries so far to the index, once the journal has committed everything before them. */
+  /** Passes the summaries so far to the index, once the log writer has committed everything before them. */
   flush(): void {
-    const { history, journal, metrics } = this.options;
+    const { history, logWriter, metrics } = this.options;
     const { added, skipped, since, until } = this;
     if (!this.isScheduled) return;
     const batch = this.batch.take();
     this.isScheduled = false;
     this.added = this.skipped = 0;
-    journal.after(
+    logWriter.after(
       () => {
         if (added > 0) history.index?.add(batch, added);
         if (skipped > 0) history.index?.skip(skipped, since, until);

@@ -47,18 +47,18 @@ export class TaskGroup implements Lifecycle {
       | 'recoveryGraceUntil'
     >,
     state: ShardState,
-    { idKey, journal, outbox, uncommitted }: LogGroup,
+    { idKey, logWriter, outbox, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
     { leaseTable, timers, audience, serialKeys, keyScheduler }: QueueGroup,
     { quota, events, waiters, watchBuffer }: StreamGroup,
     { writer: trees }: TreeGroup,
   ) {
-    const failures = new FailureWriter({ ...options, state, journal, quota });
-    const summaries = new SummaryBatcher({ ...options, journal });
+    const failures = new FailureWriter({ ...options, state, logWriter, quota });
+    const summaries = new SummaryBatcher({ ...options, logWriter });
     const endedTasks = new EndedTasks({
       ...options,
       state,
-      journal,
+      logWriter,
       contents,
       leaseTable,
       events,
@@ -70,7 +70,7 @@ export class TaskGroup implements Lifecycle {
     const transitions = new Transitions({
       ...options,
       state,
-      journal,
+      logWriter,
       outbox,
       uncommitted,
       events,
@@ -89,13 +89,13 @@ export class TaskGroup implements Lifecycle {
       keyScheduler,
       leaseTable,
       transitions,
-      journal,
+      logWriter,
     });
     this.schedules = new Schedules({
       ...options,
       idKey,
       state,
-      journal,
+      logWriter,
       outbox,
       uncommitted,
       leaseTable,
@@ -105,7 +105,7 @@ export class TaskGroup implements Lifecycle {
       ...options,
       state,
       audience,
-      journal,
+      logWriter,
       transitions,
       uncommitted,
       timers,
@@ -118,7 +118,7 @@ export class TaskGroup implements Lifecycle {
       transitions,
       trees,
       contents,
-      journal,
+      logWriter,
       keyScheduler,
       serialKeys,
     });

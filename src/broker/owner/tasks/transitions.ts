@@ -20,7 +20,7 @@ import { endedState } from '../../../wire/native/tasks/task-state.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { Suspect, PoisonDetector } from '../delivery/poison-detector.ts';
@@ -57,7 +57,7 @@ const MAX_SUSPECT_MS = 3_600_000;
 /** Options of {@link Transitions}. */
 export interface TransitionsOptions {
   readonly state: ShardState;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly outbox: OutboxWriter;
   readonly events: EventWriter;
   readonly failures: Pick<FailureWriter, 'add'>;
@@ -75,7 +75,7 @@ export interface TransitionsOptions {
 
 /**
  * The transitions that end a delivery or a task: complete, retry, requeue, suspend, dead-letter, cancel. Each is written to the
- * journal in the same record as the result for the requester, so that a crash can't separate them.
+ * log in the same record as the result for the requester, so that a crash can't separate them.
  */
 export class Transitions {
   private readonly options: TransitionsOptions;
@@ -119,26 +119,26 @@ export class Transitions {
 
   /** Ends a new task whose serial key is busy. It has no result and no record, because its publish is refused. */
   reject(slot: number, now: number): void {
-    const { state, journal, watchBuffer } = this.options;
-    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
-    journal.touch();
+    const { state, logWriter, watchBuffer } = this.options;
+    logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
+    logWriter.touch();
     watchBuffer.record(slot, TaskState.CANCELLED, 'its serial key is busy');
     this.markPending(slot, PendingTransition.ending, now);
   }
 
   /** Finishes a task that only listeners received. If its requester wants a result, records a pending reply. */
   delivered(slot: number, now: number): void {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     if (state.tasks.flags[slot]! & Flag.wantsResult && state.tasks.kind[slot] === Kind.task) {
       const fields = fieldsOf(state, slot);
       const { id, type } = fields;
       const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
       const times = { acceptedAt: state.tasks.accepted[slot]!, deliveredAt: now };
       const pendingReply = { mailbox, type, requester: recipientOf(state, slot, fields), ...times };
-      journal.record.expect(id, mailbox, type, pendingReply.requester);
+      logWriter.record.expect(id, mailbox, type, pendingReply.requester);
       this.uncommittedReplies.add(id, pendingReply);
       this.finishSilently(slot, Outcome.delivered, now);
-      journal.after(() => this.uncommittedReplies.delete(id, mailbox));
+      logWriter.after(() => this.uncommittedReplies.delete(id, mailbox));
     } else this.finishSilently(slot, Outcome.delivered, now);
   }
 
@@ -200,12 +200,12 @@ export class Transitions {
    * its parent may await it. Returns false if the entry is leased or has a pending transition.
    */
   purge(slot: number, now: number): boolean {
-    const { state, journal, outbox, watchBuffer } = this.options;
+    const { state, logWriter, outbox, watchBuffer } = this.options;
     const { tasks } = state;
     if (!this.isIdle(slot)) return false;
     if (state.isKept(slot)) {
       // A `drop` preserves the outcome of the task in the deduplication window.
-      journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+      logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
     } else if ((tasks.flags[slot]! & Flag.child) === 0) {
       this.finishSilently(slot, Outcome.cancelled, now);
       return true;
@@ -213,11 +213,11 @@ export class Transitions {
       const failure = deadLetterOutcome(state, slot);
       if (!failure) return this.cancel(slot, PURGED, now);
       // Keep the failure: the parent's next attempt would have read it from the dead letter.
-      journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
+      logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
       outbox.keepFailure(slot, failure);
       watchBuffer.record(slot, TaskState.CANCELLED);
     }
-    journal.touch();
+    logWriter.touch();
     this.markPending(slot, PendingTransition.ending, now);
     return true;
   }
@@ -239,7 +239,7 @@ export class Transitions {
    * delivery numbers.
    */
   redrive(slot: number, now: number): boolean {
-    const { state, uncommitted, journal, events, trees } = this.options;
+    const { state, uncommitted, logWriter, events, trees } = this.options;
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
       return false;
@@ -248,33 +248,33 @@ export class Transitions {
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
     this.dropPendingRecord(addresseeOf(state, slot), fieldsOf(state, slot).id);
-    journal.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
+    logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     trees.replayed(slot);
-    journal.touch();
+    logWriter.touch();
     return true;
   }
 
   /** Lets the id of an ended task be published again. Deletes its dead letter or kept result, if `slot` has one. */
   forget(partition: string, id: string, slot: number | undefined): void {
-    const { state, journal, uncommitted } = this.options;
+    const { state, logWriter, uncommitted } = this.options;
     this.dropPendingRecord(withoutPartition(partition), id);
     if (slot !== undefined && this.isIdle(slot)) {
-      journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
+      logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
       uncommitted.transition[slot] = PendingTransition.ending;
-    } else journal.record.resolved(id, partition, Outcome.rejected);
-    journal.touch();
+    } else logWriter.record.resolved(id, partition, Outcome.rejected);
+    logWriter.touch();
   }
 
   /** Drops the unstored record of a task that runs again. Stored late, it could replace the record of the next end. */
   private dropPendingRecord(mailbox: string, id: string): void {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     const stale = state.records.get(mailbox, id);
-    if (stale) journal.record.archived(stale.mailbox, stale.id, stale.sequence);
+    if (stale) logWriter.record.archived(stale.mailbox, stale.id, stale.sequence);
   }
 
   /** Ends an entry without sending a result: an acknowledged or expired result, or a purged task. */
   finishSilently(slot: number, outcome: number, now: number): void {
-    const { state, journal, watchBuffer, endedTasks, leaseTable, outbox, trees } = this.options;
+    const { state, logWriter, watchBuffer, endedTasks, leaseTable, outbox, trees } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead && outcome !== Outcome.moved) {
       const error = outcome === Outcome.cancelled ? PURGED : '';
@@ -283,8 +283,8 @@ export class Transitions {
       if (report) outbox.sendTreeMessage(report.destination, report.message, now);
       endedTasks.add(slot, ended, undefined, false);
     }
-    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
-    journal.touch();
+    logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    logWriter.touch();
     watchBuffer.record(slot, endedState(outcome));
     this.markPending(slot, PendingTransition.ending, now);
   }
@@ -364,13 +364,13 @@ export class Transitions {
    * `notBefore`.
    */
   requeue(slot: number, now: number, notBefore = now, counts = false, addFlags = 0): void {
-    const { state, journal, leaseTable, watchBuffer } = this.options;
+    const { state, logWriter, leaseTable, watchBuffer } = this.options;
     const deliveries = leaseTable.delivery(slot);
     if (deliveries >= MAX_DELIVERIES)
       return this.deadLetter(slot, 'attempts', `it came back from ${MAX_DELIVERIES} deliveries`, now);
     const { order, tag } = state.tasks;
-    journal.record.release(order[slot]!, tag[slot]!, slot, deliveries, notBefore, counts, addFlags);
-    journal.touch();
+    logWriter.record.release(order[slot]!, tag[slot]!, slot, deliveries, notBefore, counts, addFlags);
+    logWriter.touch();
     watchBuffer.record(
       slot,
       notBefore > now ? TaskState.DELAYED : TaskState.QUEUED,
@@ -381,20 +381,20 @@ export class Transitions {
 
   /** Frees the task's lease without counting an attempt, until {@link resume}. Its question must have been written. */
   suspend(slot: number, now: number): void {
-    const { state, journal, leaseTable, watchBuffer } = this.options;
+    const { state, logWriter, leaseTable, watchBuffer } = this.options;
     const deliveries = leaseTable.delivery(slot);
     if (deliveries >= MAX_DELIVERIES) return this.requeue(slot, now);
-    journal.record.suspend(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, deliveries);
-    journal.touch();
+    logWriter.record.suspend(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, deliveries);
+    logWriter.touch();
     watchBuffer.record(slot, TaskState.SUSPENDED);
     this.markPending(slot, PendingTransition.requeuing, now);
   }
 
   /** Requeues a suspended task. Its input must have been written. */
   resume(slot: number, now: number): void {
-    const { state, journal, watchBuffer } = this.options;
-    journal.record.resume(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
-    journal.touch();
+    const { state, logWriter, watchBuffer } = this.options;
+    logWriter.record.resume(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
+    logWriter.touch();
     watchBuffer.record(slot, TaskState.QUEUED);
     this.markPending(slot, PendingTransition.requeuing, now);
   }
@@ -407,7 +407,7 @@ export class Transitions {
     now: number,
     by: Failure = NO_EXECUTOR,
   ): void {
-    const { state, journal, outbox, leaseTable, watchBuffer, endedTasks, trees, metrics } = this.options;
+    const { state, logWriter, outbox, leaseTable, watchBuffer, endedTasks, trees, metrics } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
     const expired = reason === 'deadline' || reason === 'retention';
@@ -421,7 +421,7 @@ export class Transitions {
     const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
     const isPosted = outbox.sendResult(slot, ended, by.payload, trees.end(slot, ended));
     endedTasks.add(slot, ended, by.payload, isPosted, failure);
-    journal.record.deadLetter(
+    logWriter.record.deadLetter(
       tasks.order[slot]!,
       tasks.tag[slot]!,
       slot,
@@ -430,7 +430,7 @@ export class Transitions {
       failureText(attempt, by.payload),
       counts,
     );
-    journal.touch();
+    logWriter.touch();
     watchBuffer.record(slot, TaskState.DEAD, error, by.executor);
     this.markPending(slot, PendingTransition.ending, now);
     metrics.dead.of(reason).add();
@@ -442,28 +442,28 @@ export class Transitions {
 
   /** Sends a result for a {@link pendingReply}. The result is final if `outcome` is not 0. */
   resolve(id: string, pendingReply: PendingReply, outcome: number, result: Uint8Array, now: number): void {
-    const { journal, outbox, metrics } = this.options;
+    const { logWriter, outbox, metrics } = this.options;
     const { mailbox, type, requester, acceptedAt, deliveredAt } = pendingReply;
     const counted = metrics.taskTypes.of(type);
     if (outcome === Outcome.succeeded) this.completed(counted, now, acceptedAt, deliveredAt);
     else if (outcome === Outcome.failed) counted.failed.add();
     else if (outcome === Outcome.cancelled) counted.cancelled.add();
     const ends = outcome !== 0;
-    if (ends) journal.record.resolved(id, mailbox, outcome);
+    if (ends) logWriter.record.resolved(id, mailbox, outcome);
     outbox.sendEncodedResult(requester, type, result, now);
-    journal.touch();
+    logWriter.touch();
     if (!ends) return;
     const key = `${id}\n${mailbox}`;
     this.uncommittedOutcomes.set(key, outcome);
-    journal.after(() => this.uncommittedOutcomes.delete(key));
+    logWriter.after(() => this.uncommittedOutcomes.delete(key));
   }
 
   /** Ends the task here with this outcome, and sends it to another shard in `message`. */
   migrate(slot: number, outcome: number, message: Omit<OutboxMessageFields, 'number'>, now: number): void {
-    const { state, journal, outbox } = this.options;
-    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    const { state, logWriter, outbox } = this.options;
+    logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
     outbox.send(message, now);
-    journal.touch();
+    logWriter.touch();
     this.markPending(slot, PendingTransition.migrating, now);
   }
 
@@ -481,7 +481,7 @@ export class Transitions {
     now: number,
     failure?: FailedAttempt,
   ): void {
-    const { state, leaseTable, journal, outbox, watchBuffer, endedTasks, trees } = this.options;
+    const { state, leaseTable, logWriter, outbox, watchBuffer, endedTasks, trees } = this.options;
     const { tasks } = state;
     const isWaiting =
       outcome === Outcome.cancelled && tasks.state[slot] === State.queued && !leaseTable.isHeld(slot);
@@ -491,9 +491,9 @@ export class Transitions {
         : undefined;
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
     if (ended) endedTasks.add(slot, ended, output, isPosted, failure);
-    journal.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
+    logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
     if (isPosted) outbox.keepResult(slot, ended, output);
-    journal.touch();
+    logWriter.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);
     this.markPending(slot, PendingTransition.ending, now);
   }

@@ -16,12 +16,12 @@ export class TreeGroup implements Lifecycle {
   constructor(
     options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'level'>,
     state: ShardState,
-    { journal, outbox }: LogGroup,
+    { logWriter, outbox }: LogGroup,
     { leaseTable }: QueueGroup,
     { quota, events }: StreamGroup,
     { finish }: Pick<TreeMessagesOptions, 'finish'>,
   ) {
-    this.writer = new TreeWriter({ ...options, state, journal, outbox, leaseTable, quota, events });
+    this.writer = new TreeWriter({ ...options, state, logWriter, outbox, leaseTable, quota, events });
     this.messages = new TreeMessages({ ...options, state, outbox, finish });
   }
 

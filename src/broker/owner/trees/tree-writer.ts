@@ -15,7 +15,7 @@ import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
-import type { Journal } from '../log/journal.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { OutboxWriter, TreeReport } from '../log/outbox-writer.ts';
 import type { OverdraftOptions } from './overdraft.ts';
@@ -39,7 +39,7 @@ export interface NewChild {
 export interface TreeWriterOptions extends OverdraftOptions {
   readonly state: ShardState;
   readonly shardMap: ShardMap;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
   readonly outbox: OutboxWriter;
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
@@ -50,7 +50,7 @@ export interface TreeWriterOptions extends OverdraftOptions {
 }
 
 /**
- * Writes the changes of task trees to the journal. The root's owner keeps the ledger of the whole tree, and sends both
+ * Writes the changes of task trees to the log. The root's owner keeps the ledger of the whole tree, and sends both
  * the descendants and their cancellations through its outbox, so a cancellation can't overtake its task.
  */
 export class TreeWriter {
@@ -183,11 +183,11 @@ export class TreeWriter {
 
   /** Call right after the replay of a dead letter is written, which deletes its ledger. Keeps the names of its nodes. */
   replayed(slot: number): void {
-    const { state, journal, level } = this.options;
+    const { state, logWriter, level } = this.options;
     const earlier = level() >= RETURN_LEVEL ? this.ledgerOf(slot)?.earlierAfterReplay() : undefined;
     if (!earlier?.size) return;
     const { order, tag } = state.tasks;
-    journal.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger({ nodes: [], earlier }) });
+    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger({ nodes: [], earlier }) });
   }
 
   /** Call when the slot is about to be freed, or its dead letter is replayed. */
@@ -223,12 +223,12 @@ export class TreeWriter {
   }
 
   private change(slot: number, change: LedgerChange): void {
-    const { state, journal } = this.options;
+    const { state, logWriter } = this.options;
     const ledger = this.ledgers.get(slot) ?? new TreeLedger().apply(this.ledgerOf(slot) ?? { nodes: [] });
     this.ledgers.set(slot, ledger.apply(change));
     this.pending.set(slot, (this.pending.get(slot) ?? 0) + 1);
     const { order, tag } = state.tasks;
-    journal.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
+    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 }
 

@@ -8,8 +8,8 @@ import { Consumer } from '../../../../src/broker/owner/delivery/consumer.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { OutboxRelay } from '../../../../src/broker/owner/log/outbox-relay.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import type { Waiter } from '../../../../src/broker/owner/log/journal.ts';
-import { Journal } from '../../../../src/broker/owner/log/journal.ts';
+import type { Waiter } from '../../../../src/broker/owner/log/log-writer.ts';
+import { LogWriter } from '../../../../src/broker/owner/log/log-writer.ts';
 import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
 import { TaskListener } from '../../../../src/broker/owner/listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
@@ -45,7 +45,7 @@ type Method = (...args: never[]) => unknown;
 interface Internals {
   incarnation: number;
   issued: number[];
-  readonly options: { readonly journal: Journal; readonly state: ShardState };
+  readonly options: { readonly logWriter: LogWriter; readonly state: ShardState };
   readonly state: ShardState;
 }
 
@@ -127,10 +127,10 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a result is written in another record than the end of its task': {
     plant: () =>
       replace(OutboxWriter, 'sendResult', (self: Internals, original, args) => {
-        const { journal } = self.options;
-        journal.after(() => {
+        const { logWriter } = self.options;
+        logWriter.after(() => {
           original(...args);
-          journal.touch();
+          logWriter.touch();
         });
       }),
     simulation: 'worlds',
@@ -139,12 +139,12 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a kept result is written in another record than the end of its task': {
     plant: () =>
       replace(OutboxWriter, 'keepResult', (self: Internals, original, args) => {
-        const { journal } = self.options;
-        const { record } = journal;
+        const { logWriter } = self.options;
+        const { record } = logWriter;
         record.copy = (task, entry) =>
-          journal.after(() => {
-            journal.record.copy(task, entry);
-            journal.touch();
+          logWriter.after(() => {
+            logWriter.record.copy(task, entry);
+            logWriter.touch();
           });
         original(...args);
         // Uncovers the method of the prototype.
@@ -381,7 +381,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
   },
   'leases are never written': {
-    plant: () => replace(Journal, 'lease', () => undefined),
+    plant: () => replace(LogWriter, 'lease', () => undefined),
     simulation: 'worlds',
     hint: 1,
   },
@@ -417,10 +417,10 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a run is written in another record than the next due time': {
     plant: () =>
       replace(OutboxWriter, 'send', (self: Internals, original, args) => {
-        const { journal } = self.options;
-        journal.after(() => {
+        const { logWriter } = self.options;
+        logWriter.after(() => {
           original(...args);
-          journal.touch();
+          logWriter.touch();
         });
       }),
     simulation: 'schedules',

@@ -5,7 +5,7 @@ import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { RemoteGateway } from '../../../../src/broker/remote/remote-gateway.ts';
 import { FencedAppends } from '../../../../src/broker/owner/log/fenced-appends.ts';
 import { TaskAppender } from '../../../../src/broker/ingress/appender.ts';
-import type { Journal } from '../../../../src/broker/owner/log/journal.ts';
+import type { LogWriter } from '../../../../src/broker/owner/log/log-writer.ts';
 import { PendingLeases } from '../../../../src/broker/owner/log/pending-leases.ts';
 import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
 import { Schedules } from '../../../../src/broker/owner/tasks/schedules.ts';
@@ -278,19 +278,19 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   },
   'a result is in the log before the end of its task': {
     plant: () =>
-      replace(Transitions, 'finish', (self: { options: { journal: Journal } }, original, args) => {
-        const { journal } = self.options;
+      replace(Transitions, 'finish', (self: { options: { logWriter: LogWriter } }, original, args) => {
+        const { logWriter } = self.options;
         const { finish } = OwnerRecordWriter.prototype;
         const held: (() => void)[] = [];
         OwnerRecordWriter.prototype.finish = function (...end) {
           held.push(() => {
-            journal.record.finish(...end);
-            journal.touch();
+            logWriter.record.finish(...end);
+            logWriter.touch();
           });
         };
         original(...args);
         OwnerRecordWriter.prototype.finish = finish;
-        journal.after(() => held.forEach((end) => end()));
+        logWriter.after(() => held.forEach((end) => end()));
       }),
     simulation: 'clusters',
     hint: 1,

@@ -135,8 +135,8 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a former owner deletes the packs of its successor': {
     plant: () =>
       replace<{ options: PackStoreOptions }>(PackStore, 'collect', (store, original) => {
-        const journal = { confirm: (done: () => void) => done() } as PackStoreOptions['journal'];
-        store.options = { ...store.options, journal };
+        const logWriter = { confirm: (done: () => void) => done() } as PackStoreOptions['logWriter'];
+        store.options = { ...store.options, logWriter };
         original();
       }),
     simulation: 'cluster-offloading',

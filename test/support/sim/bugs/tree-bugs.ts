@@ -91,18 +91,18 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
 
 /** Applies cancellations by RPC once they are committed, instead of sending them through the outbox behind their tasks. */
 function cancelDirectly(): Remove {
-  const owners = new WeakMap<OutboxWriter, OwnerOptions & Pick<Owner['log'], 'journal'>>();
+  const owners = new WeakMap<OutboxWriter, OwnerOptions & Pick<Owner['log'], 'logWriter'>>();
   return together(
     replace<Pick<Owner, 'log'> & { options: OwnerOptions }>(Owner, 'begin', (self, original, args) => {
-      owners.set(self.log.outbox, { ...self.options, journal: self.log.journal });
+      owners.set(self.log.outbox, { ...self.options, logWriter: self.log.logWriter });
       original(...args);
     }),
     replace<OutboxWriter, [number, TreeMessage]>(OutboxWriter, 'sendTreeMessage', (self, original, args) => {
       const [, message] = args;
       if (message.kind !== 'cancel') return original(...args);
-      const { journal, applyTreeMessage, clock } = owners.get(self)!;
+      const { logWriter, applyTreeMessage, clock } = owners.get(self)!;
       const apply = (): void => {
-        if (!journal.idle) return void clock.after(1, apply);
+        if (!logWriter.idle) return void clock.after(1, apply);
         applyTreeMessage(message, (error) => error && clock.after(50, apply));
       };
       return clock.soon(apply);

@@ -766,7 +766,7 @@ export class ClusterWorld implements StreamEnvironment {
       !former ||
       last.fenced ||
       last.sawLostRecords === true ||
-      former.broker.shards.at(shard)?.log.journal.idle === false ||
+      former.broker.shards.at(shard)?.log.logWriter.idle === false ||
       former.processClock.paused
     )
       this.ledger.ownerChanged();
@@ -836,7 +836,7 @@ export class ClusterWorld implements StreamEnvironment {
     for (const [node, owner] of this.serving()) {
       if (owner.queues.leaseTable !== leaseTable) continue;
       const current = this.isCurrent(owner);
-      if (!current && owner.log.journal.confirmedAt < (this.resumedAt.get(node) ?? -Infinity))
+      if (!current && owner.log.logWriter.confirmedAt < (this.resumedAt.get(node) ?? -Infinity))
         throw new InvariantViolation(
           `${node.id} was suspended, and delivers from shard ${shard}, which was taken over`,
         );
@@ -1079,9 +1079,9 @@ export class ClusterWorld implements StreamEnvironment {
 
   private *unfinished(
     { id }: Node,
-    { state, shard, log: { journal, uncommitted }, queues: { leaseTable, ready } }: Owner,
+    { state, shard, log: { logWriter, uncommitted }, queues: { leaseTable, ready } }: Owner,
   ): Generator<string> {
-    if (!journal.idle) yield `${id} has something to write to shard ${shard}`;
+    if (!logWriter.idle) yield `${id} has something to write to shard ${shard}`;
     // Forwarded messages count as received once they are in the log.
     if (state.sequence !== this.log.extent(shard).last)
       yield `${id} has yet to apply the log of shard ${shard}`;

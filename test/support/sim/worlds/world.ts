@@ -580,8 +580,8 @@ export class World implements StreamEnvironment, Tap {
 
   private hasConverged(): boolean {
     if (!this.process?.ready || !this.clients.every((client) => client.isIdle)) return false;
-    return this.owners.every(({ state, log: { journal } }) => {
-      if (!journal.idle || state.outbox.size > 0 || state.records.bytes > 0) return false;
+    return this.owners.every(({ state, log: { logWriter } }) => {
+      if (!logWriter.idle || state.outbox.size > 0 || state.records.bytes > 0) return false;
       for (const slot of state.tasks.slots()) if (state.tasks.state[slot] !== State.dead) return false;
       return true;
     });
@@ -608,8 +608,8 @@ export class World implements StreamEnvironment, Tap {
     }
     for (const owner of this.owners) {
       const { state, shard } = owner;
-      const { journal } = owner.log;
-      if (!journal.idle) why.push(`shard ${shard} has something to write`);
+      const { logWriter } = owner.log;
+      if (!logWriter.idle) why.push(`shard ${shard} has something to write`);
       if (state.records.bytes > 0) why.push(`shard ${shard} has task records to store`);
       if (state.outbox.size > 0) why.push(`shard ${shard} has ${state.outbox.size} outbox messages`);
       for (const slot of state.tasks.slots()) {

@@ -73,7 +73,7 @@ test('a hand-over with a pending prologue completes although another broker has 
   const late = new OwnerRecordWriter().finishRecord(1, { revision: 0, counter: 9 }, clock.now(), true);
   log.append(0, { subject: 'owner', bytes: late, id: '' }, () => {});
   clock.advance(100);
-  owner.log.journal.prologue(
+  owner.log.logWriter.prologue(
     (record) => record.forwarded(0, 0),
     () => {},
   );

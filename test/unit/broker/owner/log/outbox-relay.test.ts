@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { OutboxRelay } from '../../../../../src/broker/owner/log/outbox-relay.ts';
-import type { Journal } from '../../../../../src/broker/owner/log/journal.ts';
+import type { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { Outbox } from '../../../../../src/core/shard/outbox.ts';
 import type { ShardState } from '../../../../../src/core/shard/state.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
@@ -14,7 +14,7 @@ test('messages with a gap in their numbers are forwarded in separate appends', (
   const outboxRelay = new OutboxRelay({
     shard: 0,
     state: { outbox } as ShardState,
-    journal: { record: { forwarded() {} }, touchLater() {} } as unknown as Journal,
+    logWriter: { record: { forwarded() {} }, touchLater() {} } as unknown as LogWriter,
     forward: (_destination, _source, messages, done) => {
       sent.push(messages.map(({ number }) => number));
       done(undefined);

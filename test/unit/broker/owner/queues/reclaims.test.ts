@@ -69,7 +69,7 @@ class ReclaimFixture {
   /** Changes a task, and commits that. */
   commit(task: Held, change: (slot: number, now: number) => unknown): void {
     change(this.slotOf(task), this.clock.now());
-    this.owner.log.journal.touch();
+    this.owner.log.logWriter.touch();
     this.clock.advance(COMMIT_MS);
   }
 

@@ -25,7 +25,7 @@ function verdict({
       tasks: { mailbox: [0] },
       mailboxes: { name: () => 'planner' },
     },
-    journal: { isBacklogged },
+    logWriter: { isBacklogged },
     streamLimits: { shardStreamBytes: 1600 },
     deliveryBlocked: () => false,
   } as unknown as StreamQuotaOptions);

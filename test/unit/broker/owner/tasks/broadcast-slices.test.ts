@@ -146,10 +146,10 @@ test('a small broadcast does not wait for a large one of another namespace', () 
 
 test('a shard whose log does not respond writes two slices, and does not stop the other shards', () => {
   const shards = new Shards(2);
-  const { journal } = shards.owners[0]!.log;
-  const reserve = journal.reserve.bind(journal);
+  const { logWriter } = shards.owners[0]!.log;
+  const reserve = logWriter.reserve.bind(logWriter);
   let written = 0;
-  journal.reserve = (copies) => {
+  logWriter.reserve = (copies) => {
     written += copies;
     reserve(copies);
   };
@@ -166,13 +166,13 @@ test('a shard whose log does not respond writes two slices, and does not stop th
 test('a slice that throws does not stop the slices of other shards', () => {
   const clock = new VirtualClock();
   const pacer = new FanOutPacer(clock, SLICE);
-  const journal = { after() {} };
+  const logWriter = { after() {} };
   const fault = (): number => {
     throw new RangeError('a fault');
   };
   let written = 0;
-  expect(() => pacer.request({ journal, write: fault })).toThrow('a fault');
-  pacer.request({ journal, write: () => ++written });
+  expect(() => pacer.request({ logWriter, write: fault })).toThrow('a fault');
+  pacer.request({ logWriter, write: () => ++written });
   clock.advance(10);
   expect(written).toBe(1);
 });

@@ -17,7 +17,7 @@ function fixture(options: Partial<FailureWriterOptions> = {}) {
   const record = new OwnerRecordWriter();
   const writer = new FailureWriter({
     state,
-    journal: { record },
+    logWriter: { record },
     quota: { failureBytes: 1_000_000 },
     history: { records: { put() {}, get() {} } },
     level: () => 3,

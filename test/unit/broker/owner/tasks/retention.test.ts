@@ -40,9 +40,9 @@ describe('retention', () => {
     shard.publish({ id: 'a' });
     const slot = shard.tasks.get('a')!;
     const { state } = shard.owner;
-    const { journal } = shard.owner.log;
-    journal.record.lease('00000000000000a1', state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, false);
-    journal.touch();
+    const { logWriter } = shard.owner.log;
+    logWriter.record.lease('00000000000000a1', state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, false);
+    logWriter.touch();
     shard.clock.advance(2 * RETENTION.taskMs);
     comeBack(shard.owner, slot, shard.clock.now());
     shard.maintain(2);

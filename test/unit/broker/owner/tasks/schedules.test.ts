@@ -34,7 +34,7 @@ describe('schedules', () => {
 
   test('the owner yields to the event loop when many schedules are due at once', () => {
     pools.publish(...Array.from({ length: 95 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
-    const made = jest.spyOn(pools.owners[pools.tasks[0]!.shard]!.log.journal, 'touch');
+    const made = jest.spyOn(pools.owners[pools.tasks[0]!.shard]!.log.logWriter, 'touch');
     pools.clock.run(() => made.mock.calls.length > 0);
     const atOnce = made.mock.calls.length;
     pools.clock.advance(HOUR);

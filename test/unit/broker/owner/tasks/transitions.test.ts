@@ -6,7 +6,7 @@ import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
 import { Transitions } from '../../../../../src/broker/owner/tasks/transitions.ts';
 import { LeaseTable } from '../../../../../src/broker/owner/queues/lease-table.ts';
 import { PendingTransition, Uncommitted } from '../../../../../src/broker/owner/log/uncommitted.ts';
-import { Journal } from '../../../../../src/broker/owner/log/journal.ts';
+import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { OutboxWriter } from '../../../../../src/broker/owner/log/outbox-writer.ts';
 import { TaskTimers } from '../../../../../src/broker/owner/tasks/task-timers.ts';
 import { WatchBuffer } from '../../../../../src/broker/owner/streams/watch-buffer.ts';
@@ -48,7 +48,7 @@ class TransitionsFixture {
   readonly uncommitted = new Uncommitted();
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
   private readonly replayer = new Replayer(this.state, new TextCache(64), idKey(''));
-  private readonly journal = new Journal({
+  private readonly logWriter = new LogWriter({
     log: this.log,
     clock: this.clock,
     random: new SeededRandom(1),
@@ -68,7 +68,7 @@ class TransitionsFixture {
     timers: new TaskTimers(this.state, this.clock, () => {}),
     subscriptions: new Subscriptions('round-robin'),
     uncommitted: this.uncommitted,
-    journal: this.journal,
+    logWriter: this.logWriter,
     poisonDetector: new PoisonDetector(1000),
     maxRunMs: 0,
     allowsReclaim: () => true,
@@ -81,12 +81,12 @@ class TransitionsFixture {
     shard: 0,
     shardMap: ShardMap.plain(SHARDS),
     state: this.state,
-    journal: this.journal,
+    logWriter: this.logWriter,
     textCache: new TextCache(64),
   });
   readonly transitions = new Transitions({
     state: this.state,
-    journal: this.journal,
+    logWriter: this.logWriter,
     outbox: this.outbox,
     events: {} as EventWriter,
     failures: { add() {} },
@@ -104,7 +104,7 @@ class TransitionsFixture {
   private sequence = 0;
 
   constructor() {
-    this.journal.open({ revision: 0, counter: 1 }, () => {});
+    this.logWriter.open({ revision: 0, counter: 1 }, () => {});
     this.log.store();
   }
 

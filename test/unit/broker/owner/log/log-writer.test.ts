@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { Journal } from '../../../../../src/broker/owner/log/journal.ts';
+import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { silent } from '../../../../../src/std/logger.ts';
@@ -10,7 +10,7 @@ import { SeededRandom } from '../../../../support/random.ts';
 
 const SESSION = '00000000000000a1';
 
-class JournalFixture {
+class LogWriterFixture {
   readonly clock: VirtualClock;
   readonly groupCommit: GroupCommitWindow;
   readonly log = new HeldLog();
@@ -20,13 +20,13 @@ class JournalFixture {
   readonly ended = new Set<number>();
   fenced: HubError | undefined;
   applied = 0;
-  readonly journal: Journal;
+  readonly logWriter: LogWriter;
 
   /** `beside` is another shard of the same broker. */
-  constructor(seed = 1, beside?: JournalFixture) {
+  constructor(seed = 1, beside?: LogWriterFixture) {
     this.clock = beside?.clock ?? new VirtualClock();
     this.groupCommit = beside?.groupCommit ?? new GroupCommitWindow(this.clock, 3);
-    this.journal = new Journal({
+    this.logWriter = new LogWriter({
       log: this.log,
       clock: this.clock,
       random: new SeededRandom(seed),
@@ -39,10 +39,10 @@ class JournalFixture {
     });
   }
 
-  /** Creates a journal whose epoch has begun. */
-  static open(beside?: JournalFixture): JournalFixture {
-    const fixture = new JournalFixture(1, beside);
-    fixture.journal.open({ revision: 4, counter: 2 }, () => {});
+  /** Creates a log writer whose epoch has begun. */
+  static open(beside?: LogWriterFixture): LogWriterFixture {
+    const fixture = new LogWriterFixture(1, beside);
+    fixture.logWriter.open({ revision: 4, counter: 2 }, () => {});
     fixture.store();
     return fixture;
   }
@@ -53,8 +53,8 @@ class JournalFixture {
 
   /** Writes a `finish` transition. */
   finish(slot: number): void {
-    this.journal.record.finish(slot, 7, slot, 1);
-    this.journal.touch();
+    this.logWriter.record.finish(slot, 7, slot, 1);
+    this.logWriter.touch();
   }
 
   /** Commits a record with so many transitions that the owner counts as busy. */
@@ -77,8 +77,8 @@ class JournalFixture {
 
 describe('epochs', () => {
   test('an epoch begins when its unconditional first record is stored', () => {
-    const fixture = new JournalFixture();
-    fixture.journal.open({ revision: 4, counter: 2 }, fixture.waiter('began'));
+    const fixture = new LogWriterFixture();
+    fixture.logWriter.open({ revision: 4, counter: 2 }, fixture.waiter('began'));
     expect(fixture.log.appends[0]).toMatchObject({ shard: 1, append: { subject: 'owner' } });
     expect(fixture.log.appends[0]!.append.expectedOwner).toBeUndefined();
     expect(readOwnerHead(fixture.log.appends[0]!.append.bytes)).toMatchObject({
@@ -87,11 +87,11 @@ describe('epochs', () => {
     });
     expect(fixture.notified).toEqual([]);
     fixture.store();
-    expect([fixture.notified, fixture.journal.idle]).toEqual([['began'], true]);
+    expect([fixture.notified, fixture.logWriter.idle]).toEqual([['began'], true]);
   });
 
   test('every later append is conditional on the previous owner record', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     for (let slot = 1; slot <= 2; slot++) {
       fixture.finish(slot);
       fixture.clock.advance(10);
@@ -102,20 +102,21 @@ describe('epochs', () => {
 });
 
 describe('operations that nothing waits for', () => {
-  const withForwarded = (): JournalFixture => {
-    const fixture = JournalFixture.open();
-    fixture.journal.record.forwarded(2, 1);
-    fixture.journal.touchLater();
+  const withForwarded = (): LogWriterFixture => {
+    const fixture = LogWriterFixture.open();
+    fixture.logWriter.record.forwarded(2, 1);
+    fixture.logWriter.touchLater();
     fixture.clock.advance(5);
     return fixture;
   };
-  const recordSizes = ({ written }: JournalFixture): number[] => written.slice(1).map(({ length }) => length);
+  const recordSizes = ({ written }: LogWriterFixture): number[] =>
+    written.slice(1).map(({ length }) => length);
 
-  test.each<[string, (fixture: JournalFixture) => void, number[]]>([
+  test.each<[string, (fixture: LogWriterFixture) => void, number[]]>([
     ['is not written at once', () => {}, []],
     ['joins the record of the next transition', (fixture) => fixture.finish(1), [2]],
     ['is written after 20 ms', ({ clock }) => clock.advance(15), [1]],
-    ['is written before a handover', ({ journal }) => journal.flushAll(() => {}), [1]],
+    ['is written before a handover', ({ logWriter }) => logWriter.flushAll(() => {}), [1]],
   ])('an operation that nothing waits for %s', (_title, act, expected) => {
     const fixture = withForwarded();
     act(fixture);
@@ -126,7 +127,7 @@ describe('operations that nothing waits for', () => {
 
 describe('transitions', () => {
   test('transitions are batched into one record while another record is in flight', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
     fixture.clock.advance(10);
     fixture.finish(2);
@@ -139,7 +140,7 @@ describe('transitions', () => {
   });
 
   test('after a busy record, the next write lingers exactly for the group commit window', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.getBusy();
     fixture.finish(101);
     fixture.clock.advance(2);
@@ -149,11 +150,11 @@ describe('transitions', () => {
   });
 
   test('a record with few transitions causes no lingering, however large its results are', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     const entry = Buffer.alloc(1000);
     entry.writeUInt32LE(entry.length);
     for (let number = 1; number <= 8; number++) {
-      fixture.journal.record.post({ destination: 0, number, mailbox: 'reply:a', type: '', entry });
+      fixture.logWriter.record.post({ destination: 0, number, mailbox: 'reply:a', type: '', entry });
       fixture.finish(number);
     }
     fixture.clock.advance(0);
@@ -164,8 +165,8 @@ describe('transitions', () => {
   });
 
   test('the busy shards of a broker write together, and a quiet shard writes at once', () => {
-    const first = JournalFixture.open();
-    const [second, quiet] = [JournalFixture.open(first), JournalFixture.open(first)];
+    const first = LogWriterFixture.open();
+    const [second, quiet] = [LogWriterFixture.open(first), LogWriterFixture.open(first)];
     const waiting = (): number[] => [first, second, quiet].map(({ log }) => log.waiting);
     first.getBusy();
     first.clock.advance(2);
@@ -178,17 +179,17 @@ describe('transitions', () => {
   });
 
   test('a transition is never split over two records', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     const entry = Buffer.alloc(150_000);
     entry.writeUInt32LE(entry.length);
     for (let number = 1; number <= 5; number++) {
-      fixture.journal.record.finish(number, 7, number, 1);
-      fixture.journal.record.post({ destination: 0, number, mailbox: 'reply:a', type: '', entry });
-      fixture.journal.touch();
+      fixture.logWriter.record.finish(number, 7, number, 1);
+      fixture.logWriter.record.post({ destination: 0, number, mailbox: 'reply:a', type: '', entry });
+      fixture.logWriter.touch();
     }
     fixture.clock.run(() => {
       while (fixture.log.waiting > 0) fixture.store();
-      return fixture.journal.idle;
+      return fixture.logWriter.idle;
     });
     const records = fixture.written.slice(1);
     expect(records.length).toBeGreaterThan(1);
@@ -201,12 +202,12 @@ describe('transitions', () => {
   });
 
   test('waiters are called in order, and only when their record is stored', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
-    fixture.journal.after(fixture.waiter('first'));
+    fixture.logWriter.after(fixture.waiter('first'));
     fixture.clock.advance(10);
     fixture.finish(2);
-    fixture.journal.after(fixture.waiter('second'));
+    fixture.logWriter.after(fixture.waiter('second'));
     expect(fixture.notified).toEqual([]);
     fixture.store();
     expect(fixture.notified).toEqual(['first']);
@@ -216,17 +217,17 @@ describe('transitions', () => {
   });
 
   test('a waiter is called without a new record if nothing is uncommitted', () => {
-    const fixture = JournalFixture.open();
-    fixture.journal.after(fixture.waiter('nothing'));
+    const fixture = LogWriterFixture.open();
+    fixture.logWriter.after(fixture.waiter('nothing'));
     fixture.clock.advance(10);
-    expect([fixture.notified, fixture.log.waiting, fixture.journal.idle]).toEqual([['nothing'], 0, true]);
+    expect([fixture.notified, fixture.log.waiting, fixture.logWriter.idle]).toEqual([['nothing'], 0, true]);
   });
 });
 
 describe('broadcast copies', () => {
   test('broadcast copies start a new record when the count or size limit is reached', () => {
-    const fixture = JournalFixture.open();
-    const { journal } = fixture;
+    const fixture = LogWriterFixture.open();
+    const { logWriter } = fixture;
     const small = Buffer.alloc(100);
     const large = Buffer.alloc(250_000);
     for (const entry of [small, large]) entry.writeUInt32LE(entry.length);
@@ -235,66 +236,66 @@ describe('broadcast copies', () => {
       [4000, large],
       [1, small],
     ] as const) {
-      journal.reserve(copies);
-      journal.record.fanout(['a'], '', entry);
+      logWriter.reserve(copies);
+      logWriter.record.fanout(['a'], '', entry);
     }
-    journal.touch();
-    for (; !journal.idle; fixture.clock.advance(3)) while (fixture.log.waiting > 0) fixture.store();
+    logWriter.touch();
+    for (; !logWriter.idle; fixture.clock.advance(3)) while (fixture.log.waiting > 0) fixture.store();
     expect(fixture.written.slice(1).map((record) => record.length)).toEqual([1, 1, 1]);
   });
 });
 
 describe('leases', () => {
   test('a lease is written when it is 20 ms old', () => {
-    const fixture = JournalFixture.open();
-    fixture.journal.lease(5, 41, 1, SESSION, fixture.clock.now());
-    expect(fixture.journal.pendingLeases(SESSION)).toEqual([5]);
+    const fixture = LogWriterFixture.open();
+    fixture.logWriter.lease(5, 41, 1, SESSION, fixture.clock.now());
+    expect(fixture.logWriter.pendingLeases(SESSION)).toEqual([5]);
     fixture.clock.advance(19);
     expect(fixture.log.waiting).toBe(0);
     fixture.clock.advance(1);
     expect(fixture.written.at(-1)).toEqual([`lease ${SESSION} 41 75 5`]);
-    expect(fixture.journal.pendingLeases(SESSION)).toEqual([5]);
-    expect(fixture.journal.pendingLeases('another')).toEqual([]);
+    expect(fixture.logWriter.pendingLeases(SESSION)).toEqual([5]);
+    expect(fixture.logWriter.pendingLeases('another')).toEqual([]);
   });
 
   test('a lease is written in time even if the clock was set back', () => {
-    const fixture = JournalFixture.open();
-    fixture.journal.lease(5, 41, 1, SESSION, fixture.clock.now());
+    const fixture = LogWriterFixture.open();
+    fixture.logWriter.lease(5, 41, 1, SESSION, fixture.clock.now());
     fixture.clock.set(-3_600_000);
-    fixture.journal.lease(6, 42, 1, SESSION, fixture.clock.now());
+    fixture.logWriter.lease(6, 42, 1, SESSION, fixture.clock.now());
     fixture.clock.advance(20);
     fixture.store();
     expect(fixture.written.flat()).toHaveLength(2);
-    expect(fixture.journal.idle).toBe(true);
+    expect(fixture.logWriter.idle).toBe(true);
   });
 
   test('a lease that has ended within 20 ms is not written', () => {
-    const fixture = JournalFixture.open();
-    fixture.journal.lease(5, 41, 1, SESSION, fixture.clock.now());
-    fixture.journal.lease(6, 42, 1, SESSION, fixture.clock.now());
+    const fixture = LogWriterFixture.open();
+    fixture.logWriter.lease(5, 41, 1, SESSION, fixture.clock.now());
+    fixture.logWriter.lease(6, 42, 1, SESSION, fixture.clock.now());
     fixture.ended.add(5);
     fixture.clock.advance(100);
     expect(fixture.written.at(-1)).toEqual([`lease ${SESSION} 42 76 6`]);
-    fixture.journal.lease(7, 43, 1, SESSION, fixture.clock.now());
+    fixture.logWriter.lease(7, 43, 1, SESSION, fixture.clock.now());
     fixture.ended.add(7);
     fixture.store();
     fixture.clock.run();
-    expect([fixture.log.waiting, fixture.journal.idle]).toEqual([0, true]);
+    expect([fixture.log.waiting, fixture.logWriter.idle]).toEqual([0, true]);
   });
 
   test('an ended lease leaves no timer behind, and a valid one is still written', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     const work = (...slots: number[]): void => {
-      for (const slot of slots) fixture.journal.lease(slot, 40 + slot, 1, SESSION, fixture.clock.now());
+      for (const slot of slots) fixture.logWriter.lease(slot, 40 + slot, 1, SESSION, fixture.clock.now());
       fixture.ended.add(slots[0]!);
       fixture.finish(slots[0]!);
       fixture.clock.advance(1);
       fixture.store();
     };
     work(1);
-    expect([fixture.clock.pending, fixture.journal.idle]).toEqual([0, true]);
+    expect([fixture.clock.pending, fixture.logWriter.idle]).toEqual([0, true]);
     work(2, 3);
-    expect(fixture.journal.pendingLeases(SESSION)).toEqual([3]);
+    expect(fixture.logWriter.pendingLeases(SESSION)).toEqual([3]);
     fixture.clock.advance(19);
     expect(fixture.written.at(-1)).toEqual([`lease ${SESSION} 43 73 3`]);
   });
@@ -302,17 +303,17 @@ describe('leases', () => {
 
 describe('prologues', () => {
   test('a prologue precedes all transitions in its record, and waits until the state has caught up with the log', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
     fixture.clock.advance(10);
     fixture.log.store();
     fixture.finish(2);
-    fixture.journal.prologue((record) => record.forwarded(1, 9), fixture.waiter('prologue'));
+    fixture.logWriter.prologue((record) => record.forwarded(1, 9), fixture.waiter('prologue'));
     fixture.clock.advance(10);
     expect(fixture.written.at(-1)).toEqual(['finish 2 7 2 1']);
     fixture.finish(3);
     fixture.store();
-    fixture.journal.caughtUp();
+    fixture.logWriter.caughtUp();
     fixture.clock.advance(10);
     expect(fixture.written.at(-1)).toEqual(['forwarded 1 9', 'finish 3 7 3 1']);
     expect(fixture.notified).toEqual([]);
@@ -321,16 +322,16 @@ describe('prologues', () => {
   });
 
   test('a waiting prologue does not poll', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
     fixture.clock.advance(10);
     fixture.log.store();
-    fixture.journal.prologue((record) => record.forwarded(1, 9), fixture.waiter('prologue'));
+    fixture.logWriter.prologue((record) => record.forwarded(1, 9), fixture.waiter('prologue'));
     let scheduler = 0;
     while (scheduler < 100 && fixture.clock.step()) scheduler++;
     expect(scheduler).toBeLessThan(10);
     fixture.applied = 2;
-    fixture.journal.caughtUp();
+    fixture.logWriter.caughtUp();
     fixture.clock.advance(10);
     expect(fixture.written.at(-1)).toEqual(['forwarded 1 9']);
   });
@@ -342,23 +343,23 @@ describe('record size', () => {
   large.writeUInt32LE(large.length);
 
   /** Stores all appends, and returns the lengths of the records. */
-  function lengths(fixture: JournalFixture): number[] {
+  function lengths(fixture: LogWriterFixture): number[] {
     fixture.clock.run(() => {
       while (fixture.log.waiting > 0) fixture.store();
-      return fixture.journal.idle;
+      return fixture.logWriter.idle;
     });
     return fixture.log.appends.slice(1).map(({ append }) => append.bytes.length);
   }
 
   test("a large prologue and a large result go into separate records below the log's limit", () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     const message = { number: 1, mailbox: 'reply:a', type: '', entry: large };
-    fixture.journal.prologue(
+    fixture.logWriter.prologue(
       (record) => record.post({ ...message, destination: 0 }),
       fixture.waiter('prologue'),
     );
-    fixture.journal.record.post({ ...message, destination: 1 });
-    fixture.journal.after(fixture.waiter('posted'));
+    fixture.logWriter.record.post({ ...message, destination: 1 });
+    fixture.logWriter.after(fixture.waiter('posted'));
     const sizes = lengths(fixture);
     expect(sizes).toHaveLength(2);
     expect(Math.max(...sizes)).toBeLessThan(8 * MIB);
@@ -366,9 +367,9 @@ describe('record size', () => {
   });
 
   test("a backlog of leases is split into records below the log's limit", () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     for (let order = 1; order <= 600_000; order++)
-      fixture.journal.lease(5, order, 1, SESSION, fixture.clock.now());
+      fixture.logWriter.lease(5, order, 1, SESSION, fixture.clock.now());
     const sizes = lengths(fixture);
     expect(Math.max(...sizes)).toBeLessThan(MIB);
     expect(sizes.reduce((sum, size) => sum + size)).toBeGreaterThan(9 * MIB);
@@ -377,7 +378,7 @@ describe('record size', () => {
 
 describe('failed appends', () => {
   test('an append that lacks permission is retried and logged until it succeeds', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
     fixture.clock.advance(10);
     for (let attempt = 0; attempt < 3; attempt++) {
@@ -386,15 +387,15 @@ describe('failed appends', () => {
     }
     expect([fixture.fenced, fixture.warnings]).toEqual([undefined, ['the log says permission']]);
     fixture.store();
-    expect(fixture.journal.idle).toBe(true);
+    expect(fixture.logWriter.idle).toBe(true);
   });
 
   test.each(['invalid', 'corrupt', 'precondition', 'internal'] as const)(
-    'a permanent error of the log (%s) closes the journal and stops its owner',
+    'a permanent error of the log (%s) closes the log writer and stops its owner',
     (code) => {
-      const fixture = JournalFixture.open();
+      const fixture = LogWriterFixture.open();
       fixture.finish(1);
-      fixture.journal.after(fixture.waiter('never'));
+      fixture.logWriter.after(fixture.waiter('never'));
       fixture.clock.advance(10);
       fixture.log.refuse(code);
       fixture.clock.run();
@@ -403,9 +404,9 @@ describe('failed appends', () => {
   );
 
   test('an append is retried with the same bytes and id while the log is unavailable or full', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
-    fixture.journal.after(fixture.waiter('stored'));
+    fixture.logWriter.after(fixture.waiter('stored'));
     fixture.clock.advance(10);
     for (const code of ['unavailable', 'exhausted', 'unavailable'] as const) {
       fixture.log.refuse(code);
@@ -414,7 +415,7 @@ describe('failed appends', () => {
     const tries = fixture.log.appends.slice(1).map(({ append }) => append);
     expect(tries).toHaveLength(4);
     expect(tries.every((one) => one.id === tries[0]!.id && one.bytes === tries[0]!.bytes)).toBe(true);
-    expect([fixture.notified, fixture.journal.idle]).toEqual([[], false]);
+    expect([fixture.notified, fixture.logWriter.idle]).toEqual([[], false]);
     fixture.store();
     expect(fixture.notified).toEqual(['stored']);
     fixture.finish(2);
@@ -423,36 +424,36 @@ describe('failed appends', () => {
   });
 
   test('the unacknowledged time of an append counts from its first attempt', () => {
-    const fixture = JournalFixture.open();
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
     fixture.clock.advance(0);
     fixture.clock.advance(400);
     fixture.log.refuse('unavailable');
     fixture.clock.advance(400);
-    expect(fixture.journal.unackedMs(fixture.clock.now())).toBe(800);
+    expect(fixture.logWriter.unackedMs(fixture.clock.now())).toBe(800);
     fixture.store();
-    expect(fixture.journal.unackedMs(fixture.clock.now())).toBe(0);
+    expect(fixture.logWriter.unackedMs(fixture.clock.now())).toBe(0);
   });
 
-  test('a fenced journal reports the error, and neither writes nor calls waiters any more', () => {
-    const fixture = JournalFixture.open();
+  test('a fenced logWriter reports the error, and neither writes nor calls waiters any more', () => {
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
-    fixture.journal.after(fixture.waiter('never'));
+    fixture.logWriter.after(fixture.waiter('never'));
     fixture.clock.advance(10);
     fixture.log.refuse('aborted');
     expect(fixture.fenced?.code).toBe('aborted');
     fixture.finish(2);
-    fixture.journal.after(fixture.waiter('never'));
+    fixture.logWriter.after(fixture.waiter('never'));
     fixture.clock.run();
     expect([fixture.notified, fixture.log.waiting]).toEqual([[], 0]);
   });
 
-  test('an acknowledgement after the journal was closed calls no waiter', () => {
-    const fixture = JournalFixture.open();
+  test('an acknowledgement after the log writer was closed calls no waiter', () => {
+    const fixture = LogWriterFixture.open();
     fixture.finish(1);
-    fixture.journal.after(fixture.waiter('never'));
+    fixture.logWriter.after(fixture.waiter('never'));
     fixture.clock.advance(10);
-    fixture.journal.close();
+    fixture.logWriter.close();
     fixture.store();
     fixture.clock.run();
     expect(fixture.notified).toEqual([]);
@@ -461,8 +462,8 @@ describe('failed appends', () => {
 
 test('two owners that begin the same epoch use different append ids, so that the log does not deduplicate them', () => {
   const ids = [1, 2].map((seed) => {
-    const fixture = new JournalFixture(seed);
-    fixture.journal.open({ revision: 4, counter: 2 }, () => {});
+    const fixture = new LogWriterFixture(seed);
+    fixture.logWriter.open({ revision: 4, counter: 2 }, () => {});
     return fixture.log.appends[0]!.append.id;
   });
   expect(ids[0]).not.toBe(ids[1]);

@@ -28,8 +28,8 @@ const MAX_FANOUT_TASKS = 8000;
 /** Called when a transition is committed, or when it is known that it never will be. */
 export type Waiter = () => void;
 
-/** Options of {@link Journal}. */
-export interface JournalOptions extends FencedAppendsOptions {
+/** Options of {@link LogWriter}. */
+export interface LogWriterOptions extends FencedAppendsOptions {
   /** Under load, transitions are batched until the end of this window. */
   readonly groupCommit: GroupCommitWindow;
   /** Returns the tag of the task if the pending lease is still valid. */
@@ -46,8 +46,8 @@ interface Batch {
 }
 
 /** Writes the transitions of an owner to its shard's log. While one record is in flight, the next one is filled. */
-export class Journal {
-  private readonly options: JournalOptions;
+export class LogWriter {
+  private readonly options: LogWriterOptions;
   private readonly appends: FencedAppends;
   private batch: Batch = { record: new OwnerRecordWriter(), waiters: [], onFenced: [] };
   /** Full records that wait for the one in flight. */
@@ -70,7 +70,7 @@ export class Journal {
   /** Called when nothing is left to write. */
   private onFlushed: Waiter | undefined;
 
-  constructor(options: JournalOptions) {
+  constructor(options: LogWriterOptions) {
     this.options = options;
     this.appends = new FencedAppends({
       ...options,
